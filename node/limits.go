@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"syscall"
 
@@ -34,16 +35,21 @@ func (c *Config) HeapLimit() int64 {
 // maxConnections returns the limit on client connections. By default they may use as
 // much memory as the budget, and three quarters of the file descriptors.
 func (c *Config) maxConnections() int {
-	most := uint64(c.inflightMemory() / httpserver.ConnMemory)
+	return cmp.Or(c.MaxConnections, min(int(c.inflightMemory()/httpserver.ConnMemory), clientDescriptors()))
+}
+
+// clientDescriptors returns how many file descriptors the node spends on its callers.
+func clientDescriptors() int {
 	var files syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil {
-		most = min(most, files.Cur/4*3)
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
+		return math.MaxInt32
 	}
-	return cmp.Or(c.MaxConnections, int(most))
+	return int(min(files.Cur/4*3, math.MaxInt32))
 }
 
 func (n *Node) openBudget(context.Context) error {
 	n.budget = budget.New(n.cfg.inflightMemory())
+	n.budget.LimitDescriptors(clientDescriptors())
 	return n.budget.Register(n.registry)
 }
 

@@ -54,8 +54,9 @@ const large = 64 << 10
 // Budget is a node's limit on bytes in flight. It is safe for concurrent use. A nil
 // Budget has no limit.
 type Budget struct {
-	limit   int64
-	refused *prometheus.CounterVec
+	limit      int64
+	descriptor int64 // see LimitDescriptors
+	refused    *prometheus.CounterVec
 
 	mu              sync.Mutex // guards the rest
 	used, anonymous int64
@@ -67,6 +68,19 @@ func New(limit int64) *Budget {
 	return &Budget{limit: limit, shares: map[Share]int64{}, refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "covey_inflight_refused_total", Help: "Work refused because its share of the in-flight memory was used up.",
 	}, []string{"share"})}
+}
+
+// LimitDescriptors makes the budget stand for n file descriptors too, so that shares divide
+// them as they divide memory. Call it before the budget is used.
+func (b *Budget) LimitDescriptors(n int) { b.descriptor = b.limit / int64(max(n, 1)) }
+
+// DescriptorCost returns the least that a request must reserve if it keeps a file or a
+// connection to an instance open.
+func (b *Budget) DescriptorCost() int64 {
+	if b == nil {
+		return 0
+	}
+	return b.descriptor
 }
 
 // Register registers the budget's metrics.

@@ -3,6 +3,7 @@ package budget
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 )
 
@@ -56,6 +57,17 @@ func (h *Hold) Cover(n int64) error {
 	return h.Take(n - h.bytes)
 }
 
+// CoverDescriptor raises the reservation to [Budget.DescriptorCost].
+func (h *Hold) CoverDescriptor() error {
+	if h == nil {
+		return nil
+	}
+	if err := h.Take(h.budget.DescriptorCost() - h.bytes); err != nil {
+		return fmt.Errorf("%w; open requests also count towards the node's `ulimit -n`", err)
+	}
+	return nil
+}
+
 // Assign moves the reservation to another share, once the caller is known.
 func (h *Hold) Assign(kind Kind, name string) error {
 	if h == nil || h.share == (Share{kind, name}) {
@@ -65,6 +77,14 @@ func (h *Hold) Assign(kind Kind, name string) error {
 	h.Release()
 	h.share = Share{kind, name}
 	return h.Take(n)
+}
+
+// Bytes returns the size of the reservation.
+func (h *Hold) Bytes() int64 {
+	if h == nil {
+		return 0
+	}
+	return h.bytes
 }
 
 // Trusted reports whether the caller may reserve bytes that it has not sent yet.

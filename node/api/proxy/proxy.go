@@ -105,7 +105,11 @@ func (x *Exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
-	var err error
+	buffered := hold.Bytes()
+	err := hold.CoverDescriptor()
+	if err != nil {
+		return nil, err
+	}
 	if d.result, err = x.Invoke(out.Context(), x.Call); err != nil {
 		return nil, err
 	}
@@ -117,7 +121,7 @@ func (x *Exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 		StatusCode: int(d.result.Status), ProtoMajor: 1, ProtoMinor: 1, Header: h, Trailer: http.Header{}, Body: d, Request: out,
 	}
 	if d.result.Stream != nil {
-		if err := hold.Take(int64(copyBuffer + d.result.Window)); err != nil {
+		if err := hold.Cover(buffered + int64(copyBuffer+d.result.Window+headerMemory(d.result.Attributes))); err != nil {
 			return nil, rest.Dropped(err)
 		}
 		if x.proxy.FlushInterval = flushInterval; h["Content-Length"] == nil {
@@ -137,6 +141,14 @@ func (x *Exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 		ours.Set("Connection", "close")
 	}
 	return d.response, nil
+}
+
+// headerMemory estimates the copies of a response's header that last as long as its stream.
+func headerMemory(fields plugins.Attributes) (n int) {
+	for _, f := range fields {
+		n += 2*(len(f.Name)+len(f.Value)) + 256
+	}
+	return n
 }
 
 // prepare turns the request into the call. hop has the hop-by-hop headers that

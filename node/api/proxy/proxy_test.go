@@ -5,10 +5,12 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/plugins"
@@ -59,5 +61,31 @@ func TestUploadsArriveUnlessTheyStall(t *testing.T) {
 			t.Errorf("HTTP/2 %v: a stalled upload got status %d, want 408", http2, status)
 		}
 		_ = stalled.Close()
+	}
+}
+
+func TestOpenStreamsPayForDescriptorsAndHeaders(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ descriptors, fields, least, most int }{{40, 1, 8, 10}, {1e6, 10_000, 1, 10}, {1e6, 1, 100, 100}} {
+		b, admitted := budget.New(64<<20), 0
+		b.LimitDescriptors(c.descriptors)
+		stream := func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			result := &plugins.Result{Stream: http.NoBody}
+			result.Status, result.Attributes = http.StatusOK, slices.Repeat(plugins.Attributes{{Name: "A"}}, c.fields)
+			return result, nil
+		}
+		for ; admitted < 100; admitted++ {
+			ctx, _ := b.Hold(t.Context(), budget.Share{Kind: budget.Public}) // never released, as if the stream stayed open
+			x := Exchange{
+				Request: NewRequest(httptest.NewRequestWithContext(ctx, "GET", "/", nil), "/", nil), Call: new(plugins.Call), Invoke: stream,
+				Bodies: new(rest.Bodies), Describe: func(http.Header, *plugins.Result) {}, CheckSize: func(int) error { return nil },
+			}
+			if _, err := x.Serve(httptest.NewRecorder()); err != nil {
+				break
+			}
+		}
+		if admitted < c.least || admitted > c.most {
+			t.Errorf("%+v: admitted %d streams", c, admitted)
+		}
 	}
 }

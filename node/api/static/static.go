@@ -53,7 +53,8 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, t *clusterpb.Trig
 		w.Header().Set("Allow", "GET, HEAD")
 		return rest.Error(http.StatusMethodNotAllowed, wire.CodeMethod, "static files support only GET and HEAD")
 	}
-	if err := budget.From(r.Context()).Take(responseMemory); err != nil {
+	hold := budget.From(r.Context())
+	if err := cmp.Or(hold.Take(responseMemory), hold.CoverDescriptor()); err != nil {
 		return err
 	}
 	if r.ContentLength == 0 {

@@ -133,14 +133,18 @@ func (l *Link) handle(session *frame.Session, from state.NodeID, in *frame.Incom
 		call.Deadline = time.Now().Add(call.Remaining)
 	}
 	call.Body = in.Body()
-	if u := call.Upload; u != nil {
-		release, err := l.cfg.Budget.Reserve(budget.Share{Kind: budget.App, Name: call.App}, int64(window(u.Length == 0)+2*streamBuffer))
+	if call.Proxied || call.Upload != nil {
+		cost := l.cfg.Budget.DescriptorCost()
+		if u := call.Upload; u != nil {
+			cost = max(cost, int64(window(u.Length == 0)+2*streamBuffer))
+			u.Source = &remoteUpload{ctx: in.Context(), session: session, id: u.ID, stream: stream{trailer: &u.Trailer}}
+		}
+		release, err := l.cfg.Budget.Reserve(budget.Share{Kind: budget.App, Name: call.App}, cost)
 		if err != nil {
 			l.sendError(in, nil, &RefusedError{Code: codeNotStarted, Message: err.Error()})
 			return
 		}
 		defer release()
-		u.Source = &remoteUpload{ctx: in.Context(), session: session, id: u.ID, stream: stream{trailer: &u.Trailer}}
 	}
 	l.metrics.served.Inc()
 	reply, err := l.cfg.Handler(in.Context(), from, call)
