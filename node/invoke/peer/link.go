@@ -120,25 +120,25 @@ func (l *Link) call(ctx context.Context, node state.NodeID, call *plugins.Call) 
 	if err != nil {
 		return nil, err
 	}
-	limit := int64(l.cfg.InFlightMax)
-	if call.Proxied {
-		limit -= limit / 4 // WebSockets must not crowd out all other calls
-	}
-	if p.inFlight.Add(1) > limit {
+	if p.inFlight.Add(1) > int64(l.cfg.InFlightMax) || call.Proxied && !p.proxied.acquire(call.App, l.cfg.InFlightMax) {
 		p.inFlight.Add(-1)
 		return nil, ErrBusy
 	}
-	withdraw := func() {}
-	if call.Upload != nil {
-		withdraw = p.offer(call.Upload)
+	finish := func() {}
+	if call.Proxied {
+		app, withdraw := call.App, p.offer(call.Upload)
+		finish = func() {
+			withdraw()
+			p.proxied.release(app)
+		}
 	}
 	reply, err := p.call(ctx, call)
 	if reply == nil || reply.Stream == nil {
 		p.inFlight.Add(-1)
-		withdraw()
+		finish()
 	} else if call.Proxied {
 		reply.Window = window(reply.LongLived())
-		reply.OnRelease(withdraw)
+		reply.OnRelease(finish)
 	}
 	return reply, err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -401,5 +402,32 @@ func TestAnUploadSurvivesARefusalAndCarriesItsTrailer(t *testing.T) {
 	defer reply.Release()
 	if got, err := io.ReadAll(reply.Stream); err != nil || string(got) != body || reply.Trailer.Get("Sum") != "1" {
 		t.Errorf("got %d of %d bytes, trailer %v, error %v", len(got), len(body), reply.Trailer, err)
+	}
+}
+
+func TestOneAppsStreamsLeaveRoomForOthers(t *testing.T) {
+	t.Parallel()
+	n := newNetwork()
+	n.start(t, "b", func(context.Context, state.NodeID, *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Stream: io.NopCloser(strings.NewReader("x"))}, nil
+	})
+	a := n.start(t, "a", echo, func(c *Config) { c.InFlightMax = 16 })
+	for range 2 { // the second round shows that the first has released everything
+		var open []*plugins.Result
+		admitted := map[string]int{}
+		for _, app := range append(slices.Repeat([]string{"greedy"}, 16), "modest") {
+			call := newCall("")
+			call.App, call.Proxied = app, true
+			if reply, err := a.Call(t.Context(), "b", call); err == nil {
+				open = append(open, reply)
+				admitted[app]++
+			}
+		}
+		if admitted["greedy"] != 12 || admitted["modest"] != 1 {
+			t.Errorf("admitted %v", admitted)
+		}
+		for _, reply := range open {
+			reply.Release()
+		}
 	}
 }

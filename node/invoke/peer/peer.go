@@ -23,6 +23,7 @@ type peer struct {
 
 	slots      []atomic.Pointer[conn]
 	inFlight   atomic.Int64
+	proxied    proxiedCalls
 	lastCall   atomic.Int64 // Unix nanoseconds
 	lastUpload atomic.Uint64
 	uploads    sync.Map // id → *plugins.Upload that the peer may fetch
@@ -57,7 +58,7 @@ const (
 
 func newPeer(l *Link, id state.NodeID) *peer {
 	p := &peer{
-		link: l, id: id, slots: make([]atomic.Pointer[conn], l.cfg.Conns),
+		link: l, id: id, slots: make([]atomic.Pointer[conn], l.cfg.Conns), proxied: proxiedCalls{apps: map[string]int{}},
 		changed: make(chan struct{}, 1), wake: make(chan struct{}, 1), signal: make(chan struct{}),
 	}
 	p.ctx, p.stop = context.WithCancel(l.ctx)

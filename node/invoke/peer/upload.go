@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"sync"
 
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -26,8 +27,40 @@ func window(longLived bool) int {
 	return bodyWindow
 }
 
-// offer lets the peer fetch an upload until it is withdrawn.
+// proxiedCalls divides a link among web apps, whose calls can stay open indefinitely.
+type proxiedCalls struct {
+	mu    sync.Mutex
+	total int            // guarded by mu
+	apps  map[string]int // guarded by mu; no zero values
+}
+
+// acquire counts a call if its app has room. An eighth of the link's limit is kept for other
+// kinds of calls, and an app may hold six times what it leaves free: three quarters, if alone.
+func (c *proxiedCalls) acquire(app string, limit int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.apps[app] >= 6*(limit-limit/8-c.total) {
+		return false
+	}
+	c.apps[app]++
+	c.total++
+	return true
+}
+
+func (c *proxiedCalls) release(app string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.total--
+	if c.apps[app]--; c.apps[app] == 0 {
+		delete(c.apps, app)
+	}
+}
+
+// offer lets the peer fetch an upload until it is withdrawn. It accepts nil.
 func (p *peer) offer(u *plugins.Upload) (withdraw func()) {
+	if u == nil {
+		return func() {}
+	}
 	u.ID = p.lastUpload.Add(1)
 	id := strconv.FormatUint(u.ID, 10)
 	p.uploads.Store(id, u)
