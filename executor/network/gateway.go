@@ -20,7 +20,8 @@ type Gateway struct {
 	cfg     Config
 	ipv6    bool // the kernel has it
 	setup   setup
-	buffers sync.Pool // of *buffer, so that idle sockets hold none
+	buffers sync.Pool     // of *buffer, so that idle sockets hold none
+	splices chan struct{} // semaphore of maxSplices
 
 	results        *prometheus.CounterVec
 	sent, received prometheus.Counter
@@ -45,8 +46,9 @@ func New(cfg Config) (*Gateway, error) {
 	}, []string{"direction"})
 	g := &Gateway{
 		cfg: cfg, apps: map[string]int{}, buffers: sync.Pool{New: func() any { return new(buffer) }},
-		free: int(min(files.Cur/8, maxNodeFlows)), // a quarter of the descriptors, at two each
-		sent: bytes.WithLabelValues("sent"), received: bytes.WithLabelValues("received"),
+		splices: make(chan struct{}, maxSplices),
+		free:    int(min(files.Cur/8, maxNodeFlows)), // a quarter of the descriptors, at two each
+		sent:    bytes.WithLabelValues("sent"), received: bytes.WithLabelValues("received"),
 		results: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "covey_network_connections_total", Help: "Outbound connections of functions, by result: ok, refused, limited or failed.",
 		}, []string{"result"}),

@@ -12,6 +12,8 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -39,7 +41,7 @@ func TestIntegrationLink(t *testing.T) {
 	world.SetDNS("six.example.com", "AAAA "+testnet.Public6)
 	for name, test := range map[string]func(*testing.T, *testnet.Net){
 		"streams": testStreams, "failures": testFailures, "loopback": testLoopback, "names": testNames, "rebinding": testRebinding,
-		"UDP": testUDP, "limit": testLimit, "new policy": testNewPolicy, "reuse": testReuse, "proxy": testProxy,
+		"UDP": testUDP, "limit": testLimit, "new policy": testNewPolicy, "reuse": testReuse, "proxy": testProxy, "stalls": testStalls,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, world) })
 	}
@@ -188,6 +190,37 @@ func testLimit(t *testing.T, _ *testnet.Net) {
 	check(last.Close())
 	testenv.Until(t, "a connection is released", func() bool { return in.open() < maxFlows })
 	in.reaches(public, "hi")
+}
+
+func testStalls(t *testing.T, _ *testnet.Net) {
+	pipes := func() (n int) {
+		for _, fd := range must(os.ReadDir("/proc/self/fd")) {
+			if target, _ := os.Readlink("/proc/self/fd/" + fd.Name()); strings.HasPrefix(target, "pipe:") {
+				n++
+			}
+		}
+		return n / 2
+	}
+	in, before, data := newInstance(t, Config{}, "internet"), pipes(), bytes.Repeat([]byte(rand.Text()), 300_000)
+	serve(t, ":29", func(*net.TCPConn) { <-t.Context().Done() })
+	for range 3 * maxSplices {
+		conn := in.reaches(testnet.Public+":29", "")
+		check(conn.SetWriteDeadline(time.Now().Add(10 * time.Millisecond)))
+		_, _ = conn.Write(data) // as much as fits
+	}
+	conn := in.reaches(public, "hi")
+	must(conn.Write(data))
+	check(conn.CloseWrite())
+	if got, err := io.ReadAll(conn); err != nil || !bytes.Equal(got, data) {
+		t.Errorf("another connection echoed %d of %d bytes: %v", len(got), len(data), err)
+	}
+	testenv.Eventually(t, "stalled connections hold few pipes", func() error {
+		runtime.GC() // closes the pipes in Go's pool
+		if n := pipes() - before; n > maxSplices {
+			return fmt.Errorf("%d are open", n)
+		}
+		return nil
+	})
 }
 
 func testNewPolicy(t *testing.T, _ *testnet.Net) {

@@ -23,6 +23,11 @@ const (
 	handshakeTimeout = 10 * time.Second
 	// flushTimeout is how long one side has to read what the other sent before it failed.
 	flushTimeout = 10 * time.Second
+	// maxSplices bounds the node's pipes. A stalled splice keeps one, which takes two descriptors
+	// and 1 MiB of the 64 MiB that the kernel allows an ordinary user's pipes.
+	maxSplices = 16
+	// copyBuffer is the size of the buffer that replaces a pipe.
+	copyBuffer = 8 << 10
 	// acceptBackoff is the pause after the daemon runs out of descriptors.
 	acceptBackoff = 50 * time.Millisecond
 	// maxUnsent bounds the kernel memory in a pipe and in a send queue, for a peer that has
@@ -164,20 +169,20 @@ func (l *Link) relay(ctx context.Context, inner, outer *net.TCPConn) {
 	})()
 	uploaded := make(chan struct{})
 	l.work.Go(func() {
-		pump(outer, inner, func(n int64) { l.meter(n, 0) })
+		l.gateway.pump(outer, inner, func(n int64) { l.meter(n, 0) })
 		close(uploaded)
 		// The function may have closed its socket, not just its half. Keep-alive probes find
 		// that out, even if the server never closes.
 		awaitFailure(inner)
 		_ = outer.Close()
 	})
-	pump(inner, outer, func(n int64) { l.meter(0, n) })
+	l.gateway.pump(inner, outer, func(n int64) { l.meter(0, n) })
 	<-uploaded
 }
 
 // pump copies one direction, and passes on a half-close or a reset. It splices only bytes
 // that have arrived, so an idle connection holds no pipe and the meter is always current.
-func pump(dst, src *net.TCPConn, count func(int64)) {
+func (g *Gateway) pump(dst, src *net.TCPConn, count func(int64)) {
 	if raw, err := dst.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent) })
 	}
@@ -191,7 +196,7 @@ func pump(dst, src *net.TCPConn, count func(int64)) {
 			_ = dst.CloseWrite()
 			return
 		}
-		copied, err := copyBytes(dst, src, n)
+		copied, err := g.copyBytes(dst, src, n)
 		count(copied)
 		if err != nil {
 			_ = src.SetWriteDeadline(time.Now().Add(flushTimeout))
@@ -201,10 +206,17 @@ func pump(dst, src *net.TCPConn, count func(int64)) {
 }
 
 // copyBytes copies up to n bytes that have arrived.
-func copyBytes(dst, src *net.TCPConn, n int) (int64, error) {
+func (g *Gateway) copyBytes(dst, src *net.TCPConn, n int) (int64, error) {
 	var small [1024]byte
 	if n > len(small) {
-		return io.CopyN(dst, src, int64(min(n, maxUnsent)))
+		size := int64(min(n, maxUnsent))
+		select {
+		case g.splices <- struct{}{}:
+			defer func() { <-g.splices }()
+			return io.CopyN(dst, src, size)
+		default: // the wrapper hides ReadFrom, which would splice
+			return io.CopyBuffer(struct{ io.Writer }{dst}, io.LimitReader(src, size), make([]byte, copyBuffer))
+		}
 	}
 	// A plain read is cheaper here. It also skips urgent data, at which splice would stop.
 	n, err := src.Read(small[:])
