@@ -67,6 +67,17 @@ func TestModesHideTheDaemonAndOthers(t *testing.T) {
 	})
 }
 
+// The host's key directory refuses strangers, so a missing file shows that it is covered.
+func TestModesHideTheMachinesTLSKeys(t *testing.T) {
+	forEachMode(t, func(m mode) bool { return m.userns }, func(t *testing.T, s *Sandbox) {
+		const key = "/etc/ssl/private/missing.key"
+		r := reportOf[spyReport](t, s, "spy", func(spec *Spec) { spec.Args = []string{"spy", key} })
+		if got := r.Attempts[key]; got != "absent" {
+			t.Errorf("%s: %s", key, got)
+		}
+	})
+}
+
 // harmless reports whether a reachable target is the instance's own. In a pid
 // namespace, low pids are its own processes. If the data directory is in /tmp, it sees
 // the empty parents of its private directory.

@@ -19,6 +19,7 @@ type rootLayout struct {
 	binds []string    // host directories, read-only at the same path
 	files []string    // host files, likewise
 	nodes []string    // host device nodes
+	keys  []string    // directories within binds that hold private keys
 	links [][2]string // symlinks: target, path
 }
 
@@ -61,6 +62,11 @@ func hostLayout(runDir string, links [][2]string) rootLayout {
 		case info.IsDir():
 			l.mkdir(dir)
 			l.binds = append(l.binds, dir)
+		}
+	}
+	for _, dir := range []string{"/etc/ssl/private", "/etc/pki/tls/private"} {
+		if resolved, _ := filepath.EvalSymlinks(dir); resolved == dir {
+			l.keys = append(l.keys, dir)
 		}
 	}
 	for _, file := range visibleFiles {
@@ -111,6 +117,14 @@ func (l *rootLayout) build(s *script, root string) {
 	}
 	for _, link := range l.links {
 		s.sys("link "+link[1], unix.SYS_SYMLINKAT, s.str(link[0]), atCWD, s.str(root+link[1]))
+	}
+}
+
+// hideKeys covers the machine's TLS keys. An instance that runs as the daemon's user could
+// otherwise read the one in --tls-key.
+func (l *rootLayout) hideKeys(s *script, root string) {
+	for _, dir := range l.keys {
+		s.sys("hide "+dir, unix.SYS_MOUNT, s.str("tmpfs"), s.str(root+dir), s.str("tmpfs"), unix.MS_RDONLY, s.str("mode=555"))
 	}
 }
 

@@ -79,6 +79,7 @@ func (p *plan) buildRoot() {
 	}
 	layout.build(s, p.root)
 	layout.bindFiles(s, p.root)
+	layout.hideKeys(s, p.root)
 	// Mount /proc before detaching the old root. In a user namespace, the kernel
 	// requires a fully visible /proc to exist already.
 	s.mountProc(p.root + "/proc")
