@@ -9,8 +9,10 @@ package certs
 import (
 	"bytes"
 	"context"
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"sync"
@@ -59,6 +61,9 @@ var _ prometheus.Collector = (*Store)(nil)
 // Seal checks that a PEM chain and key can serve a domain now, and returns their stored
 // form. The error wraps [ErrInvalid] if they cannot.
 func (s *Store) Seal(ctx context.Context, domain string, chain, key []byte) (*clusterpb.Certificate, error) {
+	if bits := rsaBits(chain); bits > maxRSABits {
+		return nil, fmt.Errorf("%w: its RSA key has %d bits; the limit is %d", ErrInvalid, bits, maxRSABits)
+	}
 	pair, err := tls.X509KeyPair(chain, key)
 	if err == nil {
 		err = pair.Leaf.VerifyHostname(domain)
@@ -82,6 +87,23 @@ func (s *Store) Seal(ctx context.Context, domain string, chain, key []byte) (*cl
 	return &clusterpb.Certificate{
 		Chain: pair.Certificate, SealedKey: sealed, Issuer: pair.Leaf.Issuer.String(), ExpiresUnixMs: pair.Leaf.NotAfter.UnixMilli(),
 	}, nil
+}
+
+// maxRSABits bounds the cost of a handshake, which anyone can start. It grows with the cube
+// of the key's size.
+const maxRSABits = 4096
+
+// rsaBits returns the size of the RSA key in the first certificate of a PEM chain, or 0.
+func rsaBits(chain []byte) int {
+	for block, rest := pem.Decode(chain); block != nil; block, rest = pem.Decode(rest) {
+		if leaf, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" {
+			if key, ok := leaf.PublicKey.(*rsa.PublicKey); ok {
+				return key.N.BitLen()
+			}
+			break
+		}
+	}
+	return 0
 }
 
 func sealName(domain string) string { return "certificate:" + domain }

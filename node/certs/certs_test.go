@@ -2,7 +2,13 @@ package certs
 
 import (
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
+	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -57,6 +63,21 @@ func TestOrdersUseTheProxy(t *testing.T) {
 	defer a.Close()
 	if _, err := a.order(t.Context(), "shop.example"); err == nil || !strings.Contains(err.Error(), "teapot") {
 		t.Errorf("got %v, want the proxy's refusal", err)
+	}
+}
+
+func TestHugeKeysAreRefused(t *testing.T) {
+	t.Parallel()
+	for bits, refused := range map[uint]bool{4096: false, 16384: true} {
+		key, template := &rsa.PublicKey{N: new(big.Int).Lsh(big.NewInt(1), bits-1), E: 65537}, new(x509.Certificate)
+		der, err := x509.CreateCertificate(rand.Reader, template, template, key, ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = new(Store).Seal(t.Context(), "shop.example", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), nil)
+		if !errors.Is(err, ErrInvalid) || strings.Contains(err.Error(), "the limit is 4096") != refused {
+			t.Errorf("%d bits: %v", bits, err)
+		}
 	}
 }
 
