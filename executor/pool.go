@@ -40,6 +40,7 @@ type pool struct {
 	mu                sync.Mutex
 	closed            error                  // guarded by mu; if set, calls are refused with it
 	retired           bool                   // guarded by mu; instances stop when idle
+	retirement        *time.Timer            // guarded by mu; see limitRetirementLocked
 	open              []*instance            // guarded by mu; instances with a free slot, most recently full last
 	isolatedUntil     time.Time              // guarded by mu
 	firstReady        time.Time              // guarded by mu; when the pool last went from no ready instance to one
@@ -394,10 +395,34 @@ func (p *pool) shutdown(err error) {
 func (p *pool) retire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if !p.retired && p.spec.Load().Runtime == plugins.RuntimeHTTP {
+		p.limitRetirementLocked()
+	}
 	p.retired = true
 	for in := range p.all {
 		p.stopIfRetiredLocked(in)
 	}
+}
+
+// maxRetirement is the longest timeout of an ordinary call.
+const maxRetirement = 15 * time.Minute
+
+// limitRetirementLocked kills a web app's instances if it stays retired. A trickling body
+// could otherwise keep a deleted function running forever, under its old network rules.
+func (p *pool) limitRetirementLocked() {
+	if p.retirement != nil {
+		p.retirement.Stop()
+	}
+	p.retirement = time.AfterFunc(maxRetirement, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if !p.retired {
+			return
+		}
+		for in := range p.all {
+			p.stopLocked(in, stopNow, "version is no longer wanted here")
+		}
+	})
 }
 
 // revive undoes retire.

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/plugins"
 )
 
 func TestCPUDemandTracksUtilisation(t *testing.T) {
@@ -68,6 +70,21 @@ func TestBusyCountsAllVersionsAndIsZeroAgain(t *testing.T) {
 		time.Sleep(2 * startBurst)
 		if n := r.cpuDemand.calls.Load() + r.cpuDemand.starts.Load(); n != 0 {
 			t.Errorf("%d thousandths are wanted after all calls", n)
+		}
+	})
+}
+
+func TestEndlessRequestDoesNotKeepADeletedWebApp(t *testing.T) {
+	onFakes(t, func(_ *Config, l *fakeLauncher) { l.handler = slow(3 * maxRetirement) }, func(t *testing.T, r *rig) {
+		spec := testSpec(func(s *Spec) { s.Runtime, s.Handler, s.Timeout = plugins.RuntimeHTTP, "server", 4*maxRetirement })
+		for _, revived := range []bool{true, false} {
+			done := r.start(t.Context(), spec, "endless")
+			if r.Reconcile(nil); revived {
+				r.Reconcile([]Spec{*spec})
+			}
+			if err := <-done; (err == nil) != revived {
+				t.Errorf("revived %v: the call ended with %v", revived, err)
+			}
 		}
 	})
 }
