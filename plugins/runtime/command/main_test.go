@@ -12,6 +12,12 @@ import (
 const envBeRuntime = "COMMAND_TEST_RUNTIME"
 
 func TestMain(m *testing.M) {
+	switch os.Args[len(os.Args)-1] {
+	case argWebRuntime:
+		ServerMain()
+	case argWebServer:
+		serveWeb()
+	}
 	if os.Getenv(envBeRuntime) != "" {
 		Main()
 	}

@@ -1,9 +1,24 @@
 package command
 
 import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/signal"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
+	"github.com/covey-dev/covey/internal/loopback"
+	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -37,5 +52,56 @@ func TestJavaLearnsTheMemoryLimit(t *testing.T) {
 		if got := setup.Env.Get(name); !strings.HasPrefix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+// These arguments make the test binary the http runtime, or its server.
+const argWebRuntime, argWebServer = "web-runtime", "web-server"
+
+// serveWeb passes its third health check, and reports how many it had when it gets SIGTERM.
+func serveWeb() {
+	var checks atomic.Int32
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, syscall.SIGTERM)
+	go func() {
+		panic(http.ListenAndServe("127.0.0.1:"+os.Getenv(envPort), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/health" || checks.Add(1) < 3 {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+		})))
+	}()
+	<-stop
+	fmt.Fprintf(os.Stderr, "SIGTERM after %d checks\n", checks.Load())
+	os.Exit(0)
+}
+
+func TestServerIsReadyWhenHealthyAndStopsGracefully(t *testing.T) {
+	t.Parallel()
+	local, remote, err := plugins.Pair()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer remote.Close()
+	conn := plugins.NewConn(local, plugins.ConnConfig{})
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	defer cancel()
+	var output bytes.Buffer
+	cmd := exec.CommandContext(ctx, os.Args[0], argWebRuntime)
+	cmd.Dir, cmd.Env = t.TempDir(), []string{"TMPDIR=.", plugins.SocketDirKey + "=.", "COVEY_PLUGIN=1"}
+	cmd.ExtraFiles, cmd.Stderr, cmd.WaitDelay = []*os.File{remote}, &output, testenv.Timeout
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	_, port, _ := net.SplitHostPort(loopback.Address(t))
+	err = conn.Setup(&plugins.Setup{
+		Code: cmd.Dir, Handler: os.Args[0] + " " + argWebServer, Concurrency: 1, Timeout: time.Minute,
+		Env: plugins.Attributes{{Name: envHealth, Value: "/health"}, {Name: envPort, Value: port}},
+	})
+	if err == nil {
+		_, err = conn.Ready(ctx)
+	}
+	if err := errors.Join(err, conn.Drain(), cmd.Wait()); err != nil || !strings.Contains(output.String(), "SIGTERM after 3 checks") {
+		t.Errorf("the instance ended with %v and wrote:\n%s", err, &output)
 	}
 }
