@@ -93,7 +93,7 @@ func detected(t *testing.T) map[string]runtimes.Runtime {
 // goBuild builds a program for instances to run.
 func goBuild(t *testing.T, path, pkg string, env ...string) {
 	t.Helper()
-	build := exec.Command("go", "build", "-trimpath", "-o", path, pkg)
+	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", path, pkg)
 	build.Env = append(append(os.Environ(), "CGO_ENABLED=0"), env...)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v\n%s", pkg, err, out)

@@ -61,10 +61,10 @@ func TestAnswerIsTheSameThroughEveryEntry(t *testing.T) {
 	for entry, cl := range hosts(t, c, "s") {
 		t.Run("streamed "+entry, func(t *testing.T) {
 			var out bytes.Buffer
-			if _, err := cl.InvokeTo(t.Context(), order("s", program.Input{Op: program.OpStream, N: 20_000}), &out); err != nil {
+			if _, err := cl.InvokeTo(t.Context(), order("s", program.Input{Op: program.OpStream, N: 7000}), &out); err != nil {
 				t.Fatal(err)
 			}
-			if lines := strings.Count(out.String(), "\n"); lines != 20_000 || !strings.HasSuffix(out.String(), "line 19999\n") {
+			if lines := strings.Count(out.String(), "\n"); lines != 7000 || !strings.HasSuffix(out.String(), "06999\n") {
 				t.Errorf("%d lines arrived", lines)
 			}
 		})

@@ -341,7 +341,7 @@ func testTooLargeOutput(t *testing.T, target Target) {
 func lines(n int) string {
 	var b strings.Builder
 	for i := range n {
-		fmt.Fprintf(&b, "line %d\n", i)
+		fmt.Fprintf(&b, "line %0200d\n", i)
 	}
 	return b.String()
 }
@@ -350,7 +350,7 @@ func testStream(t *testing.T, target Target) {
 	f := target.Start(t, Options{Env: map[string]string{program.EnvStream: "1"}})
 	// The first stream needs no extra credit. The second exceeds the window and
 	// exercises flow control.
-	for i, n := range []int{1, 120_000} {
+	for i, n := range []int{1, 7000} {
 		body, err := invoke(t, f, requestID(t, i), program.Input{Op: program.OpStream, N: n})
 		if err != nil {
 			t.Fatal(err)

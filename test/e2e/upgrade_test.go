@@ -156,8 +156,8 @@ func (c *cluster) checkCalls(entry, target *node) {
 		t.Errorf("%s: large answer: %v", way, err)
 	}
 	var out bytes.Buffer
-	if _, err := cl.InvokeTo(ctx, order("streamed", program.Input{Op: program.OpStream, N: 5000}), &out); err != nil ||
-		strings.Count(out.String(), "\n") != 5000 {
+	if _, err := cl.InvokeTo(ctx, order("streamed", program.Input{Op: program.OpStream, N: 500}), &out); err != nil ||
+		strings.Count(out.String(), "\n") != 500 {
 		t.Errorf("%s: stream of %d bytes: %v", way, out.Len(), err)
 	}
 	_, err := cl.Invoke(ctx, order("buffered", program.Input{Op: program.OpError, Type: "BadBird", Data: "no wings"}))

@@ -209,7 +209,7 @@ func (s *server) stream(ctx context.Context, payload []byte, w io.Writer) error 
 		return json.NewEncoder(w).Encode(out)
 	}
 	for i := range in.N {
-		if _, err := fmt.Fprintf(w, "line %d\n", i); err != nil {
+		if _, err := fmt.Fprintf(w, "line %0200d\n", i); err != nil {
 			return errors.Join(errors.New("write line"), err)
 		}
 	}

@@ -159,7 +159,7 @@ func (s *server) stream(ctx context.Context, in program.Input) (io.Reader, error
 
 func write(w *io.PipeWriter, in program.Input) {
 	for i := range in.N {
-		if _, err := fmt.Fprintf(w, "line %d\n", i); err != nil {
+		if _, err := fmt.Fprintf(w, "line %0200d\n", i); err != nil {
 			return
 		}
 	}

@@ -44,7 +44,7 @@ const (
 	// OpProduce returns a JSON string of N bytes, including the quotes.
 	OpProduce = "produce"
 	// OpStream writes the N lines "line 0", "line 1", … one at a time, each with a
-	// newline. It then fails like OpError if Type is set.
+	// newline and with its number padded to 200 digits. It then fails like OpError if Type is set.
 	OpStream = "stream"
 	// OpMeet blocks until N such calls are running concurrently in one instance.
 	OpMeet = "meet"

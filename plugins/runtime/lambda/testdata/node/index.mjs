@@ -76,7 +76,7 @@ const streamed = async (event, out, context) => {
     return;
   }
   for (let i = 0; i < event.n; i++) {
-    if (!out.write(`line ${i}\n`)) await once(out, 'drain');
+    if (!out.write(`line ${`${i}`.padStart(200, 0)}\n`)) await once(out, 'drain');
   }
   if (event.type) throw Object.assign(new Error(event.data), { name: event.type });
   out.end();

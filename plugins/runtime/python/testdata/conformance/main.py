@@ -71,7 +71,7 @@ def digest(event, context):
 
 def stream(event, context):
     for i in range(event["n"]):
-        yield f"line {i}\n"
+        yield f"line {i:0200}\n"
     if event.get("type"):
         raise covey.Error(event["type"], event["data"])
 

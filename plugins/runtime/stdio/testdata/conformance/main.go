@@ -45,7 +45,7 @@ func handle(payload []byte, w io.Writer) error {
 	}
 	if in.Op == program.OpStream {
 		for i := range in.N {
-			if _, err := fmt.Fprintf(w, "line %d\n", i); err != nil {
+			if _, err := fmt.Fprintf(w, "line %0200d\n", i); err != nil {
 				return err
 			}
 		}

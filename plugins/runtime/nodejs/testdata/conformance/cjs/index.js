@@ -93,7 +93,7 @@ const operations = {
 
 async function* stream({ n, type, data }) {
 	for (let i = 0; i < n; i++) {
-		yield `line ${i}\n`;
+		yield `line ${`${i}`.padStart(200, 0)}\n`;
 	}
 	if (type) {
 		throw new covey.CoveyError(type, data);
