@@ -47,12 +47,20 @@ const (
 
 // Defaults that WithDefaults fills in.
 const (
-	DefaultMemory       = 256 << 20
-	DefaultTimeout      = 30 * time.Second
-	DefaultQueue        = 10_000 // limits on time and bytes usually apply first
-	DefaultIdleTTL      = 600 * time.Second
-	DefaultStartTimeout = 10 * time.Second
+	DefaultMemory  = 256 << 20
+	DefaultTimeout = 30 * time.Second
+	DefaultQueue   = 10_000 // limits on time and bytes usually apply first
+	DefaultIdleTTL = 600 * time.Second
 )
+
+// DefaultStartTimeout returns how long a runtime's instances may take to start. Web
+// frameworks were not written with cold starts in mind.
+func DefaultStartTimeout(runtime string) time.Duration {
+	if runtime == "http" {
+		return 30 * time.Second
+	}
+	return 10 * time.Second
+}
 
 // DefaultConcurrency returns a runtime's calls per instance. Zero means automatic, for
 // handlers that are concurrent by convention.
@@ -77,7 +85,7 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultTimeout.Milliseconds()))
 	c.Concurrency = orDefault(c.Concurrency, DefaultConcurrency(c.Runtime))
 	c.IdleTtlMs = orDefault(c.IdleTtlMs, uint64(DefaultIdleTTL.Milliseconds()))
-	c.StartTimeoutMs = orDefault(c.StartTimeoutMs, uint64(DefaultStartTimeout.Milliseconds()))
+	c.StartTimeoutMs = orDefault(c.StartTimeoutMs, uint64(DefaultStartTimeout(c.Runtime).Milliseconds()))
 	if c.MaxQueued == nil {
 		c.MaxQueued = proto.Uint32(DefaultQueue)
 	}

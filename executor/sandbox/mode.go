@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -130,7 +131,7 @@ func (s *Sandbox) Describe() Description {
 }
 
 func (s *Sandbox) warn(format string, args ...any) {
-	s.description.Warnings = append(s.description.Warnings, fmt.Sprintf(format, args...))
+	s.description.Warnings = append(s.description.Warnings, strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "; "))
 }
 
 // describe builds and logs the description of the chosen mode.

@@ -278,7 +278,7 @@ func (r *Runner) version(code *build.Code, spec wire.FunctionSpec, digest string
 		Key:     executor.Key{App: r.cfg.App, Function: r.cfg.Name},
 		Runtime: code.Runtime, Handler: code.Handler, Digest: digest,
 		Memory: int64(spec.MemoryBytes), Timeout: ms(spec.TimeoutMS, state.DefaultTimeout),
-		StartTimeout: ms(spec.StartTimeoutMS, state.DefaultStartTimeout), IdleTTL: ms(spec.IdleTTLMS, state.DefaultIdleTTL),
+		StartTimeout: ms(spec.StartTimeoutMS, state.DefaultStartTimeout(code.Runtime)), IdleTTL: ms(spec.IdleTTLMS, state.DefaultIdleTTL),
 		Concurrency: int(cmp.Or(spec.Concurrency, state.DefaultConcurrency(code.Runtime))),
 		Queue:       state.DefaultQueue, Max: int(spec.Max), Min: int(spec.Min),
 		Env: spec.Env, MinLevel: sandbox.Level(spec.MinSandbox), Network: netpolicy.Policy{Allow: spec.Network, Trusted: true},
