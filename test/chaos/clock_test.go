@@ -65,8 +65,8 @@ func buildSkewable(dir string) error {
 	if err := errors.Join(err, os.WriteFile(path, overlay, 0o600)); err != nil {
 		return err
 	}
-	// The first build compiles everything again, which must not starve other tests.
-	build := exec.Command("nice", "go", "build", "-overlay", path, "-ldflags=-s -w", "-o", dir, "../../cmd/covey")
+	// The first build compiles everything again.
+	build := exec.Command("go", "build", "-overlay", path, "-ldflags=-s -w", "-o", dir, "../../cmd/covey")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the daemon: %w: %s", err, out)
 	}
