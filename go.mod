@@ -52,8 +52,10 @@ require (
 )
 
 require (
+	github.com/fxamacker/cbor/v2 v2.9.0
 	github.com/tidwall/match v1.1.1 // indirect
 	github.com/tidwall/pretty v1.2.0 // indirect
+	github.com/x448/float16 v0.8.4 // indirect
 )
 
 require (

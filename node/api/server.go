@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/eventing"
 	"github.com/covey-dev/covey/node/api/gateway"
 	"github.com/covey-dev/covey/node/api/httpserver"
@@ -49,7 +50,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, drain: httpserver.NewDrain()}
 	s.router = &rest.Router{
-		Tokens: cfg.Tokens, Fresh: cfg.Fresh,
+		Tokens: cfg.Tokens, Fresh: cfg.Fresh, Unsupported: aws.Unsupported,
 		Control: cfg.Control, Services: cfg.Services, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,
 	}
 	s.port = &gateway.Port{API: s.router, Certificates: cfg.Certificates, ACME: cfg.ACME}

@@ -95,7 +95,10 @@ func TestSignedRequestsInvoke(t *testing.T) {
 	}
 	// Other routes reject signatures, with an error in the AWS format.
 	for _, path := range []string{"/2015-03-31/functions", "/v1/tokens"} {
-		refusedLambda(t, signed(s, sig, path, "{}"), http.StatusNotFound, "UnknownOperationException", "Its other endpoints need a bearer token")
+		w := signed(s, sig, path, "{}")
+		if w.Code != http.StatusBadRequest || w.Header().Get("X-Amzn-Errortype") != "UnknownOperationException" || !strings.Contains(w.Body.String(), "POST "+path) {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
 	}
 	if w := signed(s, sig, native, "x"); w.Code != http.StatusUnauthorized {
 		t.Errorf("native route: %d", w.Code)

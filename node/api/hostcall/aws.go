@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -44,16 +45,10 @@ func (s *Server) aws(ctx context.Context, r *request) (*plugins.HostReply, error
 		}
 	}
 	out := &recorder{header: http.Header{}, limit: s.cfg.MaxBody + responseSlack, hold: budget.From(ctx)}
-	service := serviceOf(req)
-	switch handler := s.cfg.Services[service]; {
-	case service == "lambda":
+	if aws.ServiceOf(req) == "lambda" {
 		s.awsLambda(ctx, r, req, out)
-	case handler == nil:
-		fail(out, http.StatusNotImplemented, "NotImplemented", "there is no service "+strconv.Quote(service)+" here")
-	default:
-		if err := serve(handler, out, req); err != nil {
-			return nil, err
-		}
+	} else if err := serve(s.cfg.Services, out, req); err != nil {
+		return nil, err
 	}
 	if err := out.refused; err != nil {
 		out = &recorder{header: http.Header{"Retry-After": {"1"}}, limit: responseSlack}
@@ -81,17 +76,6 @@ func serve(h http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
 // responseSlack is how far a response may exceed MaxBody. It allows for encoding
 // overhead and for the 8 MiB ranges that S3 clients read by default.
 const responseSlack = 4 << 20
-
-// serviceOf returns the service in the request's credential scope.
-func serviceOf(r *http.Request) string {
-	_, scope, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
-	scope, _, _ = strings.Cut(scope, ",")
-	// KEY/DAY/REGION/SERVICE/aws4_request
-	if parts := strings.Split(strings.TrimSpace(scope), "/"); len(parts) >= 5 {
-		return parts[len(parts)-2]
-	}
-	return "s3" // presigned, or anonymous
-}
 
 // recorder buffers a response of limited size.
 type recorder struct {

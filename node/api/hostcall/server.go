@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -48,7 +48,7 @@ type Config struct {
 	View func() *state.View
 	// Services maps SigV4 service names, such as "s3", to handlers. Handlers identify
 	// the caller with [Principal].
-	Services map[string]http.Handler
+	Services aws.Mux
 	// MaxBody limits a response body, in bytes.
 	MaxBody int64
 	// Budget bounds the memory of replies. Nil means unlimited.

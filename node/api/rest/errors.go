@@ -302,15 +302,6 @@ func (o Failure) WriteLambda(w http.ResponseWriter, id, kind, reason string) {
 	_, _ = w.Write(body) // fails only if the client disconnected
 }
 
-// unknownOperation is the response to a signed request for an unsupported AWS
-// operation.
-func unknownOperation() Failure {
-	return Failure{
-		Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo,
-		Detail: "Covey supports Lambda's Invoke, S3 and SQS. Its other endpoints need a bearer token.",
-	}
-}
-
 // ErrNoEvents means that the event system is not running on this node.
 var ErrNoEvents = &requestError{status: http.StatusServiceUnavailable, code: wire.CodeUnavailable, detail: "the event system is not running on this node"}
 

@@ -5,7 +5,6 @@ package rest
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -67,9 +66,11 @@ type Router struct {
 	Fresh func(context.Context) error
 	// Services maps the name of an AWS service to the handler of requests signed for it.
 	Services map[string]http.Handler
-	Drain    *httpserver.Drain
-	Clock    clock.Clock
-	Logger   zerolog.Logger
+	// Unsupported refuses the other requests of AWS's clients.
+	Unsupported http.HandlerFunc
+	Drain       *httpserver.Drain
+	Clock       clock.Clock
+	Logger      zerolog.Logger
 
 	mux      http.ServeMux
 	routes   []Route
@@ -223,8 +224,8 @@ func (s *Router) fail(c *Request, err error) {
 	if o.Code == wire.CodeInternal {
 		s.Logger.Error().Err(err).Str("invocation", c.ID).Str("path", c.R.URL.Path).Msg("internal error")
 	}
-	if errors.Is(err, auth.ErrNoToken) && sigv4.Signed(c.R) {
-		unknownOperation().WriteLambda(c.W, c.ID, "UnknownOperationException", "")
+	if c.Caller.ID == "" && (sigv4.Signed(c.R) || Header(c.R, "X-Amz-Target") != "") {
+		s.Unsupported(c.W, c.R)
 		return
 	}
 	o.Write(c.W, c.ID)

@@ -1,0 +1,58 @@
+// Package aws holds what the AWS-compatible services share: the wire protocols, error
+// codes, and dispatch between services and operations.
+//
+// Each service is a subpackage that implements an interface generated from Amazon's model;
+// package gen explains how to add one. S3 and Lambda's Invoke stream their bodies, so they
+// have handlers of their own.
+package aws
+
+import (
+	"cmp"
+	"io"
+	"net/http"
+
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+)
+
+// Mux maps the signing name of each AWS service to its handler, which authenticates the
+// request. It refuses all other services.
+type Mux map[string]http.Handler
+
+// ServeHTTP implements [http.Handler].
+func (m Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h := m[ServiceOf(r)]; h != nil {
+		h.ServeHTTP(w, r)
+		return
+	}
+	Unsupported(w, r)
+}
+
+// ServiceOf returns the signing name of the service that r is meant for, or "" if that is
+// unknown. A request without a version 4 signature is for S3, unless it uses a protocol
+// that S3 does not.
+func ServiceOf(r *http.Request) string {
+	service := sigv4.Service(r)
+	if p := protocolOf(r); service == "" && (p == restJSON || p == query && r.URL.Path != "/") {
+		return sigv4.ServiceS3
+	}
+	return service
+}
+
+// maxSniffed is how much of a refused request is searched for the operation's name.
+const maxSniffed = 256 << 10
+
+// Unsupported refuses a request in its own protocol, with a status that clients do not
+// retry. It reveals nothing, so it needs no authentication.
+func Unsupported(w http.ResponseWriter, r *http.Request) {
+	p := protocolOf(r)
+	var head []byte
+	if p == query {
+		head, _ = budget.ReadAll(r.Context(), io.LimitReader(r.Body, maxSniffed)) // the name is optional
+	}
+	// AWS's clients send the whole body before they read the response.
+	_, _ = io.CopyN(io.Discard, r.Body, maxBody)
+	p.fail(w, r, rest.NewID(), errUnsupported.New("Covey does not support the %.64s operation %.200s.",
+		cmp.Or(sigv4.Service(r), "AWS"), p.operation(r, head)))
+}
