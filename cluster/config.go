@@ -86,6 +86,7 @@ type NodeInfo struct {
 	CPUs         int
 	MemoryBytes  uint64
 	Runtimes     []string
+	Versions     map[string]string
 	SandboxLevel int
 	// Network and Addresses are described in state.Member.
 	Network   clusterpb.NetworkMode

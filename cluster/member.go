@@ -19,7 +19,7 @@ func (c *Cluster) describe() *clusterpb.Member {
 		Id: string(c.id.ID), Name: c.cfg.Name,
 		ApiAddress: c.cfg.APIAdvertise, PeerAddress: c.peerAddress, GossipAddress: c.gossip.Address(),
 		Os: c.cfg.Info.OS, Arch: c.cfg.Info.Arch, Cpus: uint32(c.cfg.Info.CPUs), MemoryBytes: c.cfg.Info.MemoryBytes,
-		Runtimes: c.cfg.Info.Runtimes, SandboxLevel: uint32(c.cfg.Info.SandboxLevel),
+		Runtimes: c.cfg.Info.Runtimes, Versions: c.cfg.Info.Versions, SandboxLevel: uint32(c.cfg.Info.SandboxLevel),
 		Labels: c.cfg.Info.Labels, Network: c.cfg.Info.Network, Addresses: c.cfg.Info.Addresses, FeatureLevel: state.FeatureLevel,
 	}
 }
@@ -45,7 +45,7 @@ func memberMatches(m *state.Member, d *clusterpb.Member) bool {
 		m.CPUs == int(d.GetCpus()) && m.MemoryBytes == d.GetMemoryBytes() &&
 		slices.Equal(m.Runtimes, d.GetRuntimes()) && m.SandboxLevel == int(d.GetSandboxLevel()) &&
 		m.Network == d.GetNetwork() && slices.Equal(m.Addresses, d.GetAddresses()) &&
-		m.FeatureLevel == d.GetFeatureLevel() && maps.Equal(m.Labels, d.GetLabels())
+		m.FeatureLevel == d.GetFeatureLevel() && maps.Equal(m.Labels, d.GetLabels()) && maps.Equal(m.Versions, d.GetVersions())
 }
 
 // syncMember keeps this node's member record up to date, since a restart can change its

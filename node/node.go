@@ -247,7 +247,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	c.Info = cluster.NodeInfo{
 		OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.NumCPU(),
 		MemoryBytes: uint64(n.memory()), Runtimes: n.runtimes.Names(), SandboxLevel: int(n.sandbox.Level()),
-		Labels: n.cfg.Labels, Network: n.networkMode(), Addresses: n.ownAddresses(),
+		Labels: n.cfg.Labels, Network: n.networkMode(), Addresses: n.ownAddresses(), Versions: n.runtimes.Versions(),
 	}
 	c.OnWarm, c.OnPeers = n.onWarm, n.onPeers
 	c.Exit = func(reason error) {

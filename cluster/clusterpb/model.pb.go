@@ -261,6 +261,8 @@ type Member struct {
 	MemoryBytes uint64 `protobuf:"varint,9,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	// Runtimes that the node can host, e.g. "go".
 	Runtimes []string `protobuf:"bytes,10,rep,name=runtimes,proto3" json:"runtimes,omitempty"`
+	// The versions of the runtimes' interpreters, e.g. "3.11" for "python".
+	Versions map[string]string `protobuf:"bytes,100,rep,name=versions,proto3" json:"versions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Detected sandbox level of the node, see executor/sandbox.
 	SandboxLevel uint32 `protobuf:"varint,11,opt,name=sandbox_level,json=sandboxLevel,proto3" json:"sandbox_level,omitempty"`
 	// Set by SetRole and SetDraining only; ignored in PutMember.
@@ -375,6 +377,13 @@ func (x *Member) GetMemoryBytes() uint64 {
 func (x *Member) GetRuntimes() []string {
 	if x != nil {
 		return x.Runtimes
+	}
+	return nil
+}
+
+func (x *Member) GetVersions() map[string]string {
+	if x != nil {
+		return x.Versions
 	}
 	return nil
 }
@@ -2022,7 +2031,7 @@ var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\"\x96\x05\n" +
+	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\"\x97\x06\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2035,7 +2044,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04cpus\x18\b \x01(\rR\x04cpus\x12!\n" +
 	"\fmemory_bytes\x18\t \x01(\x04R\vmemoryBytes\x12\x1a\n" +
 	"\bruntimes\x18\n" +
-	" \x03(\tR\bruntimes\x12#\n" +
+	" \x03(\tR\bruntimes\x12B\n" +
+	"\bversions\x18d \x03(\v2&.covey.cluster.v1.Member.VersionsEntryR\bversions\x12#\n" +
 	"\rsandbox_level\x18\v \x01(\rR\fsandboxLevel\x12*\n" +
 	"\x04role\x18\f \x01(\x0e2\x16.covey.cluster.v1.RoleR\x04role\x12\x1a\n" +
 	"\bdraining\x18\r \x01(\bR\bdraining\x12#\n" +
@@ -2043,7 +2053,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x0ejoined_unix_ms\x18\x0f \x01(\x03R\fjoinedUnixMs\x12<\n" +
 	"\x06labels\x18\x10 \x03(\v2$.covey.cluster.v1.Member.LabelsEntryR\x06labels\x127\n" +
 	"\anetwork\x18< \x01(\x0e2\x1d.covey.cluster.v1.NetworkModeR\anetwork\x12\x1c\n" +
-	"\taddresses\x18= \x03(\tR\taddresses\x1a9\n" +
+	"\taddresses\x18= \x03(\tR\taddresses\x1a;\n" +
+	"\rVersionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\\\n" +
@@ -2239,7 +2252,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),             // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),      // 1: covey.cluster.v1.NetworkMode
@@ -2263,36 +2276,38 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*Usage)(nil),         // 19: covey.cluster.v1.Usage
 	(*Reservation)(nil),   // 20: covey.cluster.v1.Reservation
 	(*ReservedPlace)(nil), // 21: covey.cluster.v1.ReservedPlace
-	nil,                   // 22: covey.cluster.v1.Member.LabelsEntry
-	nil,                   // 23: covey.cluster.v1.VersionConfig.EnvEntry
-	nil,                   // 24: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                   // 25: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	nil,                   // 22: covey.cluster.v1.Member.VersionsEntry
+	nil,                   // 23: covey.cluster.v1.Member.LabelsEntry
+	nil,                   // 24: covey.cluster.v1.VersionConfig.EnvEntry
+	nil,                   // 25: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                   // 26: covey.cluster.v1.VersionConfig.NodeSelectorEntry
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	0,  // 0: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	22, // 1: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
-	1,  // 2: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
-	23, // 3: covey.cluster.v1.VersionConfig.env:type_name -> covey.cluster.v1.VersionConfig.EnvEntry
-	24, // 4: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
-	6,  // 5: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
-	8,  // 6: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
-	9,  // 7: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	25, // 8: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	7,  // 9: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
-	10, // 10: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
-	11, // 11: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	5,  // 12: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
-	13, // 13: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	15, // 14: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	16, // 15: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
-	2,  // 16: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 17: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	21, // 18: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	22, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
+	23, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
+	24, // 4: covey.cluster.v1.VersionConfig.env:type_name -> covey.cluster.v1.VersionConfig.EnvEntry
+	25, // 5: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	6,  // 6: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
+	8,  // 7: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
+	9,  // 8: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
+	26, // 9: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	7,  // 10: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
+	10, // 11: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
+	11, // 12: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
+	5,  // 13: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
+	13, // 14: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
+	15, // 15: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	16, // 16: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
+	2,  // 17: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 18: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	21, // 19: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }
@@ -2307,7 +2322,7 @@ func file_cluster_clusterpb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -24,6 +24,8 @@ type Member struct {
 	MemoryBytes uint64
 	// Runtimes lists the runtimes that the node can host.
 	Runtimes []string
+	// Versions holds the versions of their interpreters, by runtime. Read-only.
+	Versions map[string]string
 	// SandboxLevel is the level that the node detected at its last start.
 	SandboxLevel int
 	// Network says whether the node enforces network rules.
@@ -103,7 +105,7 @@ func memberFromPB(p *clusterpb.Member) *Member {
 		OS: p.GetOs(), Arch: p.GetArch(), CPUs: int(p.GetCpus()), MemoryBytes: p.GetMemoryBytes(),
 		Runtimes: p.GetRuntimes(), SandboxLevel: int(p.GetSandboxLevel()), Network: p.GetNetwork(), Addresses: p.GetAddresses(),
 		Role: p.GetRole(), Draining: p.GetDraining(), FeatureLevel: p.GetFeatureLevel(),
-		Labels: p.GetLabels(), Joined: fromMillis(p.GetJoinedUnixMs()),
+		Labels: p.GetLabels(), Versions: p.GetVersions(), Joined: fromMillis(p.GetJoinedUnixMs()),
 	}
 }
 
@@ -114,7 +116,7 @@ func (m *Member) toPB() *clusterpb.Member {
 		Os: m.OS, Arch: m.Arch, Cpus: uint32(m.CPUs), MemoryBytes: m.MemoryBytes,
 		Runtimes: m.Runtimes, SandboxLevel: uint32(m.SandboxLevel), Network: m.Network, Addresses: m.Addresses,
 		Role: m.Role, Draining: m.Draining, FeatureLevel: m.FeatureLevel, JoinedUnixMs: millis(m.Joined),
-		Labels: m.Labels,
+		Labels: m.Labels, Versions: m.Versions,
 	}
 }
 
@@ -216,6 +218,7 @@ func checkMember(m *clusterpb.Member) error {
 	}
 	p.check(m.GetCpus() <= 1<<20, "cpus is %d, at most %d are allowed", m.GetCpus(), 1<<20)
 	p.nodeLabels("labels", m.GetLabels())
+	p.nodeLabels("versions", m.GetVersions())
 	return p.err()
 }
 

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -104,6 +105,18 @@ func (d Detected) Names() (names []string) {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// Versions returns, by runtime, the part of each interpreter's version that native
+// packages depend on: "3.11" for Python 3.11.2, and "20" for Node.js v20.1.0.
+func (d Detected) Versions() map[string]string {
+	versions := map[string]string{}
+	for _, rt := range d.Runtimes {
+		if v := regexp.MustCompile(`^(v|\d+\.)\d+`).FindString(rt.Version); v != "" {
+			versions[rt.Name] = strings.TrimPrefix(v, "v")
+		}
+	}
+	return versions
 }
 
 // Warnings describes the runtimes that are installed but do not work.

@@ -1,26 +1,45 @@
 package archive
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"path"
 	"regexp"
+	"slices"
 	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // IgnoreFile is the name of the top-level file that lists patterns to exclude.
 const IgnoreFile = ".coveyignore"
 
-// alwaysIgnored lists version control data and tool caches. They are excluded unless a
-// later pattern includes them again.
+// alwaysIgnored lists what belongs to the developer's machine. It is excluded unless a
+// later pattern includes it again.
 var alwaysIgnored = []string{
 	".git", ".hg", ".svn", ".DS_Store", "/" + IgnoreFile,
 	"__pycache__", "*.pyc", ".venv/", ".pytest_cache/", ".mypy_cache/", "node_modules/.cache",
+	".ruff_cache/", ".tox/", ".nox/", ".ipynb_checkpoints/", ".coverage", ".next/cache/", ".direnv/", "/.covey/",
+	".idea/", ".vscode/", "*.swp", "*~", ".#*", "._*", "Thumbs.db",
+	".aws-sam/", ".serverless/", ".wrangler/", ".terraform/",
+	".env", ".env.*", ".envrc", ".dev.vars", ".npmrc", ".pypirc", ".netrc", ".git-credentials", ".ssh/", ".aws/",
 }
 
 // pattern is one line of an ignore file.
 type pattern struct {
-	match   *regexp.Regexp // matches paths relative to the root
-	negated bool
-	dirOnly bool
+	match    *regexp.Regexp // matches paths relative to the root
+	baseOnly bool           // match applies to the last element instead
+	negated  bool
+	dirOnly  bool
+}
+
+func (p pattern) applies(name string, isDir bool) bool {
+	if p.baseOnly {
+		name = path.Base(name)
+	}
+	return (isDir || !p.dirOnly) && p.match.MatchString(name)
 }
 
 // patterns is an ordered list in which the last match wins.
@@ -48,9 +67,7 @@ func parsePatterns(lines []string) (patterns, error) {
 		if rest == "" {
 			return nil, fmt.Errorf("%q is not a valid pattern", line)
 		}
-		if !anchored && !strings.Contains(rest, "/") {
-			rest = "**/" + rest
-		}
+		p.baseOnly = !anchored && !strings.Contains(rest, "/")
 		re, err := regexp.Compile(globToRegexp(rest))
 		if err != nil {
 			return nil, fmt.Errorf("%q is not a valid pattern: %w", line, err)
@@ -98,24 +115,43 @@ func globToRegexp(glob string) string {
 	return b.String() + "$"
 }
 
-// ignored reports whether the path itself is excluded. The caller must skip the
-// contents of excluded directories.
-func (ps patterns) ignored(name string, isDir bool) bool {
-	out := false
-	for _, p := range ps {
-		if (isDir || !p.dirOnly) && p.match.MatchString(name) {
-			out = !p.negated
+// match reports whether the patterns select the path itself. If none applies, it returns
+// otherwise.
+func (ps patterns) match(name string, isDir, otherwise bool) bool {
+	for _, p := range slices.Backward(ps) {
+		if p.applies(name, isDir) {
+			return !p.negated
 		}
 	}
-	return out
+	return otherwise
 }
 
-// covers reports whether the patterns match a file or any of its parent directories.
+// covers reports whether the last pattern that matches a file, or any of its parent
+// directories, selects it.
 func (ps patterns) covers(name string) bool {
-	for end, c := range name {
-		if c == '/' && ps.ignored(name[:end], true) {
-			return true
+	for _, p := range slices.Backward(ps) {
+		for at := name; at != "."; at = path.Dir(at) {
+			if p.applies(at, at != name) {
+				return !p.negated
+			}
 		}
 	}
-	return ps.ignored(name, false)
+	return false
+}
+
+// isVirtualEnv recognizes a Python environment, whatever its name.
+func isVirtualEnv(root fs.FS, dir string) bool {
+	_, err := fs.Stat(root, dir+"/pyvenv.cfg")
+	return err == nil
+}
+
+// ReadText returns a text file as UTF-8, or "" if it does not exist. It honors the byte
+// order marks that Windows tools write.
+func ReadText(root fs.FS, name string) (string, error) {
+	text, err := fs.ReadFile(root, name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", err
+	}
+	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+	return string(text), err
 }

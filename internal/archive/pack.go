@@ -51,19 +51,14 @@ func Pack(w io.Writer, root fs.FS, opts Options) error {
 	if err != nil {
 		return err
 	}
-	zw := newWriter(w)
-	for _, e := range files {
-		if err := zw.add(root, e); err != nil {
-			return fmt.Errorf("pack %s: %w", e.Name, err)
-		}
-	}
-	return zw.Close()
+	zw := NewWriter(w)
+	return errors.Join(zw.Add(root, files), zw.Close())
 }
 
 // PackFile writes a zip of one file with the given name.
 func PackFile(w io.Writer, name string, content io.Reader, exec bool) error {
-	zw := newWriter(w)
-	err := zw.write(File{Name: name, Exec: exec}, content)
+	zw := NewWriter(w)
+	err := zw.AddContent(File{Name: name, Exec: exec}, content)
 	if err != nil {
 		return fmt.Errorf("pack %s: %w", name, err)
 	}
@@ -85,7 +80,7 @@ func List(root fs.FS, opts Options) ([]File, error) {
 			return err
 		case name == ".":
 			return nil
-		case ignore.ignored(name, d.IsDir()):
+		case ignore.match(name, d.IsDir(), d.IsDir() && isVirtualEnv(root, name)):
 			if d.IsDir() {
 				return fs.SkipDir
 			}
@@ -120,11 +115,11 @@ func List(root fs.FS, opts Options) ([]File, error) {
 // patterns parses the options and the ignore file.
 func (o Options) patterns(root fs.FS) (ignore, include patterns, err error) {
 	lines := slices.Clone(alwaysIgnored)
-	text, err := fs.ReadFile(root, IgnoreFile)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	text, err := ReadText(root, IgnoreFile)
+	if err != nil {
 		return nil, nil, fmt.Errorf("read %s: %w", IgnoreFile, err)
 	}
-	lines = append(lines, strings.Split(string(text), "\n")...)
+	lines = append(lines, strings.Split(text, "\n")...)
 	if ignore, err = parsePatterns(append(lines, o.Exclude...)); err != nil {
 		return nil, nil, fmt.Errorf("exclude: %w", err)
 	}
@@ -196,34 +191,72 @@ func topLevels(name string) string {
 	return path.Join(parts[:min(len(parts), 2)]...)
 }
 
-// writer writes reproducible zip files.
-type writer struct {
-	*zip.Writer
+// Writer writes a reproducible zip file. It is not safe for concurrent use.
+type Writer struct {
+	zip    *zip.Writer
 	buffer []byte
+	sizes  map[string]int64 // of the entries so far
 }
 
-func newWriter(w io.Writer) *writer {
-	zw := &writer{zip.NewWriter(w), make([]byte, 64<<10)}
-	zw.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, level) })
+// NewWriter returns a Writer, which the caller must close.
+func NewWriter(w io.Writer) *Writer {
+	zw := &Writer{zip.NewWriter(w), make([]byte, 64<<10), map[string]int64{}}
+	compressor, _ := flate.NewWriter(nil, level) // the level is valid
+	zw.zip.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) {
+		compressor.Reset(w)
+		return compressor, nil
+	})
 	return zw
 }
 
+// Close completes the zip file. It does not close the underlying writer.
+func (w *Writer) Close() error { return w.zip.Close() }
+
+// Add writes files and links from root.
+func (w *Writer) Add(root fs.FS, files []File) error {
+	for _, e := range files {
+		if err := w.add(root, e); err != nil {
+			return fmt.Errorf("pack %s: %w", e.Name, err)
+		}
+	}
+	return nil
+}
+
+// Copy adds entries of other archives without recompressing them, unless their names are
+// taken. It fails if the result exceeds the default limits.
+func (w *Writer) Copy(entries []*zip.File) error {
+	for _, e := range entries {
+		if _, taken := w.sizes[e.Name]; taken {
+			continue
+		}
+		w.sizes[e.Name] = int64(e.UncompressedSize64)
+		if err := w.zip.Copy(e); err != nil {
+			return err
+		}
+	}
+	var all []File
+	for name, size := range w.sizes {
+		all = append(all, File{Name: name, Size: size})
+	}
+	return Options{}.check(all)
+}
+
 // add writes one file or link from root.
-func (w *writer) add(root fs.FS, e File) error {
+func (w *Writer) add(root fs.FS, e File) error {
 	if e.Link != "" {
-		return w.write(e, strings.NewReader(e.Link))
+		return w.AddContent(e, strings.NewReader(e.Link))
 	}
 	f, err := root.Open(e.Name)
 	if err != nil {
 		return err
 	}
 	defer f.Close() // read-only
-	return w.write(e, f)
+	return w.AddContent(e, f)
 }
 
-// write adds one entry. It feeds the compressor fixed-size blocks, so that the output
+// AddContent adds one entry. It feeds the compressor fixed-size blocks, so that the output
 // does not depend on read sizes.
-func (w *writer) write(e File, content io.Reader) error {
+func (w *Writer) AddContent(e File, content io.Reader) error {
 	h := &zip.FileHeader{Name: e.Name, Method: zip.Deflate, Modified: epoch}
 	switch {
 	case e.Link != "":
@@ -234,7 +267,8 @@ func (w *writer) write(e File, content io.Reader) error {
 	default:
 		h.SetMode(0o444)
 	}
-	out, err := w.CreateHeader(h)
+	w.sizes[e.Name] = e.Size
+	out, err := w.zip.CreateHeader(h)
 	if err != nil {
 		return err
 	}

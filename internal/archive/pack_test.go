@@ -153,7 +153,7 @@ func TestPatterns(t *testing.T) {
 			t.Errorf("%q: %v", tc.pattern, err)
 			continue
 		}
-		if got := ps.ignored(tc.name, tc.folder); got != tc.want {
+		if got := ps.match(tc.name, tc.folder, false); got != tc.want {
 			t.Errorf("%q on %q: %v", tc.pattern, tc.name, got)
 		}
 	}

@@ -1908,6 +1908,24 @@ paths:
         "403": {$ref: "#/components/responses/Denied"}
         "404": {$ref: "#/components/responses/NotFound"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/platforms:
+    get:
+      operationId: listPlatforms
+      summary: List the platforms that code must be built for
+      tags: [functions]
+      parameters:
+        - $ref: "#/components/parameters/NodeLabel"
+      responses:
+        "200":
+          description: The platforms, the most common first
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Platform"}}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
   /v1/code:
     post:
       operationId: uploadCode
@@ -2219,6 +2237,11 @@ components:
       in: header
       description: AWS4-HMAC-SHA256 with an access key of this cluster. On Lambda's routes only.
   parameters:
+    NodeLabel:
+      name: label
+      in: query
+      description: Counts only the nodes with these labels, each as NAME=VALUE.
+      schema: {type: array, items: {type: string}}
     App:
       name: app
       in: path
@@ -2932,6 +2955,14 @@ components:
         joined: {type: string, format: date-time}
         functions: {type: array, items: {$ref: "#/components/schemas/Load"}}
         error: {type: string}
+    Platform:
+      type: object
+      required: [os, arch, nodes]
+      properties:
+        os: {type: string}
+        arch: {type: string}
+        versions: {type: object, additionalProperties: {type: string}}
+        nodes: {type: integer}
     Placement:
       type: object
       required: [node, name, sandbox, app, function, version, instances, starting, in_flight, queued]

@@ -162,6 +162,7 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.WarmNode{},
 		wire.Function{},
 		wire.Placement{},
+		wire.Platform{},
 		wire.Quota{},
 		wire.Provision{},
 		wire.Rate{},

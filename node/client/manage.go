@@ -72,6 +72,15 @@ func (c *Client) Upload(ctx context.Context, open func() (io.ReadCloser, error),
 	return &out, err
 }
 
+// Platforms lists the platforms of the nodes with the given labels, the most common first.
+func (c *Client) Platforms(ctx context.Context, labels map[string]string) ([]wire.Platform, error) {
+	query := url.Values{}
+	for name, value := range labels {
+		query.Add("label", name+"="+value)
+	}
+	return list[wire.Platform](ctx, c, "/v1/platforms?"+query.Encode())
+}
+
 // Deploy creates a new version of a function.
 func (c *Client) Deploy(ctx context.Context, app, name string, in wire.DeployRequest) (*wire.Deployed, error) {
 	var out wire.Deployed

@@ -142,6 +142,7 @@ func fakeCluster() http.Handler {
 	reply("DELETE /v1/apps/default/functions/hello", 204, nil)
 	reply("POST /v1/apps/default/functions/hello/rollback", 200, wire.Alias{Name: "live", Version: 1, Revision: 4, Updated: when})
 	reply("GET /v1/apps/{app}/triggers", 200, wire.List[wire.Trigger]{})
+	reply("GET /v1/platforms", 200, wire.List[wire.Platform]{})
 	reply("DELETE /v1/apps/default/functions/hello/aliases/canary", 204, nil)
 	reply("GET /v1/tokens", 200, wire.List[wire.Token]{Items: []wire.Token{{ID: "t1", Kind: "api", Scopes: []string{"admin"}, Description: "first"}}})
 	mux.HandleFunc("POST /v1/tokens", func(w http.ResponseWriter, r *http.Request) {

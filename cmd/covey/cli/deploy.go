@@ -67,7 +67,7 @@ warm on. If those instances fail to start, "live" does not move.`,
 	d.warmUp.register(cmd, &sess.printer)
 	cmd.Flags().BoolVar(&d.keepLive, "keep-live", false, "create the version without moving the live alias")
 	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
-	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets for a Go build (default Linux on this machine's architecture)")
+	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")
 	return cmd
 }
 
@@ -109,7 +109,11 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		return fmt.Errorf("build: %w", err)
 	}
 	defer os.RemoveAll(dir)
-	code, err := src.Make(cmd.Context(), build.Options{Platforms: d.platforms, Output: sess.env.Stderr, Dir: dir})
+	nodes, err := c.Platforms(cmd.Context(), spec.NodeSelector)
+	if err != nil {
+		return err
+	}
+	code, err := src.Make(cmd.Context(), build.Options{Nodes: nodes, Platforms: d.platforms, Output: sess.env.Stderr, Dir: dir})
 	if err != nil {
 		return inputError(err)
 	}

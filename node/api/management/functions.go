@@ -63,6 +63,7 @@ func (s *Functions) Routes() []rest.Route {
 		{Method: "PUT", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.putAlias},
 		{Method: "DELETE", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.deleteAlias},
 		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: s.rollback},
+		{Method: "GET", Path: "/v1/platforms", Action: auth.Read, On: rest.OnVisible, Handle: s.listPlatforms},
 		{Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Handle: s.uploadCode},
 	}
 }

@@ -21,6 +21,29 @@ var remedies = map[string]string{
 	"nodejs": "install nodejs (18 or newer) on a node and restart its daemon",
 }
 
+// listPlatforms serves GET /v1/platforms.
+func (s *Functions) listPlatforms(c *rest.Request) error {
+	all, labels := []wire.Platform{}, c.R.URL.Query()["label"]
+	for _, m := range s.Control.View().Members() {
+		if slices.ContainsFunc(labels, func(label string) bool {
+			name, want, _ := strings.Cut(label, "=")
+			value, ok := m.Labels[name]
+			return !ok || value != want
+		}) {
+			continue
+		}
+		i := slices.IndexFunc(all, func(p wire.Platform) bool {
+			return p.OS == m.OS && p.Arch == m.Arch && maps.Equal(p.Versions, m.Versions)
+		})
+		if i < 0 {
+			i, all = len(all), append(all, wire.Platform{OS: m.OS, Arch: m.Arch, Versions: m.Versions})
+		}
+		all[i].Nodes++
+	}
+	slices.SortStableFunc(all, func(a, b wire.Platform) int { return b.Nodes - a.Nodes })
+	return c.Reply(http.StatusOK, wire.List[wire.Platform]{Items: all})
+}
+
 // noNode extends a "no node can run this" refusal with each node's reason. It returns
 // other errors unchanged.
 func (s *Functions) noNode(err error, cfg *clusterpb.VersionConfig) error {

@@ -17,6 +17,17 @@ type Artifact struct {
 	Size   uint64 `json:"size"`
 }
 
+// Platform is a kind of node that code is built for.
+type Platform struct {
+	OS   string `json:"os"`
+	Arch string `json:"arch"`
+	// Versions holds the interpreters' versions by runtime, such as "3.11" for "python" and
+	// "20" for "nodejs".
+	Versions map[string]string `json:"versions,omitempty"`
+	// Nodes is the number of such nodes.
+	Nodes int `json:"nodes"`
+}
+
 // FunctionSpec defines a version. A zero field selects the default.
 type FunctionSpec struct {
 	// Runtime says how the code is hosted; default "go".

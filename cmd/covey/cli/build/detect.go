@@ -64,7 +64,7 @@ func (t *target) detectFile() []choice {
 		return one(manifest.Wasm)
 	case ".py":
 		return one(manifest.Python)
-	case ".js", ".mjs", ".cjs":
+	case ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts":
 		return one(manifest.NodeJS)
 	}
 	switch isELF := t.isELF(name); {
@@ -107,7 +107,7 @@ func (t *target) detectDir() []choice {
 	} else {
 		add(manifest.Python, topmost(".py"))
 	}
-	for _, name := range []string{"package.json", "index.js", "index.mjs", "index.cjs"} {
+	for _, name := range []string{"package.json", "index.js", "index.mjs", "index.cjs", "index.ts", "index.mts"} {
 		if t.has(name) {
 			add(manifest.NodeJS, name)
 			break

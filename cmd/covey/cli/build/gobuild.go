@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 )
 
@@ -30,12 +29,11 @@ func (s *Source) build(ctx context.Context, output io.Writer) error {
 // programs returns a Go function's binaries: the file itself if it is prebuilt, or else
 // one build per platform.
 func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error) {
-	platforms := opts.Platforms
 	switch {
 	case t.kind == zipped:
 		return nil, inputf("%s: the go runtime needs a Go package or a program, not a zip", t.path)
 	case t.kind == single && filepath.Ext(t.path) != ".go":
-		if len(platforms) > 0 {
+		if len(opts.Platforms) > 0 {
 			return nil, inputf("--platform applies only to source code; %s is already built", t.path)
 		}
 		a, err := inspect(t.path)
@@ -43,17 +41,11 @@ func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error)
 			return nil, err
 		}
 		return []Artifact{a}, nil
-	case len(platforms) == 0:
-		platforms = []string{"linux/" + runtime.GOARCH}
 	}
 	var all []Artifact
-	for _, platform := range platforms {
-		goos, goarch, ok := strings.Cut(platform, "/")
-		if !ok || goos == "" || goarch == "" {
-			return nil, inputf("--platform %q is not OS/ARCH", platform)
-		}
-		out := filepath.Join(opts.Dir, goos+"-"+goarch)
-		if err := compile(ctx, t.path, out, goos, goarch); err != nil {
+	for _, p := range opts.targets("") {
+		out := filepath.Join(opts.Dir, p.OS+"-"+p.Arch)
+		if err := compile(ctx, t.path, out, p.OS, p.Arch); err != nil {
 			return nil, err
 		}
 		a, err := inspect(out)

@@ -2,6 +2,7 @@ package build
 
 import (
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
@@ -75,7 +76,7 @@ func (t *target) nodeHandler(given string) (string, error) {
 	if given == "" && t.kind == single {
 		given = strings.TrimSuffix(t.names[0].Name, path.Ext(t.names[0].Name)) + ".handler"
 	}
-	for _, usual := range []string{"index", "worker", "dist/index", "src/index", "src/worker"} {
+	for _, usual := range []string{"index", "worker", "dist/index", "src/index", "src/worker", "handler", "src/handler"} {
 		if given == "" && t.hasModule(usual) {
 			given = usual + ".handler"
 		}
@@ -88,18 +89,13 @@ func (t *target) nodeHandler(given string) (string, error) {
 		return "", inputf("handler %q is not of the form file.export", given)
 	}
 	if !t.hasModule(file) {
-		return "", inputf("handler %q: there is no %s.js, .mjs or .cjs in %s", given, file, t.path)
+		return "", inputf("handler %q: there is no %s.js, .mjs, .cjs or .ts in %s", given, file, t.path)
 	}
 	return given, nil
 }
 
 func (t *target) hasModule(file string) bool {
-	for _, ext := range nodeExtensions {
-		if t.has(path.Clean(file) + ext) {
-			return true
-		}
-	}
-	return false
+	return t.withExtension(path.Clean(file), slices.Concat(nodeExtensions, typeScriptExtensions)) != ""
 }
 
 // lambdaHandler uses the same defaults as the AWS console. A package with a bootstrap

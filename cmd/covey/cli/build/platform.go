@@ -4,21 +4,21 @@ import (
 	"debug/elf"
 	"encoding/binary"
 	"io"
+	"maps"
 	"path"
+	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // platform returns the platform that the packaged files require. A package is tied to
 // one if all its native programs, libraries and extensions target it. Packages with no
 // native code, or with code for several platforms, run anywhere.
 func (t *target) platform() (os, arch string, err error) {
-	native := t.matching(func(f archive.File) bool {
-		ext := path.Ext(f.Name)
-		return f.Link == "" && (f.Exec || f.Name == bootstrap || ext == ".so" || ext == ".node" || strings.Contains(path.Base(f.Name), ".so."))
-	})
-	for _, name := range native {
+	for _, name := range t.matching(mayBeNative) {
 		m, ok := t.elf(name)
 		if !ok {
 			continue
@@ -33,6 +33,43 @@ func (t *target) platform() (os, arch string, err error) {
 		os, arch = "linux", found
 	}
 	return os, arch, nil
+}
+
+// mayBeNative reports whether a file's name or mode suggests native code.
+func mayBeNative(f archive.File) bool {
+	ext := path.Ext(f.Name)
+	return f.Link == "" && (f.Exec || f.Name == bootstrap || ext == ".so" || ext == ".node" || strings.Contains(path.Base(f.Name), ".so."))
+}
+
+// targets returns one platform per architecture to build for, or just the given one. Each
+// has the interpreters of the first nodes that report them.
+func (o Options) targets(arch string) (all []wire.Platform) {
+	names := slices.Clone(o.Platforms)
+	if arch != "" {
+		names = []string{"linux/" + arch}
+	}
+	if len(names) == 0 {
+		for _, p := range o.Nodes {
+			names = append(names, p.OS+"/"+p.Arch)
+		}
+	}
+	if len(names) == 0 {
+		names = []string{"linux/" + runtime.GOARCH}
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		p := wire.Platform{Versions: map[string]string{}}
+		p.OS, p.Arch, _ = strings.Cut(name, "/")
+		for _, exact := range []bool{false, true} {
+			for _, node := range slices.Backward(o.Nodes) {
+				if exact == (node.Arch == p.Arch) {
+					maps.Copy(p.Versions, node.Versions)
+				}
+			}
+		}
+		all = append(all, p)
+	}
+	return all
 }
 
 // isELF reports whether a file is native code for Linux.

@@ -8,8 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // InputError is a mistake in the user's input, as opposed to a build or I/O failure.
@@ -60,8 +62,10 @@ func Load(path string) (*Source, error) {
 // Options control a build. The runtime and the handler come from the manifest, or are
 // detected from the files.
 type Options struct {
-	// Platforms lists the OS/ARCH targets for Go. The default is Linux on this
-	// machine's architecture.
+	// Nodes lists the platforms of the cluster's nodes, the most common first. The default
+	// is Linux on this machine's architecture.
+	Nodes []wire.Platform
+	// Platforms lists OS/ARCH targets to build for instead of the nodes'.
 	Platforms []string
 	// Output receives the build's output. It is required.
 	Output io.Writer
@@ -85,6 +89,11 @@ type Artifact struct {
 // Make builds and packages the function. User errors, other than a failed build, are of
 // type *InputError.
 func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
+	for _, platform := range opts.Platforms {
+		if !regexp.MustCompile(`^\w+/\w+$`).MatchString(platform) {
+			return nil, inputf("--platform %q is not OS/ARCH", platform)
+		}
+	}
 	if err := s.build(ctx, opts.Output); err != nil {
 		return nil, err
 	}
@@ -106,16 +115,18 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		code.Artifacts, err = t.programs(ctx, opts)
 		return code, err
 	}
-	if len(opts.Platforms) > 0 {
-		return nil, inputf("--platform applies only to Go, but the runtime is %s", code.Runtime)
+	if err := t.transpile(code, s.Manifest.Build != ""); err != nil {
+		return nil, err
 	}
-	artifact, err := t.pack(filepath.Join(opts.Dir, "code.zip"))
-	if err != nil {
+	deps := s.dependencies(t, code.Runtime, opts.Output)
+	if len(opts.Platforms) > 0 && len(deps) == 0 {
+		return nil, inputf("--platform applies only to Go and to installed dependencies, but this %s function has none", code.Runtime)
+	}
+	if code.Artifacts, err = t.archives(ctx, deps, opts); err != nil {
 		return nil, err
 	}
 	if code.Runtime == manifest.Wasm {
-		artifact.OS, artifact.Arch = "", ""
+		code.Artifacts[0].OS, code.Artifacts[0].Arch = "", ""
 	}
-	code.Artifacts = []Artifact{artifact}
 	return code, nil
 }

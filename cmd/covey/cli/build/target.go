@@ -4,7 +4,6 @@ import (
 	"archive/zip"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -20,12 +19,15 @@ import (
 // archive or a single file.
 type target struct {
 	path string
+	// dir is path or, for a file, its parent.
+	dir string
+	// generated holds compiler output to package, by name.
+	generated map[string][]byte
 	// files is rooted at the target.
 	files fs.FS
 	// names lists the files to package.
 	names []archive.File
 	kind  kind
-	opts  archive.Options
 	// packErr is why the directory cannot be packaged. It is deferred because Go builds
 	// do not package it.
 	packErr error
@@ -50,10 +52,11 @@ func (s *Source) target() (*target, error) {
 	if err != nil {
 		return nil, inputf("read code: %w", err)
 	}
-	t := &target{path: at, close: func() {}}
+	t := &target{path: at, dir: filepath.Dir(at), generated: map[string][]byte{}, close: func() {}}
 	switch {
 	case info.IsDir():
-		err = t.openDir(s.Manifest)
+		t.dir = at
+		err = t.openDir(s)
 	case filepath.Ext(at) == ".zip":
 		err = t.openZip(info.Size())
 	default:
@@ -70,7 +73,7 @@ func (s *Source) target() (*target, error) {
 	return t, nil
 }
 
-func (t *target) openDir(m *manifest.Manifest) error {
+func (t *target) openDir(s *Source) error {
 	root, err := os.OpenRoot(t.path)
 	if err != nil {
 		return fmt.Errorf("read code: %w", err)
@@ -78,8 +81,11 @@ func (t *target) openDir(m *manifest.Manifest) error {
 	t.close = func() { _ = root.Close() } // read-only
 	t.kind, t.files = directory, root.FS()
 	// Exclude the manifest, so that changing a setting does not change the digest.
-	t.opts = archive.Options{Include: m.Include, Exclude: append([]string{"/" + manifest.FileName}, m.Exclude...)}
-	t.names, err = archive.List(t.files, t.opts)
+	exclude := []string{"/" + manifest.FileName}
+	if s.npmProject(t) != "" {
+		exclude = append(exclude, "/node_modules")
+	}
+	t.names, err = archive.List(t.files, archive.Options{Include: s.Manifest.Include, Exclude: append(exclude, s.Manifest.Exclude...)})
 	t.packErr = t.inputError(err)
 	return nil
 }
@@ -143,46 +149,4 @@ func (t *target) matching(f func(archive.File) bool) []string {
 // topLevel reports whether f is a top-level file with one of the extensions.
 func topLevel(f archive.File, extensions ...string) bool {
 	return !strings.Contains(f.Name, "/") && slices.Contains(extensions, filepath.Ext(f.Name))
-}
-
-// pack writes the archive to upload. An existing zip is used as is, so Lambda packages
-// run unmodified.
-func (t *target) pack(out string) (Artifact, error) {
-	a := Artifact{Path: out}
-	if t.packErr != nil {
-		return a, t.packErr
-	}
-	var err error
-	if a.OS, a.Arch, err = t.platform(); err != nil {
-		return a, err
-	}
-	if len(t.names) == 0 {
-		return a, inputf("%s: there are no files to deploy", t.path)
-	}
-	if t.kind == zipped {
-		a.Path = t.path
-		return a, nil
-	}
-	f, err := os.Create(out)
-	if err != nil {
-		return a, fmt.Errorf("pack code: %w", err)
-	}
-	if t.kind == directory {
-		err = archive.Pack(f, t.files, t.opts)
-	} else {
-		err = t.packOne(f)
-	}
-	if err := errors.Join(err, f.Close()); err != nil {
-		return a, fmt.Errorf("pack %s: %w", t.path, err)
-	}
-	return a, nil
-}
-
-func (t *target) packOne(w io.Writer) error {
-	in, err := os.Open(t.path)
-	if err != nil {
-		return err
-	}
-	defer in.Close() // read-only
-	return archive.PackFile(w, t.names[0].Name, in, t.names[0].Exec)
 }

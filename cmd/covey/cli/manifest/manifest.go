@@ -43,6 +43,7 @@ type Manifest struct {
 
 	Build, Code      string
 	Include, Exclude []string
+	NoInstall        bool
 
 	// Domains take effect through RouteDomains.
 	Domains []string

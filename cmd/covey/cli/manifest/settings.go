@@ -48,6 +48,7 @@ func (m *Manifest) Settings() setting.List {
 			Name: "code", Value: &m.Code, NoFlag: true, Validate: checkPath, Help: "file or subdirectory to deploy instead of the whole directory",
 			Keywords: setting.Schema{"not": setting.Schema{"pattern": `^/|(^|/)\.\.(/|$)`}},
 		},
+		{Name: "noInstall", Value: &m.NoInstall, Help: "package the directory as it is, without installing from requirements.txt, pyproject.toml or package.json"},
 		{Name: "include", Value: &m.Include, NoFlag: true, Help: "files to package, as .gitignore patterns (default all)"},
 		{Name: "exclude", Value: &m.Exclude, NoFlag: true, Help: "files to leave out, in addition to those in .coveyignore"},
 		{

@@ -1,0 +1,166 @@
+package build
+
+import (
+	"archive/zip"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// makeFor builds a directory for some nodes, and returns the code and the messages.
+func makeFor(t *testing.T, dir string, nodes ...wire.Platform) (*Code, string) {
+	t.Helper()
+	s, err := Load(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var output strings.Builder
+	code, err := s.Make(t.Context(), Options{Nodes: nodes, Dir: t.TempDir(), Output: &output})
+	if err != nil {
+		t.Fatalf("%v\n%s", err, &output)
+	}
+	return code, output.String()
+}
+
+func unzip(t *testing.T, a Artifact) fs.FS {
+	t.Helper()
+	zr, err := zip.OpenReader(a.Path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = zr.Close() })
+	return zr
+}
+
+func save(t *testing.T, dir, name, content string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// writeWheel writes a native package whose module holds its version and tag.
+func writeWheel(t *testing.T, dir, version, tag string) {
+	t.Helper()
+	info := "quail-" + version + ".dist-info/"
+	var wheel strings.Builder
+	if err := archive.Pack(&wheel, os.DirFS(tree(t, map[string]string{
+		"quail/__init__.py": version + " " + tag, "quail/fast.so": amd64, info + "RECORD": "",
+		info + "METADATA": "Metadata-Version: 2.1\nName: quail\nVersion: " + version + "\n",
+		info + "WHEEL":    "Wheel-Version: 1.0\nRoot-Is-Purelib: false\nTag: " + tag + "\n",
+	})), archive.Options{}); err != nil {
+		t.Fatal(err)
+	}
+	save(t, dir, "quail-"+version+"-"+tag+".whl", wheel.String())
+}
+
+func TestIntegrationPythonPackagesFitTheNodes(t *testing.T) {
+	testenv.Program(t, "/usr/bin/python3", "-c", "import pip")
+	wheels := t.TempDir()
+	tags := []string{"cp310-cp310-manylinux2014_x86_64", "cp313-cp313-manylinux_2_28_aarch64", "cp311-cp311-manylinux2014_x86_64"}
+	for _, tag := range tags {
+		writeWheel(t, wheels, "1.0", tag)
+		writeWheel(t, wheels, "2.0", tag)
+	}
+	nodes := []wire.Platform{
+		{OS: "linux", Arch: "amd64", Versions: map[string]string{"python": "3.10"}},
+		{OS: "linux", Arch: "arm64", Versions: map[string]string{"python": "3.13"}},
+	}
+	for tool, path := range map[string]string{"pip": "/usr/bin", "uv": testenv.Dependency(t, "uv") + "/bin:/usr/bin"} {
+		t.Run(tool, func(t *testing.T) {
+			t.Setenv("PATH", path)
+			t.Setenv("XDG_CACHE_HOME", t.TempDir())
+			dir := tree(t, map[string]string{
+				"main.py": "", "requirements.txt": "--no-index\n--find-links " + wheels + "\n-r pins.txt\n", "vendor/quail/__init__.py": "stale",
+			})
+			for _, step := range []struct {
+				version  string
+				nodes    int
+				installs bool
+			}{{"1.0", 2, true}, {"1.0", 2, false}, {"2.0", 1, true}} {
+				save(t, dir, "pins.txt", "quail=="+step.version)
+				code, output := makeFor(t, dir, nodes[:step.nodes]...)
+				if len(code.Artifacts) != step.nodes || (output != "") != step.installs {
+					t.Fatalf("%+v: got %+v\n%s", step, code, output)
+				}
+				for i, a := range code.Artifacts {
+					if got, err := fs.ReadFile(unzip(t, a), "vendor/quail/__init__.py"); string(got) != step.version+" "+tags[i] || a.Arch != nodes[i].Arch {
+						t.Errorf("%+v: %s has %q, %v", step, a.Arch, got, err)
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestPythonProjectFormats(t *testing.T) {
+	t.Parallel()
+	const lock = "[[package]]\nname = 'a'\nversion = '1'\n[[package]]\nname = 'b-c'\nversion = '1'\n"
+	for want, files := range map[string]map[string]string{
+		"[a==1 --hash=x b] [c<2]":          {"requirements.txt": "\ufeffa==1 \\\r\n--hash=x # why\r\ncovey>=1\n-r r/base.txt", "r/base.txt": "b\n-c max.txt", "r/max.txt": "c<2"},
+		"[a] []":                           {"requirements.txt": "\xff\xfea\x00\r\x00\n\x00"},
+		"[./lib] []":                       {"requirements.txt": "-e ./lib", "lib/setup.py": ""},
+		"[a B_c==2] [a==1]":                {"pyproject.toml": "[project]\ndependencies = ['a', 'B_c==2']", "uv.lock": lock},
+		"[a>=0.2.1,==0.2.* b==1.0 c>1] []": {"pyproject.toml": "[tool.poetry.dependencies]\npython = '^3'\na = '^0.2.1'\nb = '1.0'\nc = '>1'"},
+	} {
+		got, err := readPythonProject(tree(t, files))
+		if p, ok := got.(*pythonProject); !ok || fmt.Sprint(p.requirements, p.constraints) != want {
+			t.Errorf("got %+v, %v; want %s", got, err, want)
+		}
+	}
+	if _, err := readPythonProject(tree(t, map[string]string{"requirements.txt": "-r requirements.txt"})); err == nil {
+		t.Error("a circular include was accepted")
+	}
+}
+
+func TestIntegrationTypeScriptRunsWithItsPackages(t *testing.T) {
+	testenv.Program(t, "npm")
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	t.Setenv("npm_config_offline", "true")
+	root := tree(t, map[string]string{
+		"bird/package.json":            `{"name": "bird", "version": "1.0.0"}`,
+		"f/package.json":               `{"dependencies": {"bird": "file:../bird"}, "devDependencies": {"absent": "1"}, "scripts": {"prepare": "false"}}`,
+		"f/node_modules/bird/index.js": "stale",
+		"f/src/index.js":               "stale",
+		"f/src/index.ts":               "import {name} from 'bird'; import {loud} from './loud'; console.log(await loud(name), typeof __dirname)",
+		"f/src/loud.ts":                "export const loud = (s: string) => s.toUpperCase()",
+	})
+	for _, name := range []string{"quail", "owl"} {
+		save(t, root, "bird/index.js", "exports.name = '"+name+"'")
+		code, _ := makeFor(t, filepath.Join(root, "f"))
+		dir := t.TempDir()
+		copied := os.CopyFS(dir, unzip(t, code.Artifacts[0]))
+		out, err := exec.CommandContext(t.Context(), "node", dir+"/src/index.mjs").CombinedOutput()
+		if string(out) != strings.ToUpper(name)+" string\n" || exists(dir+"/src/index.js") || code.Handler != "src/index.handler" {
+			t.Errorf("%+v: %s, %v", code, out, errors.Join(copied, err))
+		}
+	}
+	if exists(root + "/f/package-lock.json") {
+		t.Error("npm wrote to the function's directory")
+	}
+}
+
+func TestDevelopersFilesAreLeftOutAndSecretsAreNamed(t *testing.T) {
+	t.Parallel()
+	code, output := makeFor(t, tree(t, map[string]string{
+		"covey.yaml": "include: ['*', d, '!d/k.pem']", ".coveyignore": "\ufeffnotes\r\n!.env.shared\r\n",
+		"main.py": "", "notes": "", ".env": "", ".env.local": "", ".env.shared": "", "py3/pyvenv.cfg": "", "py3/lib/x.py": "", ".idea/x": "",
+		"d/k.pem": "", "d/ca.pem": "-----BEGIN CERTIFICATE-----\nMII", "d/account.json": `"-----BEGIN PRIVATE KEY-----\nMII"`,
+	}))
+	if got := listZip(t, code.Artifacts[0].Path); !slices.Equal(got, []string{".env.shared", "d/account.json", "d/ca.pem", "main.py"}) {
+		t.Errorf("packed %q", got)
+	}
+	if !strings.Contains(output, "d/account.json looks like a secret") || !strings.Contains(output, ".env is not packaged") || strings.Contains(output, "ca.pem") {
+		t.Errorf("output: %s", output)
+	}
+}

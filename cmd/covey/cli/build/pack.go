@@ -1,0 +1,197 @@
+package build
+
+import (
+	"archive/zip"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// dependencies says where a language's packages are declared, and where they go.
+type dependencies struct{ language, project, into string }
+
+// project returns the directory that has one of the files: the code's, or else the
+// manifest's. It returns "" if neither does, or if nothing is to be installed.
+func (s *Source) project(t *target, files ...string) string {
+	for _, dir := range []string{t.dir, s.Dir} {
+		for _, name := range files {
+			if t.kind == directory && !s.Manifest.NoInstall && exists(filepath.Join(dir, name)) {
+				return dir
+			}
+		}
+	}
+	return ""
+}
+
+// npmProject returns the directory whose package.json replaces the developer's
+// node_modules, or "". A build command may have changed that directory, so it is then kept.
+func (s *Source) npmProject(t *target) string {
+	dir := s.project(t, "package.json")
+	if dir == "" || s.Manifest.Build != "" && exists(filepath.Join(t.dir, "node_modules")) {
+		return ""
+	}
+	if file, err := readPackageJSON(dir); err == nil && len(file.Dependencies)+len(file.Optional)+len(file.Dev) == 0 {
+		return ""
+	}
+	return dir
+}
+
+// dependencies lists what to install for a runtime.
+func (s *Source) dependencies(t *target, runtime string, output io.Writer) (all []dependencies) {
+	if dir := s.npmProject(t); dir != "" && runtime != manifest.Python && runtime != manifest.Wasm {
+		all = append(all, dependencies{manifest.NodeJS, dir, "node_modules/"})
+	}
+	dir := s.project(t, "requirements.txt", "pyproject.toml")
+	if dir == "" || runtime == manifest.NodeJS || runtime == manifest.Wasm {
+		return all
+	}
+	for _, f := range t.names {
+		top, _, ok := strings.Cut(f.Name, ".dist-info/")
+		if ok && (s.Manifest.Build != "" || !strings.Contains(top, "/")) {
+			sayf(output, "warning: the directory already has Python packages (%s), so Covey installs none", top)
+			return all
+		}
+	}
+	if runtime == manifest.Lambda {
+		return append(all, dependencies{manifest.Python, dir, ""})
+	}
+	return append(all, dependencies{manifest.Python, dir, "vendor/"})
+}
+
+// archives packages the target: once if it runs anywhere, or else once per platform. An
+// existing zip is used as it is, so Lambda packages run unmodified.
+func (t *target) archives(ctx context.Context, deps []dependencies, opts Options) (all []Artifact, err error) {
+	switch {
+	case t.packErr != nil:
+		return nil, t.packErr
+	case len(t.names)+len(t.generated) == 0:
+		return nil, inputf("%s: there are no files to deploy", t.path)
+	}
+	t.warnAboutSecrets(opts.Output)
+	own := Artifact{Path: t.path}
+	if own.OS, own.Arch, err = t.platform(); err != nil || t.kind == zipped {
+		return []Artifact{own}, err
+	}
+	for _, d := range deps {
+		warnAboutVersions(opts, d.language)
+	}
+	for _, p := range opts.targets(own.Arch) {
+		a := Artifact{Path: filepath.Join(opts.Dir, p.Arch+".zip"), OS: own.OS, Arch: own.Arch}
+		native, err := t.pack(ctx, a.Path, deps, p, opts.Output)
+		if err != nil {
+			return nil, err
+		}
+		if native && a.Arch == "" {
+			a.OS, a.Arch = p.OS, p.Arch
+		}
+		if all = append(all, a); !native {
+			break
+		}
+	}
+	return all, nil
+}
+
+// pack writes the archive for one platform, and reports whether its dependencies have
+// native code.
+func (t *target) pack(ctx context.Context, out string, deps []dependencies, p wire.Platform, output io.Writer) (native bool, err error) {
+	own := slices.Clone(t.names)
+	var installed []*zip.File
+	for _, d := range deps {
+		dir, err := Install(ctx, d.project, d.language, p, output)
+		if err != nil {
+			return false, err
+		} else if dir == "" {
+			continue
+		}
+		zr, err := zip.OpenReader(dir + ".zip")
+		if err != nil {
+			return false, fmt.Errorf("read the build cache: %w; delete %s", err, filepath.Dir(dir))
+		}
+		defer zr.Close() // read-only
+		files, packages := &target{files: os.DirFS(dir)}, map[string]bool{}
+		for _, f := range zr.File {
+			native = native || mayBeNative(archive.File{Name: f.Name, Exec: f.Mode()&0o111 != 0}) && files.isELF(f.Name)
+			packages[packageOf(f.Name)] = true
+			f.Name = d.into + f.Name
+		}
+		installed = append(installed, zr.File...)
+		own = slices.DeleteFunc(own, func(f archive.File) bool { // stale copies
+			rest, ok := strings.CutPrefix(f.Name, d.into)
+			return ok && d.into != "" && packages[packageOf(rest)]
+		})
+	}
+	f, err := os.Create(out)
+	if err != nil {
+		return false, fmt.Errorf("pack code: %w", err)
+	}
+	w := archive.NewWriter(f)
+	for _, name := range slices.Sorted(maps.Keys(t.generated)) {
+		err = cmp.Or(err, w.AddContent(archive.File{Name: name}, bytes.NewReader(t.generated[name])))
+	}
+	if err := errors.Join(err, w.Add(t.files, own), w.Copy(installed), w.Close(), f.Close()); err != nil {
+		return false, fmt.Errorf("pack %s: %w", t.path, err)
+	}
+	return native, nil
+}
+
+// packageOf returns the first element of a path, without a version.
+func packageOf(name string) string {
+	if end := strings.IndexAny(name, "/-"); end > 0 {
+		name = name[:end]
+	}
+	return strings.ToLower(name)
+}
+
+// warnAboutVersions warns if one package must serve several versions of an interpreter.
+func warnAboutVersions(opts Options, language string) {
+	for _, chosen := range opts.targets("") {
+		for _, p := range opts.Nodes {
+			if v := p.Versions[language]; p.Arch == chosen.Arch && v != "" && v != chosen.Versions[language] {
+				sayf(opts.Output, "warning: dependencies are installed for %s %s, but some nodes have %s, where native code may fail; choose nodes with --node-selector",
+					language, chosen.Versions[language], v)
+			}
+		}
+	}
+}
+
+// maxKeyFile is the size up to which a file is searched for a private key.
+const maxKeyFile = 16 << 10
+
+// warnAboutSecrets names the files that look like credentials. It skips dependencies,
+// which often contain test keys.
+func (t *target) warnAboutSecrets(output io.Writer) {
+	if _, err := fs.Stat(t.files, ".env"); err == nil && t.kind == directory && !t.has(".env") {
+		sayf(output, "note: .env is not packaged; --env-file sets variables from a file")
+	}
+	name := regexp.MustCompile(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|(credentials|secrets?)(\.(json|ya?ml|toml|txt|csv))?|kubeconfig|\.env\..*|.*\.(env|key|p12|pfx|jks|tfstate|tfvars|token))$`)
+	key := regexp.MustCompile(`PRIVATE KEY-----(\s|\\n)+[\w+/]|\bAKIA[A-Z2-7]{16}\b`)
+	vendored := regexp.MustCompile(`(^|/)(node_modules|vendor|site-packages|botocore)/`)
+	found := t.matching(func(f archive.File) bool {
+		if vendored.MatchString(f.Name) {
+			return false
+		}
+		var text []byte
+		if f.Size > 0 && f.Size <= maxKeyFile {
+			text, _ = fs.ReadFile(t.files, f.Name) // packing reports the error
+		}
+		return name.MatchString(path.Base(f.Name)) || (bytes.Contains(text, []byte("KEY--")) || bytes.Contains(text, []byte("AKIA"))) && key.Match(text)
+	})
+	for _, name := range found[:min(len(found), 10)] {
+		sayf(output, "warning: %s looks like a secret and is packaged; list it in .coveyignore to leave it out", name)
+	}
+}

@@ -1,0 +1,103 @@
+package build
+
+import (
+	"fmt"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	esbuild "github.com/evanw/esbuild/pkg/api"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/archive"
+)
+
+// typeScriptExtensions lists the extensions of TypeScript entry points in lookup order.
+var typeScriptExtensions = []string{".ts", ".mts", ".cts", ".tsx"}
+
+// commonJSGlobals defines in an ES module what bundled CommonJS code expects.
+const commonJSGlobals = `import {createRequire as __coveyRequire} from "node:module"; const require = __coveyRequire(import.meta.url);` +
+	` const __coveyFile = decodeURIComponent(new URL(import.meta.url).pathname), __coveyDir = require("node:path").dirname(__coveyFile);`
+
+// transpile compiles an entry point that Node.js cannot load as it is: TypeScript, or a
+// module that relies on a bundler, as those written for Cloudflare Workers do.
+func (t *target) transpile(code *Code, built bool) error {
+	if t.kind == zipped {
+		return nil
+	}
+	if m := regexp.MustCompile(`^(?:node|tsx|ts-node) +(\S+\.[mc]?tsx?)( .*|$)`).FindStringSubmatch(code.Handler); m != nil {
+		out, err := t.bundle(path.Clean(m[1]))
+		code.Handler = "node --enable-source-maps " + out + m[2]
+		return err
+	}
+	stem, ok := nodeFile(code.Handler)
+	if stem = path.Clean(stem); !ok || code.Runtime != manifest.NodeJS && code.Runtime != manifest.Lambda {
+		return nil
+	}
+	entry, script := t.withExtension(stem, typeScriptExtensions), t.withExtension(stem, nodeExtensions)
+	if entry == "" || built && script != "" {
+		entry = script
+		file, err := readPackageJSON(t.dir)
+		if err != nil || path.Ext(entry) != ".js" || file.Type != "commonjs" {
+			return err
+		}
+		if text, err := archive.ReadText(t.files, entry); err != nil || !regexp.MustCompile(`(?m)^export\s`).MatchString(text) {
+			return err
+		}
+	}
+	_, err := t.bundle(entry)
+	return err
+}
+
+// withExtension returns the first packaged file named stem plus one of the extensions, or "".
+func (t *target) withExtension(stem string, extensions []string) string {
+	for _, ext := range extensions {
+		if t.has(stem + ext) {
+			return stem + ext
+		}
+	}
+	return ""
+}
+
+// bundle compiles entry and the project's files that it imports into one module next to it,
+// and returns its name. Packages stay in node_modules, where their native code and data
+// files work. Types are not checked.
+func (t *target) bundle(entry string) (string, error) {
+	file, err := readPackageJSON(t.dir)
+	if err != nil {
+		return "", err
+	}
+	dir, err := filepath.Abs(t.dir)
+	if err != nil {
+		return "", err
+	}
+	stem := strings.TrimSuffix(entry, path.Ext(entry))
+	opts := esbuild.BuildOptions{
+		AbsWorkingDir: dir, EntryPoints: []string{"./" + entry}, Outfile: stem + ".cjs", Format: esbuild.FormatCommonJS,
+		Bundle: true, Packages: esbuild.PackagesExternal, Platform: esbuild.PlatformNode, Target: esbuild.ES2022,
+		Sourcemap: esbuild.SourceMapLinked, SourcesContent: esbuild.SourcesContentExclude,
+		LogOverride: map[string]esbuild.LogLevel{"empty-import-meta": esbuild.LogLevelError},
+	}
+	result := esbuild.Build(opts)
+	// Top-level await and import.meta are errors in CommonJS.
+	if ext := path.Ext(entry); len(result.Errors) > 0 || ext == ".mts" || ext == ".js" || file.Type == "module" && ext != ".cts" {
+		opts.Outfile, opts.Format, opts.Banner = stem+".mjs", esbuild.FormatESModule, map[string]string{"js": commonJSGlobals}
+		opts.Define = map[string]string{"__dirname": "__coveyDir", "__filename": "__coveyFile"}
+		result = esbuild.Build(opts)
+	}
+	if len(result.Errors) > 0 {
+		messages := esbuild.FormatMessages(result.Errors, esbuild.FormatMessagesOptions{})
+		return "", fmt.Errorf("compile %s:\n%s", entry, strings.TrimSpace(strings.Join(messages, "")))
+	}
+	// Output of an earlier compilation would be loaded instead.
+	t.names = slices.DeleteFunc(t.names, func(f archive.File) bool {
+		ext, ok := strings.CutPrefix(strings.TrimSuffix(f.Name, ".map"), stem)
+		return ok && slices.Contains(nodeExtensions, ext)
+	})
+	for _, out := range result.OutputFiles {
+		t.generated[path.Join(path.Dir(entry), filepath.Base(out.Path))] = out.Contents
+	}
+	return opts.Outfile, nil
+}
