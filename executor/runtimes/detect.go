@@ -336,7 +336,7 @@ func Sources() []Source {
 			Command: nodejs.Command, Probe: nodejs.Probe,
 		},
 		{Name: "exec", Native: true, Arguments: []string{"covey", "runtime", "exec"}},
-		{Name: "http", Native: true, Arguments: []string{"covey", "runtime", "http"}},
+		{Name: "http", Prepares: true, Native: true, Arguments: []string{"covey", "runtime", "http"}},
 		{Name: "lambda", Prepares: true, Native: true, Arguments: []string{"covey", "runtime", "lambda"}},
 		{Name: "plugin", Native: true, Arguments: []string{"covey", "runtime", "plugin"}},
 		{Name: "wasm", Prepares: true, Compiles: true, Arguments: []string{"covey", "runtime", "wasm"}},

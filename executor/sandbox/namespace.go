@@ -90,6 +90,9 @@ func hostLayout(runDir string, links [][2]string) rootLayout {
 		[2]string{"/proc/self/fd", "/dev/fd"}, [2]string{"/proc/self/fd/0", "/dev/stdin"},
 		[2]string{"/proc/self/fd/1", "/dev/stdout"}, [2]string{"/proc/self/fd/2", "/dev/stderr"},
 		[2]string{"/proc/self/fd/2", "/dev/console"}, [2]string{"/proc/self/mounts", "/etc/mtab"})
+	if !slices.Contains(l.dirs, "/var/tmp") { // unless the data directory is there
+		l.links = append(l.links, [2]string{"/tmp", "/var/tmp"})
+	}
 	return l
 }
 

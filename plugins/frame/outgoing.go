@@ -4,8 +4,10 @@ package frame
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"syscall"
 	"time"
 )
 
@@ -200,9 +202,11 @@ func (s *Session) unregister(c *call) bool {
 	return true
 }
 
-// classify adds ErrNotStarted to err if the call was not fully written.
+// classify adds ErrNotStarted to err if the call was not fully written or read.
 func (s *Session) classify(err error, end uint64) error {
-	if !s.w.Sent(end) {
+	// Unlike TCP, a Unix socket is reset only if the peer closed it with data unread.
+	unread := errors.Is(err, syscall.ECONNRESET) && s.conn.LocalAddr().Network() == "unix" && s.w.isLast(end)
+	if unread || !s.w.Sent(end) {
 		return notStarted(err)
 	}
 	return fmt.Errorf("wait for reply: %w", err)

@@ -136,6 +136,13 @@ func (w *Writer) Sent(end uint64) bool {
 	return w.flushed >= end
 }
 
+// isLast reports whether no frame follows the offset end.
+func (w *Writer) isLast(end uint64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.accepted == end
+}
+
 // Fail makes all later writes fail with err.
 func (w *Writer) Fail(err error) {
 	w.mu.Lock()

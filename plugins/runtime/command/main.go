@@ -38,7 +38,10 @@ func Main() {
 
 // load binds the process to a function. During preparation it only validates the handler.
 func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
-	var err error
+	err := usePackages(s)
+	if err != nil {
+		return nil, err
+	}
 	if h.program, err = find(s.Code, s.Handler, s.Env.Get("PATH")); err != nil {
 		return nil, err
 	}

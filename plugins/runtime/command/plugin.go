@@ -48,6 +48,9 @@ func readSetup(conn *os.File) (*frame.Setup, error) {
 
 // execPlugin returns only if it fails.
 func execPlugin(setup *frame.Setup) error {
+	if err := usePackages(setup); err != nil {
+		return err
+	}
 	program, err := find(setup.Code, setup.Handler, setup.Env.Get("PATH"))
 	if err != nil {
 		return err

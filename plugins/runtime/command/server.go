@@ -59,6 +59,12 @@ func ServerMain() {
 // load starts the server and waits until it accepts requests. It returns no handler,
 // because the node sends its calls to the server.
 func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
+	if setup.Preparing {
+		return nil, compilePython(ctx, setup)
+	}
+	if err := usePackages(setup); err != nil {
+		return nil, err
+	}
 	port, err := choosePort(setup)
 	if err != nil {
 		return nil, fmt.Errorf("choose a port: %w", err)
@@ -108,17 +114,11 @@ func setServerEnv(setup *covey.Setup, port string) {
 		envPort:                        port,
 		"FUNCTIONS_CUSTOMHANDLER_PORT": port, // Azure Functions
 		"PYTHONUNBUFFERED":             "1",
-		"PYTHONPATH":                   setup.Code + ":" + filepath.Join(setup.Code, "vendor"),
 		// The JVM cannot see the instance's limit, and would exceed it before it collects garbage.
 		"JAVA_TOOL_OPTIONS": fmt.Sprintf("-XX:MaxRAM=%d -XX:MaxRAMPercentage=50", setup.Memory),
 	} {
 		if setup.Env.Get(name) == "" {
 			setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
-		}
-	}
-	for i, v := range setup.Env {
-		if v.Name == "PATH" { // start scripts also need the programs that package managers install
-			setup.Env[i].Value = fmt.Sprintf("%[1]s/bin:%[1]s/vendor/bin:%[1]s/node_modules/.bin:%s", setup.Code, v.Value)
 		}
 	}
 }

@@ -5,7 +5,6 @@ package covey
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
@@ -101,5 +100,8 @@ func (r *runtime) initFailed(err error) error {
 	// If this is lost, the node still sees the process exit.
 	_ = r.session.Send(frame.ErrorReply, nil, failure.AppendTo(nil))
 	r.session.Flush()
-	return fmt.Errorf("initialise: %w", err)
+	return errReported
 }
+
+// errReported ends a process whose error the node has already logged.
+var errReported = errors.New("initialisation failed")

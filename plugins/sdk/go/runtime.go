@@ -79,7 +79,9 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 	}
 	r := &runtime{run: run, started: time.Now()}
 	if err := r.serve(&o); err != nil {
-		fmt.Fprintln(os.Stderr, "covey:", err)
+		if !errors.Is(err, errReported) {
+			fmt.Fprintln(os.Stderr, "covey:", err)
+		}
 		os.Exit(1)
 	}
 	os.Exit(0)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // typeScriptExtensions lists the extensions of TypeScript entry points in lookup order.
@@ -23,7 +24,7 @@ const commonJSGlobals = `import {createRequire as __coveyRequire} from "node:mod
 
 // transpile compiles an entry point that Node.js cannot load as it is: TypeScript, or a
 // module that relies on a bundler, as those written for Cloudflare Workers do.
-func (t *target) transpile(code *Code, built bool) error {
+func (t *target) transpile(code *Code, built bool, nodes []wire.Platform) error {
 	if t.kind == zipped {
 		return nil
 	}
@@ -40,10 +41,12 @@ func (t *target) transpile(code *Code, built bool) error {
 	if entry == "" || built && script != "" {
 		entry = script
 		file, err := readPackageJSON(t.dir)
-		if err != nil || path.Ext(entry) != ".js" || file.Type != "commonjs" {
+		// Since 20.19, Node.js recognizes a module by its syntax unless the type says otherwise.
+		detected := file.Type == "" && !slices.ContainsFunc(nodes, func(p wire.Platform) bool { return strings.HasPrefix(p.Versions[manifest.NodeJS], "1") })
+		if err != nil || path.Ext(entry) != ".js" || file.Type == "module" || detected {
 			return err
 		}
-		if text, err := archive.ReadText(t.files, entry); err != nil || !regexp.MustCompile(`(?m)^export\s`).MatchString(text) {
+		if text, err := archive.ReadText(t.files, entry); err != nil || !regexp.MustCompile(`(?m)(^|[;}] ?)export(\s+(default|const|let|var|async|function)\b|\s*\{)`).MatchString(text) {
 			return err
 		}
 	}

@@ -311,6 +311,7 @@ async function loadModule(root, name) {
     if (isFile(file + '.cjs')) return require(file + '.cjs');
     return require(require.resolve(name, { paths: [root, path.dirname(file)] }));
   } catch (error) {
+    if (error?.code === 'ERR_REQUIRE_ASYNC_MODULE' && isFile(file + '.js')) return import(pathToFileURL(file + '.js'));
     if (error instanceof SyntaxError) {
       const fault = new Fault('UserCodeSyntaxError', `SyntaxError: ${error.message}`);
       fault.stack = error.stack;
@@ -337,7 +338,7 @@ function typeOf(directory) {
     const file = path.join(directory, 'package.json');
     if (isFile(file)) {
       try {
-        return JSON.parse(fs.readFileSync(file, 'utf8')).type || 'commonjs';
+        return JSON.parse(fs.readFileSync(file, 'utf8').trim()).type || 'commonjs';
       } catch {
         return 'commonjs';
       }
@@ -541,8 +542,7 @@ async function main() {
   try {
     found = await load(root, handler);
   } catch (error) {
-    console.error(error);
-    await new Connection(address).report('/init/error', error);
+    await new Connection(address).report('/init/error', error); // The node logs it.
     process.exit(1);
   }
   // Let unhandled rejections from loading the module surface.

@@ -12,6 +12,7 @@ import json
 import logging
 import marshal
 import os
+import site
 import socket
 import sys
 import threading
@@ -224,7 +225,7 @@ def set_up_logging():
 
 
 def log_error(error):
-    """Logs a call or initialisation error, as AWS's client does."""
+    """Logs a call's error, as AWS's client does."""
     text = "%s: %s" % (error["errorType"], error["errorMessage"])
     if error["stackTrace"]:
         text += "\n" + "".join(error["stackTrace"]).rstrip("\n")
@@ -440,6 +441,15 @@ def run_official(handler):
     sys.exit(0)
 
 
+def read_pth_files(directories):
+    """Treats the package and its layers like site-packages."""
+    for directory in filter(os.path.isdir, directories):
+        for name in sorted(n for n in os.listdir(directory) if n.endswith(".pth")):
+            with open(os.path.join(directory, name), "rb") as file:
+                if file.read(4096).isascii():  # PyTorch gives models the same extension.
+                    site.addpackage(directory, name, None)
+
+
 def main():
     if sys.argv[1:2] == ["--prepare"]:
         prepare(sys.argv[2], sys.argv[3])
@@ -449,6 +459,7 @@ def main():
     cache = os.environ.pop("_COVEY_LAMBDA_PYTHON_CACHE", "")
     if cache and os.path.isdir(cache):
         use_cache(cache, root)
+    read_pth_files([root] + os.environ.get("PYTHONPATH", "").split(":"))
     handler = os.environ["_HANDLER"]
     address = os.environ["AWS_LAMBDA_RUNTIME_API"]
     count = int(os.environ.get("AWS_LAMBDA_MAX_CONCURRENCY", "1"))
@@ -458,9 +469,7 @@ def main():
     try:
         function = load(handler)
     except Exception as error:
-        described = describe(error)
-        log_error(described)
-        Connection(address).report("/init/error", described)
+        Connection(address).report("/init/error", describe(error))  # The node logs it.
         sys.exit(1)
     if count == 1:
         serve(function, address, True)

@@ -93,6 +93,10 @@ class Call {
 		if (this.finished || this.streaming) {
 			return;
 		}
+		if (value?.[Symbol.toStringTag] === 'Response') { // instanceof would load fetch.
+			require('./worker.js').respond(value, this.context).then((body) => this.respond(body), (err) => this.fail(err, kinds.unhandled));
+			return;
+		}
 		if (isStream(value)) {
 			this.streaming = true;
 			this.stream(value);

@@ -29,7 +29,10 @@ async function loadHandler(code, handler) {
 	const name = handler || defaultHandler;
 	const { file, keys } = find(code, name);
 	process.argv[1] = file;
-	const exports = isModule(file, code) ? await importModule(file, code) : require(file);
+	if (fs.existsSync(`${file}.map`)) {
+		process.setSourceMapsEnabled(true);
+	}
+	const { exports } = await loadModule(file, code);
 	const named = keys.reduce((v, key) => v?.[key], exports);
 	// A Workers module may be a proxy on which every name is a function, so test for it first.
 	const worker = named ?? exports?.default;
@@ -42,6 +45,20 @@ async function loadHandler(code, handler) {
 		throw new CoveyError('HandlerNotFound', `${path.basename(file)} exports no function "${keys.join('.')}"; it exports ${names}`);
 	}
 	return value;
+}
+
+// loadModule wraps the exports, which may have a method named "then".
+async function loadModule(file, code) {
+	try {
+		if (!isModule(file, code)) {
+			return { exports: require(file) };
+		}
+	} catch (err) {
+		if (err?.code !== 'ERR_REQUIRE_ASYNC_MODULE') { // a module by its syntax, with top-level await
+			throw err;
+		}
+	}
+	return { exports: await importModule(file, code) };
 }
 
 async function importModule(file, code) {
@@ -84,7 +101,7 @@ function isModule(file, code) {
 	for (let dir = path.dirname(file); ; dir = path.dirname(dir)) {
 		const description = path.join(dir, 'package.json');
 		if (fs.existsSync(description)) {
-			return JSON.parse(fs.readFileSync(description, 'utf8')).type === 'module';
+			return JSON.parse(fs.readFileSync(description, 'utf8').trim()).type === 'module'; // trim drops a BOM
 		}
 		if (dir === code || dir === path.dirname(dir)) {
 			return false;

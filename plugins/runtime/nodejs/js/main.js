@@ -47,7 +47,7 @@ function main() {
 		},
 	});
 	const output = new Output(dataPlane, socket);
-	const runtime = new Runtime(output, { exit: (status) => process.exit(status) });
+	const runtime = new Runtime(output, { exit: (status) => process.exit(status), chdir: process.chdir });
 	const receive = (n, buffer) => {
 		try {
 			runtime.session.push(buffer, n);

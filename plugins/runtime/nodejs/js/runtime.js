@@ -98,7 +98,9 @@ class Runtime {
 			if (setup.preparing && setup.cache !== '') {
 				noteImport(setup.code, setup.cache);
 			}
+			this.#hooks.chdir?.(setup.code); // not for the warm-up, which may finish later
 			this.handler = await load(setup.code, setup.handler);
+			await new Promise(setImmediate); // A rejection left by the module fails the start.
 		} catch (err) {
 			this.#initFailed(err);
 			return;

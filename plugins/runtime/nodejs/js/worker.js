@@ -77,4 +77,4 @@ async function respond(response, context) {
 	})();
 }
 
-module.exports = { handlerFor };
+module.exports = { handlerFor, respond };

@@ -13,12 +13,24 @@ from . import wire
 from .call import encode_chunk, event
 
 
+def import_loop():
+    """Return the event loop that the function may have bound clients to while it was imported."""
+    try:
+        return asyncio.get_event_loop()
+    except RuntimeError:  # asyncio.run leaves none.
+        return None
+
+
+def _usable(loop):
+    return loop if loop and not loop.is_closed() and not loop.is_running() else asyncio.new_event_loop()
+
+
 class Tasks:
     """Runs calls of an async function on the main thread."""
 
     def __init__(self, instance):
         self._instance = instance
-        self._loop = asyncio.new_event_loop()
+        self._loop = _usable(instance.import_loop)
         self._thread = get_ident()
         self._tasks = set()
         asyncio.set_event_loop(self._loop)
@@ -137,8 +149,8 @@ class AsyncStream:
 class BackgroundLoop:
     """An event loop on its own thread, for plain handlers that return an awaitable."""
 
-    def __init__(self):
-        self._loop = asyncio.new_event_loop()
+    def __init__(self, loop):
+        self._loop = _usable(loop)
         start_new_thread(self._loop.run_forever, ())
 
     def run(self, call, output, began):

@@ -1,5 +1,6 @@
 """Converts between exceptions and protocol failures."""
 
+import importlib
 import os
 import traceback
 
@@ -7,7 +8,7 @@ from covey import Conflict, Error, NotFound, NotStarted
 
 from . import wire
 
-_OURS = os.path.dirname(os.path.abspath(__file__))
+_OURS = (os.path.dirname(os.path.abspath(__file__)), importlib.__file__, "<frozen importlib")
 # Platform errors that have their own exception class.
 _PLATFORM_ERRORS = {"Conflict": Conflict, "NotFound": NotFound}
 

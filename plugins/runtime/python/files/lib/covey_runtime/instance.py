@@ -35,6 +35,7 @@ class Instance:
         self.setup = None
         self.handler = None
         self.raw = False
+        self.import_loop = None
         self.loop = None
         """The event loop of an async function. It does its own reading."""
         self.start_task = None
@@ -336,7 +337,7 @@ class Instance:
         """Return the event loop for handlers that turn out to be async when they are called."""
         with self._watch_lock:
             if self._background is None:
-                self._background = aio.BackgroundLoop()
+                self._background = aio.BackgroundLoop(self.import_loop)
             return self._background
 
     def usage(self):

@@ -36,6 +36,7 @@ def prepare_process(setup):
 def load(setup):
     """Import the function's module and return its handler."""
     module_name, function = split_handler(setup.handler or DEFAULT_HANDLER)
+    _extend_path(setup.code, module_name)
     module = importlib.import_module(module_name)
     try:
         handler = getattr(module, function)
@@ -45,6 +46,28 @@ def load(setup):
     if not callable(handler):
         raise Error("HandlerNotFound", f"{module_name}.{function} is not a function")
     return handler
+
+
+def _extend_path(code, module_name):
+    """Make imports and relative paths work as they do when Python runs in the code directory."""
+    os.chdir(code)
+    own = [d for d in sys.path if (d + "/").startswith(code + "/")]
+    given = [os.path.abspath(d) for d in os.environ.get("PYTHONPATH", "").split(":") if d]
+    sys.path[1:1] = given
+    if len(own) > 1:  # Child processes need the packages too.
+        os.environ["PYTHONPATH"] = ":".join(given + own)
+    # A script imports its siblings, and a project in src imports itself by name.
+    for parts in (module_name.split(".")[:-1], ["src"]):
+        if parts and os.path.isdir(os.path.join(*parts)):
+            sys.path.append(os.path.join(code, *parts))
+    for directory in own:
+        for name in sorted(n for n in os.listdir(directory) if n.endswith(".pth")):
+            with open(os.path.join(directory, name), "rb") as file:
+                if file.read(4096).isascii():  # PyTorch gives models the same extension.
+                    importlib.import_module("site").addpackage(directory, name, None)
+    for name in os.listdir(code):  # A preloaded module must not hide one of the function's.
+        if name.endswith(".py") and name not in ("__main__.py", "covey.py"):
+            sys.modules.pop(name[:-3], None)
 
 
 def split_handler(handler):

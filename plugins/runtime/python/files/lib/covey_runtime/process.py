@@ -21,6 +21,8 @@ def main():
         os._exit(2)
     preload.load()
     # Import these after preload, which must be the first to import asyncio.
+    import asyncio
+
     import covey
 
     from . import aio, failure, loader  # noqa: F401
@@ -35,6 +37,7 @@ def main():
     root.addHandler(covey.LogHandler())
     root.setLevel(logging.INFO)
     preload.warm_up()
+    asyncio.set_event_loop(asyncio.new_event_loop())
     instance = Instance(sock)
     covey._host._node = Node(instance)
     # Preloaded objects are permanent, so exclude them from future collections.
@@ -71,9 +74,7 @@ def _open():
 
 def _initialise(instance, setup, began):
     """Load the function, send READY and return the serve loop."""
-    from covey._log import write_line
-
-    from . import aio, failure, loader
+    from . import aio, loader
 
     if setup.preparing:
         gc.enable()
@@ -83,6 +84,7 @@ def _initialise(instance, setup, began):
     try:
         loader.prepare_process(setup)
         handler = loader.load(setup)
+        instance.import_loop = aio.import_loop()
         tasks = aio.Tasks(instance) if loader.is_async(handler) else None
     except SystemExit:
         raise
@@ -91,7 +93,6 @@ def _initialise(instance, setup, began):
             instance.init_failed(exc)
         except OSError:
             pass
-        write_line(logging.ERROR, "initialise: " + failure.trace(exc))
         instance.shut_down(1)
     gc.freeze()
     gc.enable()

@@ -1,0 +1,68 @@
+package command
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/plugins/frame"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+)
+
+//go:embed sitecustomize.py
+var siteCustomize string
+
+// usePackages lets a program find the modules and commands that were installed with it.
+func usePackages(setup *covey.Setup) error {
+	set := func(name, value string) {
+		setup.Env = slices.DeleteFunc(setup.Env, func(a frame.Attribute) bool { return a.Name == name })
+		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: strings.Trim(value, ":")})
+	}
+	for _, dir := range []string{"node_modules/.bin", "vendor/bin", "bin"} {
+		if dir = filepath.Join(setup.Code, dir); exists(dir) {
+			set("PATH", dir+":"+setup.Env.Get("PATH"))
+		}
+	}
+	if !usesPython(setup) {
+		return nil
+	}
+	dir, err := os.MkdirTemp("", ".python-")
+	if err != nil {
+		return err
+	}
+	set("PYTHONPATH", strings.Join([]string{setup.Env.Get("PYTHONPATH"), setup.Code, filepath.Join(setup.Code, "vendor"), dir}, ":"))
+	return os.WriteFile(filepath.Join(dir, "sitecustomize.py"), fmt.Appendf(nil, "%s\nconfigure(%q, %q)\n", siteCustomize, setup.Code, setup.Cache), 0o644)
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// usesPython reports whether the code has Python modules near its root.
+func usesPython(setup *covey.Setup) bool {
+	return slices.ContainsFunc([]string{"*.py", "*/*.py", "vendor/*.dist-info", "vendor/*/*.py"}, func(pattern string) bool {
+		found, _ := filepath.Glob(filepath.Join(setup.Code, pattern)) // the pattern is valid
+		return len(found) > 0
+	})
+}
+
+// compilePython fills the cache with the bytecode of the code's modules.
+func compilePython(ctx context.Context, setup *covey.Setup) error {
+	if !usesPython(setup) {
+		return nil
+	}
+	const script = "import compileall, py_compile, sys; sys.pycache_prefix = sys.argv[2]; " +
+		"compileall.compile_dir(sys.argv[1], quiet=2, invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH)"
+	err := exec.CommandContext(ctx, "python3", "-I", "-S", "-B", "-c", script, setup.Code, setup.Cache).Run()
+	if errors.Is(err, exec.ErrNotFound) {
+		return nil
+	}
+	return err
+}

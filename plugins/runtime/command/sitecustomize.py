@@ -1,0 +1,19 @@
+"""Python imports this module when a function's program starts. The runtime calls configure."""
+
+import site
+from importlib.machinery import SourceFileLoader
+
+
+def configure(code, cache):
+    """Read the code's bytecode from the cache, and the .pth files of its packages."""
+    read = SourceFileLoader.get_data
+
+    # sys.pycache_prefix would also hide the bytecode of the standard library.
+    def get_data(self, path):
+        if isinstance(path, str) and path.startswith(code + "/") and "/__pycache__/" in path:
+            path = cache + path.replace("/__pycache__/", "/")
+        return read(self, path)
+
+    if cache:
+        SourceFileLoader.get_data = get_data
+    site.addsitedir(code + "/vendor")
