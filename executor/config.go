@@ -128,6 +128,8 @@ func (c *Config) Validate() error {
 type Key struct {
 	App, Function string
 	Version       uint64
+	// check keeps the pool of each start check apart from the one that serves calls.
+	check uint64
 }
 
 // String returns the key as "app/function:version".

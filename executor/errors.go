@@ -2,6 +2,7 @@ package executor
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/internal/setting"
@@ -71,6 +72,36 @@ type StartError struct {
 // Error names the version and the reason.
 func (e *StartError) Error() string {
 	return fmt.Sprintf("start instance of %s: %s", e.Key, e.Reason)
+}
+
+// Explain returns the reason and the instance's output. It omits a reason that the output
+// repeats, as a stack trace does.
+func (e *StartError) Explain() string {
+	log := strings.TrimRight(e.Log, "\n")
+	if log == "" {
+		return e.Reason
+	}
+	if merged, ok := mergeReason(log, e.Reason); ok {
+		return "it printed:\n" + merged
+	}
+	return e.Reason + "; it printed:\n" + log
+}
+
+// mergeReason reports whether text repeats a reason of the form "Type: message". If so, it
+// returns text with the further lines of the reason that it lacks.
+func mergeReason(text, reason string) (string, bool) {
+	lines := strings.SplitN(reason, "\n", 32)
+	_, message, _ := strings.Cut(lines[0], ": ")
+	message, _, _ = strings.Cut(strings.TrimPrefix(message, "Error: "), " (") // Python adds a syntax error's position
+	if message == "" || !strings.Contains(text, ": "+message) {
+		return "", false
+	}
+	for _, line := range lines[1:] {
+		if !strings.Contains(text, line) {
+			text = strings.TrimRight(text, "\n") + "\n" + line
+		}
+	}
+	return text, true
 }
 
 // Unwrap returns the cause and plugins.ErrNotStarted.

@@ -114,7 +114,7 @@ func (e *Executor) pruneMemoryWaiters(now time.Time) {
 // reordered. Only Run's goroutine calls it.
 func (e *Executor) announce() {
 	for key, p := range *e.pools.Load() {
-		warm := p.ready.Load() > 0
+		warm := p.ready.Load() > 0 && key.check == 0
 		if warm == p.warm {
 			continue
 		}

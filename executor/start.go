@@ -107,18 +107,27 @@ func (in *instance) startFailed(err error) error {
 	// valid UTF-8.
 	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.tail(), Err: err}
 	if _, died := errors.AsType[*plugins.ExitError](err); died && in.exit != nil {
-		cause.Reason = in.exit.Error() + " before it was ready"
+		if cause.Reason = in.exit.Error(); !in.exit.OOM {
+			cause.Reason += " before it was ready"
+		}
 		cause.Err = &plugins.ExitError{Cause: in.exit}
+	}
+	message := "start failed: " + cause.Reason
+	if initErr, ok := errors.AsType[*plugins.InitError](err); ok {
+		cause.Reason = strings.ToValidUTF8(initErr.Type+": "+initErr.Message, "\uFFFD")
+		stack := strings.ToValidUTF8(initErr.Stack, "\uFFFD")
+		merged, _ := mergeReason(stack, cause.Reason)
+		merged = cmp.Or(merged, strings.TrimSpace(cause.Reason+"\n"+stack))
+		message = "start failed: " + merged
+		if _, printed := mergeReason(cause.Log, cause.Reason); !printed && stack != "" {
+			cause.Log += merged
+		}
 	}
 	p.mu.Lock()
 	p.failing.fail(time.Now(), in.requestedAt, cause.Reason)
 	failures, until := p.failing.failures, p.failing.until
 	p.mu.Unlock()
 	p.m.starts.WithLabelValues("failed").Inc()
-	message := "start failed: " + cause.Reason
-	if initErr, ok := errors.AsType[*plugins.InitError](err); ok && initErr.Stack != "" {
-		message += "\n" + initErr.Stack
-	}
 	in.log.platform(message)
 	event := p.e.log.Debug()
 	if failures == 1 || failures == freeFailures {

@@ -171,7 +171,10 @@ func blobFromStatus(err error) error {
 type codeStore struct{ store *blob.Store }
 
 // uploads adapts the blob store to the API's code uploads.
-type uploads struct{ store *quota.Quotas }
+type uploads struct {
+	store *quota.Quotas
+	code  codeStore
+}
 
 var _ management.Code = uploads{}
 
@@ -179,6 +182,11 @@ var _ management.Code = uploads{}
 func (u uploads) Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error) {
 	d, size, err := u.store.PutCode(ctx, app, r)
 	return d.String(), size, err
+}
+
+// Open implements management.Code.
+func (u uploads) Open(ctx context.Context, digest string) (io.ReadSeekCloser, error) {
+	return u.code.open(ctx, digest)
 }
 
 // open opens the code with the given digest, for the executor.

@@ -404,7 +404,7 @@ func (n *Node) openBlobs(context.Context) error {
 func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
 	cfg.Listener = n.listener
-	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.quotas}, n.path, operations{n}
+	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.quotas, codeStore{n.blobs}}, n.path, operations{n}
 	cfg.AccessKeys, cfg.Async = accessKeys{n}, n.async
 	cfg.Events, cfg.Publisher, cfg.Notifier = n.events, n.services.publisher, n.notifier
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout

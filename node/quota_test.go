@@ -152,7 +152,7 @@ func TestAppDeploysOnlyItsOwnCode(t *testing.T) {
 		return up
 	}
 	deploy := func(c *client.Client, app string, up *wire.Upload) error {
-		_, err := c.Deploy(ctx, app, "f", wire.DeployRequest{FunctionSpec: wire.FunctionSpec{
+		_, err := c.Deploy(ctx, app, "f", wire.DeployRequest{NoCheck: true, FunctionSpec: wire.FunctionSpec{
 			Artifacts: []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: 1}},
 		}})
 		return err

@@ -34,7 +34,7 @@ func successor(t *testing.T, cl *client.Client, v *wire.Version, env map[string]
 	t.Helper()
 	spec := v.Spec
 	spec.Env = env
-	next, err := cl.Deploy(t.Context(), v.App, v.Function, wire.DeployRequest{FunctionSpec: spec, KeepLive: true})
+	next, err := cl.Deploy(t.Context(), v.App, v.Function, wire.DeployRequest{FunctionSpec: spec, KeepLive: true, NoCheck: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -925,8 +925,10 @@ type Deploy struct {
 	KeepLive bool `protobuf:"varint,4,opt,name=keep_live,json=keepLive,proto3" json:"keep_live,omitempty"`
 	// Expected latest version; 0 skips the check.
 	ExpectedVersion uint64 `protobuf:"varint,5,opt,name=expected_version,json=expectedVersion,proto3" json:"expected_version,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Expected revision of the "live" alias; 0 skips the check.
+	ExpectedLiveRevision uint64 `protobuf:"varint,100,opt,name=expected_live_revision,json=expectedLiveRevision,proto3" json:"expected_live_revision,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Deploy) Reset() {
@@ -990,6 +992,13 @@ func (x *Deploy) GetKeepLive() bool {
 func (x *Deploy) GetExpectedVersion() uint64 {
 	if x != nil {
 		return x.ExpectedVersion
+	}
+	return 0
+}
+
+func (x *Deploy) GetExpectedLiveRevision() uint64 {
+	if x != nil {
+		return x.ExpectedLiveRevision
 	}
 	return 0
 }
@@ -2586,13 +2595,14 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x04role\x18\x02 \x01(\x0e2\x16.covey.cluster.v1.RoleR\x04role\"9\n" +
 	"\vSetDraining\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
-	"\bdraining\x18\x02 \x01(\bR\bdraining\"\xaf\x01\n" +
+	"\bdraining\x18\x02 \x01(\bR\bdraining\"\xe5\x01\n" +
 	"\x06Deploy\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x127\n" +
 	"\x06config\x18\x03 \x01(\v2\x1f.covey.cluster.v1.VersionConfigR\x06config\x12\x1b\n" +
 	"\tkeep_live\x18\x04 \x01(\bR\bkeepLive\x12)\n" +
-	"\x10expected_version\x18\x05 \x01(\x04R\x0fexpectedVersion\"[\n" +
+	"\x10expected_version\x18\x05 \x01(\x04R\x0fexpectedVersion\x124\n" +
+	"\x16expected_live_revision\x18d \x01(\x04R\x14expectedLiveRevision\"[\n" +
 	"\x0eDeleteFunction\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +

@@ -55,6 +55,16 @@ func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refu
 	return nil
 }
 
+// Preview returns the version that a deploy would add to v, or its refusal.
+func (v *View) Preview(op *clusterpb.Deploy) (*Version, error) {
+	next, res := *v, new(clusterpb.Result)
+	if res.Refusal = (txn{&next}).deploy(op, res); res.Refusal != nil {
+		return nil, Refused(res)
+	}
+	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
+	return newVersion(key, &clusterpb.Version{Number: res.GetVersion(), Config: op.GetConfig()}), nil
+}
+
 // functionToDeploy returns a mutable copy of the function and reports whether it is
 // new. A reused name continues its old version numbering.
 func (d txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
@@ -74,6 +84,9 @@ func (d txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f *
 	if want := op.GetExpectedVersion(); want != 0 && want != uint64(f.LastVersion) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
 			"%s is at version %d, not %d: someone else deployed", f.Key(), f.LastVersion, want)
+	}
+	if want := op.GetExpectedLiveRevision(); want != 0 && (fresh || want != f.Alias(Live).Revision) {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "the live version of %s changed during the update; try again", f.Key())
 	}
 	limits := d.limits(f.App)
 	count := 0

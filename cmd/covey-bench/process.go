@@ -215,7 +215,7 @@ func (c *nodes) deploy(ctx context.Context, name, program string, spec wire.Func
 		return err
 	}
 	spec.Artifacts = []wire.Artifact{{Digest: up.Digest, Size: uint64(up.Size)}}
-	_, err = c.client.Deploy(ctx, "default", name, wire.DeployRequest{FunctionSpec: spec})
+	_, err = c.client.Deploy(ctx, "default", name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true})
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"io/fs"
 	"iter"
 	"net"
 	"net/http"
@@ -91,6 +92,12 @@ func (n *fakeNode) Put(_ context.Context, _ string, r io.Reader) (string, int64,
 	n.uploaded = raw
 	return "sha256:" + strings.Repeat("ab", 32), int64(len(raw)), err
 }
+
+func (n *fakeNode) Open(context.Context, string) (io.ReadSeekCloser, error) {
+	return nil, fs.ErrNotExist
+}
+
+func (n *fakeNode) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
 
 func (n *fakeNode) Drain(_ context.Context, id state.NodeID, on bool) error {
 	n.drained[id] = on

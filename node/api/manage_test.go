@@ -327,9 +327,9 @@ func TestUnknownPathsAndMethods(t *testing.T) {
 	n := newFakeNode(t)
 	s := newServer(t, n)
 	refused(t, do(s, "GET", "/v2/functions", n.reader, ""), 404, wire.CodeNotFound)
-	w := do(s, "PATCH", echoPath, n.reader, "")
+	w := do(s, "POST", echoPath, n.reader, "")
 	refused(t, w, 405, wire.CodeMethod)
-	if w.Header().Get("Allow") != "GET, PUT, DELETE" {
+	if w.Header().Get("Allow") != "GET, PUT, PATCH, DELETE" {
 		t.Errorf("Allow is %q", w.Header().Get("Allow"))
 	}
 }

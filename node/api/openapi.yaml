@@ -980,6 +980,41 @@ paths:
         "403": {$ref: "#/components/responses/Denied"}
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
+        "422":
+          description: The version failed to start (check_failed), or no node can run it (no_node). Nothing changed.
+          content:
+            application/problem+json:
+              schema: {$ref: "#/components/schemas/Problem"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    patch:
+      operationId: updateFunction
+      summary: Deploy the live version's code with changed settings
+      tags: [functions]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Name"
+        - $ref: "#/components/parameters/RequestId"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/UpdateRequest"}
+      responses:
+        "201":
+          description: The new version
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Deployed"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "422":
+          description: The version failed to start (check_failed), or no node can run it (no_node). Nothing changed.
+          content:
+            application/problem+json:
+              schema: {$ref: "#/components/schemas/Problem"}
         "503": {$ref: "#/components/responses/Unavailable"}
     get:
       operationId: describeFunction
@@ -1073,6 +1108,25 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/apps/{app}/functions/{name}/versions/{version}/code:
+    get:
+      operationId: downloadCode
+      summary: Download a version's code
+      tags: [versions]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Name"
+        - $ref: "#/components/parameters/VersionNumber"
+        - $ref: "#/components/parameters/Arch"
+      responses:
+        "200":
+          description: A zip or, for the runtime go, an executable
+          content:
+            application/octet-stream:
+              schema: {}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
   /v1/apps/{app}/functions/{name}/versions/{version}/warm:
     post:
       operationId: warmVersion
@@ -2237,6 +2291,11 @@ components:
       in: header
       description: AWS4-HMAC-SHA256 with an access key of this cluster. On Lambda's routes only.
   parameters:
+    Arch:
+      name: arch
+      in: query
+      description: Selects one of several artifacts. The default is the first.
+      schema: {type: string}
     NodeLabel:
       name: label
       in: query
@@ -2777,6 +2836,21 @@ components:
         aliases: {type: array, items: {type: string}}
         spec: {$ref: "#/components/schemas/FunctionSpec"}
         warnings: {type: array, items: {type: string}}
+        changes: {type: array, items: {$ref: "#/components/schemas/Change"}}
+    Change:
+      type: object
+      required: [setting]
+      properties:
+        setting: {type: string}
+        from: {type: string}
+        to: {type: string}
+    UpdateRequest:
+      type: object
+      required: [settings]
+      properties:
+        settings: {type: object, description: A JSON merge patch (RFC 7396) of the live version's FunctionSpec.}
+        keep_live: {type: boolean}
+        no_check: {type: boolean}
     DeployRequest:
       type: object
       properties:
@@ -2803,6 +2877,7 @@ components:
         description: {type: string}
         artifacts: {type: array, items: {$ref: "#/components/schemas/Artifact"}}
         keep_live: {type: boolean}
+        no_check: {type: boolean}
     DrainRequest:
       type: object
       properties:

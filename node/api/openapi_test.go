@@ -154,6 +154,8 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.DeployRequest{},
 		wire.Version{},
 		wire.Deployed{},
+		wire.Change{},
+		wire.UpdateRequest{},
 		wire.Alias{},
 		wire.AliasChange{},
 		wire.RollbackRequest{},

@@ -88,6 +88,18 @@ func (c *Client) Deploy(ctx context.Context, app, name string, in wire.DeployReq
 	return &out, c.fetch(ctx, http.MethodPut, functionPath(app, name), in, &out, true)
 }
 
+// Update creates a version with the live version's code and changed settings.
+func (c *Client) Update(ctx context.Context, app, name string, in wire.UpdateRequest) (*wire.Deployed, error) {
+	var out wire.Deployed
+	// At worst, a retry creates an identical version.
+	return &out, c.fetch(ctx, http.MethodPatch, functionPath(app, name), in, &out, true)
+}
+
+// Download writes a version's code to w. An empty arch selects its first artifact.
+func (c *Client) Download(ctx context.Context, v *wire.Version, arch string, w io.Writer) error {
+	return c.copyTo(ctx, w, functionPath(v.App, v.Function, "versions", strconv.FormatUint(v.Number, 10), "code")+"?arch="+url.QueryEscape(arch))
+}
+
 // list fetches the items of a list route.
 func list[T any](ctx context.Context, c *Client, path string) ([]T, error) {
 	var out wire.List[T]

@@ -143,13 +143,18 @@ func lines[T any](ctx context.Context, c *Client, path string, limit int) iter.S
 
 // Backup writes a backup of the cluster to w: state and code at one index.
 func (c *Client) Backup(ctx context.Context, w io.Writer) error {
-	req := &request{method: http.MethodGet, path: "/v1/backup", id: newID(), idempotent: true}
+	return c.copyTo(ctx, w, "/v1/backup")
+}
+
+// copyTo writes the body of a GET to w.
+func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) error {
+	req := &request{method: http.MethodGet, path: path, id: newID(), idempotent: true}
 	return c.do(ctx, req, func(resp *http.Response) error {
 		if resp.StatusCode/100 != 2 {
 			return readProblem(resp, resp.Request.URL.Host)
 		}
 		if _, err := io.Copy(w, resp.Body); err != nil {
-			return &callerError{err: fmt.Errorf("copy backup: %w", err)}
+			return &callerError{err: fmt.Errorf("download: %w", err)}
 		}
 		return nil
 	})

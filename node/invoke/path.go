@@ -247,7 +247,7 @@ func (r *run) callerError(ctx context.Context, err error) error {
 	crash, crashing := errors.AsType[*executor.CrashLoopError](err)
 	switch {
 	case notUp:
-		return &plugins.StartError{Function: r.target.name, Reason: withLog(start.Reason, start.Log)}
+		return &plugins.StartError{Function: r.target.name, Reason: start.Explain()}
 	case crashing:
 		return &plugins.StartError{Function: r.target.name, Reason: crash.Error()}
 	case errors.Is(err, plugins.ErrTimeout), !r.abandoned(ctx):
@@ -257,14 +257,6 @@ func (r *run) callerError(ctx context.Context, err error) error {
 	default:
 		return fmt.Errorf("%w after %v: %w", plugins.ErrTimeout, time.Since(r.start).Round(time.Millisecond), err)
 	}
-}
-
-// withLog appends the instance's output, which usually explains the failure.
-func withLog(reason, log string) string {
-	if log == "" {
-		return reason
-	}
-	return reason + "; it printed:\n" + log
 }
 
 // record builds the invocation's record for `covey explain`.

@@ -85,24 +85,30 @@ func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target 
 // SpecOn combines a version's configuration with a node's share. It reports false if
 // the node may not or cannot run the version.
 func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.Spec, bool) {
-	member := view.Member(node)
 	share, assigned := view.Share(ver.Key, node)
-	if member == nil || !assigned || !member.Eligible(ver.Config) {
+	spec, able := BaseSpec(view, node, ver)
+	if !assigned || !able {
 		return executor.Spec{}, false
 	}
-	artifact := member.Artifact(ver.Config)
-	if artifact == nil {
-		return executor.Spec{}, false
-	}
-	c := ver.Config
 	reserved := reservedFor(view, ver)
 	if reserved {
 		entered := view.Reservation(ver.Key.FunctionKey()).Place(node).Share
 		if entered == 0 {
 			return executor.Spec{}, false
 		}
-		share = capped(share, entered, c)
+		share = capped(share, entered, ver.Config)
 	}
+	spec.Queue, spec.Max, spec.Min, spec.Reserved = share.Queue, share.Max, share.Provisioned, reserved
+	return spec, true
+}
+
+// BaseSpec is SpecOn without the node's share, so ver need not be in the view.
+func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor.Spec, bool) {
+	member, c := view.Member(node), ver.Config
+	if member == nil || !member.Eligible(c) {
+		return executor.Spec{}, false
+	}
+	artifact := member.Artifact(c)
 	return executor.Spec{
 		Key:          KeyOf(ver.Key),
 		Runtime:      c.GetRuntime(),
@@ -113,10 +119,6 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 		IdleTTL:      time.Duration(c.GetIdleTtlMs()) * time.Millisecond,
 		StartTimeout: time.Duration(c.GetStartTimeoutMs()) * time.Millisecond,
 		Concurrency:  int(c.GetConcurrency()),
-		Queue:        share.Queue,
-		Max:          share.Max,
-		Min:          share.Provisioned,
-		Reserved:     reserved,
 		Env:          c.GetEnv(),
 		Network:      view.NetworkPolicy(ver.Key.App, c),
 		MinLevel:     sandbox.Level(c.GetMinSandbox()),

@@ -604,6 +604,128 @@ func (x *ExplainReply) GetRecord() []byte {
 	return nil
 }
 
+type CheckStartRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Function string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	Version  uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// An encoded VersionConfig.
+	Config        []byte `protobuf:"bytes,4,opt,name=config,proto3" json:"config,omitempty"`
+	WaitForMemory bool   `protobuf:"varint,5,opt,name=wait_for_memory,json=waitForMemory,proto3" json:"wait_for_memory,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckStartRequest) Reset() {
+	*x = CheckStartRequest{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckStartRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckStartRequest) ProtoMessage() {}
+
+func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckStartRequest.ProtoReflect.Descriptor instead.
+func (*CheckStartRequest) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CheckStartRequest) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *CheckStartRequest) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *CheckStartRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *CheckStartRequest) GetConfig() []byte {
+	if x != nil {
+		return x.Config
+	}
+	return nil
+}
+
+func (x *CheckStartRequest) GetWaitForMemory() bool {
+	if x != nil {
+		return x.WaitForMemory
+	}
+	return false
+}
+
+type CheckStartReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the instance did not start; empty if it did.
+	Failure       string `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckStartReply) Reset() {
+	*x = CheckStartReply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckStartReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckStartReply) ProtoMessage() {}
+
+func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckStartReply.ProtoReflect.Descriptor instead.
+func (*CheckStartReply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CheckStartReply) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 type WarmRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -617,7 +739,7 @@ type WarmRequest struct {
 
 func (x *WarmRequest) Reset() {
 	*x = WarmRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -629,7 +751,7 @@ func (x *WarmRequest) String() string {
 func (*WarmRequest) ProtoMessage() {}
 
 func (x *WarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -642,7 +764,7 @@ func (x *WarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmRequest.ProtoReflect.Descriptor instead.
 func (*WarmRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{7}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WarmRequest) GetApp() string {
@@ -689,7 +811,7 @@ type WarmReply struct {
 
 func (x *WarmReply) Reset() {
 	*x = WarmReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +823,7 @@ func (x *WarmReply) String() string {
 func (*WarmReply) ProtoMessage() {}
 
 func (x *WarmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +836,7 @@ func (x *WarmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmReply.ProtoReflect.Descriptor instead.
 func (*WarmReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{8}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WarmReply) GetWanted() int64 {
@@ -760,7 +882,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +894,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +907,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 type DiagnoseRequest struct {
@@ -796,7 +918,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +930,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +943,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 type DiagnoseReply struct {
@@ -834,7 +956,7 @@ type DiagnoseReply struct {
 
 func (x *DiagnoseReply) Reset() {
 	*x = DiagnoseReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -846,7 +968,7 @@ func (x *DiagnoseReply) String() string {
 func (*DiagnoseReply) ProtoMessage() {}
 
 func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -859,7 +981,7 @@ func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseReply.ProtoReflect.Descriptor instead.
 func (*DiagnoseReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DiagnoseReply) GetFindings() []byte {
@@ -877,7 +999,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -889,7 +1011,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -902,7 +1024,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 type PingReply struct {
@@ -915,7 +1037,7 @@ type PingReply struct {
 
 func (x *PingReply) Reset() {
 	*x = PingReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -927,7 +1049,7 @@ func (x *PingReply) String() string {
 func (*PingReply) ProtoMessage() {}
 
 func (x *PingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -940,7 +1062,7 @@ func (x *PingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingReply.ProtoReflect.Descriptor instead.
 func (*PingReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PingReply) GetSettled() []*SettledShare {
@@ -962,7 +1084,7 @@ type SettledShare struct {
 
 func (x *SettledShare) Reset() {
 	*x = SettledShare{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1096,7 @@ func (x *SettledShare) String() string {
 func (*SettledShare) ProtoMessage() {}
 
 func (x *SettledShare) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1109,7 @@ func (x *SettledShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledShare.ProtoReflect.Descriptor instead.
 func (*SettledShare) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SettledShare) GetApp() string {
@@ -1030,7 +1152,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1164,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1177,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StatusReply) GetInstances() int64 {
@@ -1144,7 +1266,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1278,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1291,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *InstanceStatus) GetApp() string {
@@ -1240,7 +1362,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1374,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1387,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TrafficRequest) GetSince() uint64 {
@@ -1303,7 +1425,7 @@ type TrafficReply struct {
 
 func (x *TrafficReply) Reset() {
 	*x = TrafficReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1437,7 @@ func (x *TrafficReply) String() string {
 func (*TrafficReply) ProtoMessage() {}
 
 func (x *TrafficReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1450,7 @@ func (x *TrafficReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficReply.ProtoReflect.Descriptor instead.
 func (*TrafficReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TrafficReply) GetBoot() uint64 {
@@ -1418,7 +1540,7 @@ type VersionTraffic struct {
 
 func (x *VersionTraffic) Reset() {
 	*x = VersionTraffic{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1552,7 @@ func (x *VersionTraffic) String() string {
 func (*VersionTraffic) ProtoMessage() {}
 
 func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1565,7 @@ func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionTraffic.ProtoReflect.Descriptor instead.
 func (*VersionTraffic) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *VersionTraffic) GetApp() string {
@@ -1537,7 +1659,7 @@ type BlobPutRequest struct {
 
 func (x *BlobPutRequest) Reset() {
 	*x = BlobPutRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1671,7 @@ func (x *BlobPutRequest) String() string {
 func (*BlobPutRequest) ProtoMessage() {}
 
 func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1684,7 @@ func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutRequest.ProtoReflect.Descriptor instead.
 func (*BlobPutRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BlobPutRequest) GetDigest() []byte {
@@ -1603,7 +1725,7 @@ type BlobPutReply struct {
 
 func (x *BlobPutReply) Reset() {
 	*x = BlobPutReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1737,7 @@ func (x *BlobPutReply) String() string {
 func (*BlobPutReply) ProtoMessage() {}
 
 func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1750,7 @@ func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutReply.ProtoReflect.Descriptor instead.
 func (*BlobPutReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BlobPutReply) GetNext() int64 {
@@ -1649,7 +1771,7 @@ type BlobGetRequest struct {
 
 func (x *BlobGetRequest) Reset() {
 	*x = BlobGetRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1783,7 @@ func (x *BlobGetRequest) String() string {
 func (*BlobGetRequest) ProtoMessage() {}
 
 func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1796,7 @@ func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetRequest.ProtoReflect.Descriptor instead.
 func (*BlobGetRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BlobGetRequest) GetDigest() []byte {
@@ -1709,7 +1831,7 @@ type BlobGetReply struct {
 
 func (x *BlobGetReply) Reset() {
 	*x = BlobGetReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1843,7 @@ func (x *BlobGetReply) String() string {
 func (*BlobGetReply) ProtoMessage() {}
 
 func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1856,7 @@ func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetReply.ProtoReflect.Descriptor instead.
 func (*BlobGetReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BlobGetReply) GetData() []byte {
@@ -1760,7 +1882,7 @@ type BlobHasRequest struct {
 
 func (x *BlobHasRequest) Reset() {
 	*x = BlobHasRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1894,7 @@ func (x *BlobHasRequest) String() string {
 func (*BlobHasRequest) ProtoMessage() {}
 
 func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1907,7 @@ func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasRequest.ProtoReflect.Descriptor instead.
 func (*BlobHasRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BlobHasRequest) GetDigests() [][]byte {
@@ -1804,7 +1926,7 @@ type BlobHasReply struct {
 
 func (x *BlobHasReply) Reset() {
 	*x = BlobHasReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +1938,7 @@ func (x *BlobHasReply) String() string {
 func (*BlobHasReply) ProtoMessage() {}
 
 func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +1951,7 @@ func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasReply.ProtoReflect.Descriptor instead.
 func (*BlobHasReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BlobHasReply) GetHas() []bool {
@@ -1850,7 +1972,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +1984,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +1997,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SealRequest) GetName() string {
@@ -1901,7 +2023,7 @@ type SealReply struct {
 
 func (x *SealReply) Reset() {
 	*x = SealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2035,7 @@ func (x *SealReply) String() string {
 func (*SealReply) ProtoMessage() {}
 
 func (x *SealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2048,7 @@ func (x *SealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReply.ProtoReflect.Descriptor instead.
 func (*SealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SealReply) GetSealed() []byte {
@@ -1946,7 +2068,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2080,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2093,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UnsealRequest) GetName() string {
@@ -1997,7 +2119,7 @@ type UnsealReply struct {
 
 func (x *UnsealReply) Reset() {
 	*x = UnsealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2131,7 @@ func (x *UnsealReply) String() string {
 func (*UnsealReply) ProtoMessage() {}
 
 func (x *UnsealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2144,7 @@ func (x *UnsealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealReply.ProtoReflect.Descriptor instead.
 func (*UnsealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UnsealReply) GetSecret() []byte {
@@ -2044,7 +2166,7 @@ type DayRequest struct {
 
 func (x *DayRequest) Reset() {
 	*x = DayRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2178,7 @@ func (x *DayRequest) String() string {
 func (*DayRequest) ProtoMessage() {}
 
 func (x *DayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2191,7 @@ func (x *DayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayRequest.ProtoReflect.Descriptor instead.
 func (*DayRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DayRequest) GetId() string {
@@ -2096,7 +2218,7 @@ type DayReply struct {
 
 func (x *DayReply) Reset() {
 	*x = DayReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2230,7 @@ func (x *DayReply) String() string {
 func (*DayReply) ProtoMessage() {}
 
 func (x *DayReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2243,7 @@ func (x *DayReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayReply.ProtoReflect.Descriptor instead.
 func (*DayReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DayReply) GetOutcome() DayOutcome {
@@ -2189,7 +2311,15 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"request_id\x18\x01 \x01(\tR\trequestId\"<\n" +
 	"\fExplainReply\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x16\n" +
-	"\x06record\x18\x02 \x01(\fR\x06record\"s\n" +
+	"\x06record\x18\x02 \x01(\fR\x06record\"\x9b\x01\n" +
+	"\x11CheckStartRequest\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
+	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06config\x18\x04 \x01(\fR\x06config\x12&\n" +
+	"\x0fwait_for_memory\x18\x05 \x01(\bR\rwaitForMemory\"+\n" +
+	"\x0fCheckStartReply\x12\x18\n" +
+	"\afailure\x18\x01 \x01(\tR\afailure\"s\n" +
 	"\vWarmRequest\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -2307,9 +2437,11 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x06Status\x12\x1c.covey.node.v1.StatusRequest\x1a\x1a.covey.node.v1.StatusReply\x12E\n" +
 	"\aTraffic\x12\x1d.covey.node.v1.TrafficRequest\x1a\x1b.covey.node.v1.TrafficReply\x12H\n" +
 	"\bDiagnose\x12\x1e.covey.node.v1.DiagnoseRequest\x1a\x1c.covey.node.v1.DiagnoseReply\x12<\n" +
-	"\x04Ping\x12\x1a.covey.node.v1.PingRequest\x1a\x18.covey.node.v1.PingReply2I\n" +
+	"\x04Ping\x12\x1a.covey.node.v1.PingRequest\x1a\x18.covey.node.v1.PingReply2\x99\x01\n" +
 	"\tInstances\x12<\n" +
-	"\x04Warm\x12\x1a.covey.node.v1.WarmRequest\x1a\x18.covey.node.v1.WarmReply2\xd0\x01\n" +
+	"\x04Warm\x12\x1a.covey.node.v1.WarmRequest\x1a\x18.covey.node.v1.WarmReply\x12N\n" +
+	"\n" +
+	"CheckStart\x12 .covey.node.v1.CheckStartRequest\x1a\x1e.covey.node.v1.CheckStartReply2\xd0\x01\n" +
 	"\x05Blobs\x12A\n" +
 	"\x03Put\x12\x1d.covey.node.v1.BlobPutRequest\x1a\x1b.covey.node.v1.BlobPutReply\x12A\n" +
 	"\x03Get\x12\x1d.covey.node.v1.BlobGetRequest\x1a\x1b.covey.node.v1.BlobGetReply\x12A\n" +
@@ -2332,79 +2464,83 @@ func file_node_nodepb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_node_nodepb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_node_nodepb_peer_proto_goTypes = []any{
-	(DayOutcome)(0),         // 0: covey.node.v1.DayOutcome
-	(*LogsRequest)(nil),     // 1: covey.node.v1.LogsRequest
-	(*LogLine)(nil),         // 2: covey.node.v1.LogLine
-	(*UsageRequest)(nil),    // 3: covey.node.v1.UsageRequest
-	(*UsageReply)(nil),      // 4: covey.node.v1.UsageReply
-	(*UsageRow)(nil),        // 5: covey.node.v1.UsageRow
-	(*ExplainRequest)(nil),  // 6: covey.node.v1.ExplainRequest
-	(*ExplainReply)(nil),    // 7: covey.node.v1.ExplainReply
-	(*WarmRequest)(nil),     // 8: covey.node.v1.WarmRequest
-	(*WarmReply)(nil),       // 9: covey.node.v1.WarmReply
-	(*StatusRequest)(nil),   // 10: covey.node.v1.StatusRequest
-	(*DiagnoseRequest)(nil), // 11: covey.node.v1.DiagnoseRequest
-	(*DiagnoseReply)(nil),   // 12: covey.node.v1.DiagnoseReply
-	(*PingRequest)(nil),     // 13: covey.node.v1.PingRequest
-	(*PingReply)(nil),       // 14: covey.node.v1.PingReply
-	(*SettledShare)(nil),    // 15: covey.node.v1.SettledShare
-	(*StatusReply)(nil),     // 16: covey.node.v1.StatusReply
-	(*InstanceStatus)(nil),  // 17: covey.node.v1.InstanceStatus
-	(*TrafficRequest)(nil),  // 18: covey.node.v1.TrafficRequest
-	(*TrafficReply)(nil),    // 19: covey.node.v1.TrafficReply
-	(*VersionTraffic)(nil),  // 20: covey.node.v1.VersionTraffic
-	(*BlobPutRequest)(nil),  // 21: covey.node.v1.BlobPutRequest
-	(*BlobPutReply)(nil),    // 22: covey.node.v1.BlobPutReply
-	(*BlobGetRequest)(nil),  // 23: covey.node.v1.BlobGetRequest
-	(*BlobGetReply)(nil),    // 24: covey.node.v1.BlobGetReply
-	(*BlobHasRequest)(nil),  // 25: covey.node.v1.BlobHasRequest
-	(*BlobHasReply)(nil),    // 26: covey.node.v1.BlobHasReply
-	(*SealRequest)(nil),     // 27: covey.node.v1.SealRequest
-	(*SealReply)(nil),       // 28: covey.node.v1.SealReply
-	(*UnsealRequest)(nil),   // 29: covey.node.v1.UnsealRequest
-	(*UnsealReply)(nil),     // 30: covey.node.v1.UnsealReply
-	(*DayRequest)(nil),      // 31: covey.node.v1.DayRequest
-	(*DayReply)(nil),        // 32: covey.node.v1.DayReply
+	(DayOutcome)(0),           // 0: covey.node.v1.DayOutcome
+	(*LogsRequest)(nil),       // 1: covey.node.v1.LogsRequest
+	(*LogLine)(nil),           // 2: covey.node.v1.LogLine
+	(*UsageRequest)(nil),      // 3: covey.node.v1.UsageRequest
+	(*UsageReply)(nil),        // 4: covey.node.v1.UsageReply
+	(*UsageRow)(nil),          // 5: covey.node.v1.UsageRow
+	(*ExplainRequest)(nil),    // 6: covey.node.v1.ExplainRequest
+	(*ExplainReply)(nil),      // 7: covey.node.v1.ExplainReply
+	(*CheckStartRequest)(nil), // 8: covey.node.v1.CheckStartRequest
+	(*CheckStartReply)(nil),   // 9: covey.node.v1.CheckStartReply
+	(*WarmRequest)(nil),       // 10: covey.node.v1.WarmRequest
+	(*WarmReply)(nil),         // 11: covey.node.v1.WarmReply
+	(*StatusRequest)(nil),     // 12: covey.node.v1.StatusRequest
+	(*DiagnoseRequest)(nil),   // 13: covey.node.v1.DiagnoseRequest
+	(*DiagnoseReply)(nil),     // 14: covey.node.v1.DiagnoseReply
+	(*PingRequest)(nil),       // 15: covey.node.v1.PingRequest
+	(*PingReply)(nil),         // 16: covey.node.v1.PingReply
+	(*SettledShare)(nil),      // 17: covey.node.v1.SettledShare
+	(*StatusReply)(nil),       // 18: covey.node.v1.StatusReply
+	(*InstanceStatus)(nil),    // 19: covey.node.v1.InstanceStatus
+	(*TrafficRequest)(nil),    // 20: covey.node.v1.TrafficRequest
+	(*TrafficReply)(nil),      // 21: covey.node.v1.TrafficReply
+	(*VersionTraffic)(nil),    // 22: covey.node.v1.VersionTraffic
+	(*BlobPutRequest)(nil),    // 23: covey.node.v1.BlobPutRequest
+	(*BlobPutReply)(nil),      // 24: covey.node.v1.BlobPutReply
+	(*BlobGetRequest)(nil),    // 25: covey.node.v1.BlobGetRequest
+	(*BlobGetReply)(nil),      // 26: covey.node.v1.BlobGetReply
+	(*BlobHasRequest)(nil),    // 27: covey.node.v1.BlobHasRequest
+	(*BlobHasReply)(nil),      // 28: covey.node.v1.BlobHasReply
+	(*SealRequest)(nil),       // 29: covey.node.v1.SealRequest
+	(*SealReply)(nil),         // 30: covey.node.v1.SealReply
+	(*UnsealRequest)(nil),     // 31: covey.node.v1.UnsealRequest
+	(*UnsealReply)(nil),       // 32: covey.node.v1.UnsealReply
+	(*DayRequest)(nil),        // 33: covey.node.v1.DayRequest
+	(*DayReply)(nil),          // 34: covey.node.v1.DayReply
 }
 var file_node_nodepb_peer_proto_depIdxs = []int32{
 	5,  // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
-	15, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
-	17, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
-	16, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
-	20, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
+	17, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
+	19, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
+	18, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
+	22, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
 	0,  // 5: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
 	1,  // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
 	3,  // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
 	6,  // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
-	10, // 9: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
-	18, // 10: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
-	11, // 11: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
-	13, // 12: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
-	8,  // 13: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
-	21, // 14: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
-	23, // 15: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
-	25, // 16: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
-	27, // 17: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
-	29, // 18: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
-	31, // 19: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
-	2,  // 20: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
-	4,  // 21: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
-	7,  // 22: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
-	16, // 23: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
-	19, // 24: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
-	12, // 25: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
-	14, // 26: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
-	9,  // 27: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
-	22, // 28: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
-	24, // 29: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
-	26, // 30: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
-	28, // 31: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
-	30, // 32: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
-	32, // 33: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
-	20, // [20:34] is the sub-list for method output_type
-	6,  // [6:20] is the sub-list for method input_type
+	12, // 9: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
+	20, // 10: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
+	13, // 11: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
+	15, // 12: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
+	10, // 13: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
+	8,  // 14: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
+	23, // 15: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
+	25, // 16: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
+	27, // 17: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
+	29, // 18: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
+	31, // 19: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
+	33, // 20: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
+	2,  // 21: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	4,  // 22: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	7,  // 23: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	18, // 24: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	21, // 25: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	14, // 26: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
+	16, // 27: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
+	11, // 28: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
+	9,  // 29: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
+	24, // 30: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
+	26, // 31: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
+	28, // 32: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
+	30, // 33: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
+	32, // 34: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
+	34, // 35: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
+	21, // [21:36] is the sub-list for method output_type
+	6,  // [6:21] is the sub-list for method input_type
 	6,  // [6:6] is the sub-list for extension type_name
 	6,  // [6:6] is the sub-list for extension extendee
 	0,  // [0:6] is the sub-list for field type_name
@@ -2421,7 +2557,7 @@ func file_node_nodepb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_nodepb_peer_proto_rawDesc), len(file_node_nodepb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

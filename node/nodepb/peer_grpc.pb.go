@@ -374,7 +374,8 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Instances_Warm_FullMethodName = "/covey.node.v1.Instances/Warm"
+	Instances_Warm_FullMethodName       = "/covey.node.v1.Instances/Warm"
+	Instances_CheckStart_FullMethodName = "/covey.node.v1.Instances/CheckStart"
 )
 
 // InstancesClient is the client API for Instances service.
@@ -386,6 +387,9 @@ type InstancesClient interface {
 	// Warm starts instances of a version and returns their progress without waiting. Poll
 	// it to wait.
 	Warm(ctx context.Context, in *WarmRequest, opts ...grpc.CallOption) (*WarmReply, error)
+	// CheckStart starts and stops one instance of a version that is not committed yet. An
+	// error means that this node could not try.
+	CheckStart(ctx context.Context, in *CheckStartRequest, opts ...grpc.CallOption) (*CheckStartReply, error)
 }
 
 type instancesClient struct {
@@ -406,6 +410,16 @@ func (c *instancesClient) Warm(ctx context.Context, in *WarmRequest, opts ...grp
 	return out, nil
 }
 
+func (c *instancesClient) CheckStart(ctx context.Context, in *CheckStartRequest, opts ...grpc.CallOption) (*CheckStartReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckStartReply)
+	err := c.cc.Invoke(ctx, Instances_CheckStart_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // InstancesServer is the server API for Instances service.
 // All implementations must embed UnimplementedInstancesServer
 // for forward compatibility.
@@ -415,6 +429,9 @@ type InstancesServer interface {
 	// Warm starts instances of a version and returns their progress without waiting. Poll
 	// it to wait.
 	Warm(context.Context, *WarmRequest) (*WarmReply, error)
+	// CheckStart starts and stops one instance of a version that is not committed yet. An
+	// error means that this node could not try.
+	CheckStart(context.Context, *CheckStartRequest) (*CheckStartReply, error)
 	mustEmbedUnimplementedInstancesServer()
 }
 
@@ -427,6 +444,9 @@ type UnimplementedInstancesServer struct{}
 
 func (UnimplementedInstancesServer) Warm(context.Context, *WarmRequest) (*WarmReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Warm not implemented")
+}
+func (UnimplementedInstancesServer) CheckStart(context.Context, *CheckStartRequest) (*CheckStartReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckStart not implemented")
 }
 func (UnimplementedInstancesServer) mustEmbedUnimplementedInstancesServer() {}
 func (UnimplementedInstancesServer) testEmbeddedByValue()                   {}
@@ -467,6 +487,24 @@ func _Instances_Warm_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Instances_CheckStart_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckStartRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InstancesServer).CheckStart(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Instances_CheckStart_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InstancesServer).CheckStart(ctx, req.(*CheckStartRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Instances_ServiceDesc is the grpc.ServiceDesc for Instances service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -477,6 +515,10 @@ var Instances_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Warm",
 			Handler:    _Instances_Warm_Handler,
+		},
+		{
+			MethodName: "CheckStart",
+			Handler:    _Instances_CheckStart_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

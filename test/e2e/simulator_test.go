@@ -182,7 +182,7 @@ func deploySleepers(t *testing.T, c *cluster, policies []replayed) {
 				if at >= 0 {
 					spec.NodeSelector = map[string]string{"slot": strconv.Itoa(at)}
 				}
-				if _, err := cl.Deploy(t.Context(), "default", name, wire.DeployRequest{FunctionSpec: spec}); err != nil {
+				if _, err := cl.Deploy(t.Context(), "default", name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true}); err != nil {
 					t.Fatalf("deploy %s: %v", name, err)
 				}
 			}

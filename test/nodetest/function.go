@@ -31,7 +31,7 @@ func Build(dir string, packages ...string) error {
 }
 
 // Deploy uploads a program and deploys it as a version of a function. name is
-// [APP/]NAME.
+// [APP/]NAME. It skips the start check, so that a test sees only the instances that it causes.
 func Deploy(t testing.TB, c *client.Client, name, program string, spec wire.FunctionSpec) *wire.Version {
 	t.Helper()
 	info, err := os.Stat(program)
@@ -47,7 +47,7 @@ func Deploy(t testing.TB, c *client.Client, name, program string, spec wire.Func
 	if before, after, ok := strings.Cut(name, "/"); ok {
 		app, name = before, after
 	}
-	v, err := c.Deploy(t.Context(), app, name, wire.DeployRequest{FunctionSpec: spec})
+	v, err := c.Deploy(t.Context(), app, name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true})
 	if err != nil {
 		t.Fatalf("deploy %s: %v", name, err)
 	}

@@ -1,13 +1,15 @@
 package cli
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -16,6 +18,8 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -26,6 +30,7 @@ type deployFlags struct {
 	platforms []string
 	warmUp
 	keepLive bool
+	noCheck  bool
 	prune    bool
 }
 
@@ -38,12 +43,17 @@ func deployCommand(sess *session) *cobra.Command {
 		Short: "Deploy a function",
 		Long: `Create a new version of a function and point the alias "live" to it.
 
-PATH is a directory or a single file: an executable, a .wasm module, a .py or .js file,
-or an AWS Lambda zip. Covey packages a directory without the files in .coveyignore, and
-builds a Go main package as a static binary. It detects the runtime unless you set one.
+PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
+file, or an AWS Lambda zip. Covey detects the runtime, compiles Go and TypeScript, and
+installs what requirements.txt, pyproject.toml or package.json lists, for the nodes'
+platform. It leaves out the files in .coveyignore.
 
-The directory's covey.yaml describes the function, and flags override it. Settings are
-not inherited from the previous version: anything you leave out gets its default.
+The directory's covey.yaml describes the function, and flags override it. Anything you
+leave out gets its default, and Covey prints the settings that change. To change only some,
+use covey function update.
+
+The cluster first starts one instance. If that fails, the command prints the function's
+error and exits with 1, and the old version keeps serving.
 
 Covey then creates the triggers in covey.yaml and any missing sources. It lists the
 function's other triggers; --prune deletes them.
@@ -63,9 +73,9 @@ warm on. If those instances fail to start, "live" does not move.`,
 		Args: between(1, 2, "an optional NAME and a PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error { return deploy(sess, cmd, d, args) },
 	}
-	d.function.register(cmd)
+	d.function.register(cmd, new(manifest.Manifest).Settings())
 	d.warmUp.register(cmd, &sess.printer)
-	cmd.Flags().BoolVar(&d.keepLive, "keep-live", false, "create the version without moving the live alias")
+	versionFlags(cmd, &d.keepLive, &d.noCheck)
 	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
 	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")
 	return cmd
@@ -125,7 +135,10 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		}
 		spec.Artifacts = append(spec.Artifacts, stored)
 	}
-	request := wire.DeployRequest{FunctionSpec: spec, KeepLive: d.keepLive}
+	request := wire.DeployRequest{FunctionSpec: spec, KeepLive: d.keepLive, NoCheck: d.noCheck}
+	if err := triggers.createSources(cmd.Context(), c); err != nil {
+		return err
+	}
 	var version *wire.Deployed
 	if d.wanted() {
 		version, err = d.warmUp.deploy(cmd.Context(), c, app, name, request)
@@ -135,16 +148,43 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 	if err != nil {
 		return fmt.Errorf("deploy %s/%s: %w", app, name, err)
 	}
-	for _, warning := range version.Warnings {
-		sess.say("warning: %s", warning)
-	}
+	showChanges(sess, version)
 	if err := triggers.apply(cmd.Context(), sess, c, d.prune); err != nil {
 		return err
 	}
+	return printVersion(sess, version)
+}
+
+// versionFlags registers the flags of the commands that create a version.
+func versionFlags(cmd *cobra.Command, keepLive, noCheck *bool) {
+	cmd.Flags().BoolVar(keepLive, "keep-live", false, "create the version without moving the live alias")
+	cmd.Flags().BoolVar(noCheck, "no-check", false, "create the version without checking that it starts")
+}
+
+// showChanges prints a new version's changed settings and warnings.
+func showChanges(sess *session, version *wire.Deployed) {
+	for _, c := range version.Changes {
+		switch {
+		case c.To == "":
+			sess.say("removed %s", strings.TrimSuffix(c.Setting+": was "+c.From, ": was "+wire.Redacted))
+		case c.From == "":
+			sess.say("added %s", strings.TrimSuffix(c.Setting+": "+c.To, ": "+wire.Redacted))
+		case c.To == wire.Redacted:
+			sess.say("changed %s", c.Setting)
+		default:
+			sess.say("changed %s: %s -> %s", c.Setting, c.From, c.To)
+		}
+	}
+	for _, warning := range version.Warnings {
+		sess.say("warning: %s", warning)
+	}
+}
+
+func printVersion(sess *session, version *wire.Deployed) error {
 	if sess.json() {
 		return sess.printJSON(version)
 	}
-	_, err = fmt.Fprintf(sess.env.Stdout, "%s/%s:%d\n", version.App, version.Function, version.Number)
+	_, err := fmt.Fprintf(sess.env.Stdout, "%s/%s:%d\n", version.App, version.Function, version.Number)
 	return err
 }
 
@@ -170,8 +210,8 @@ type functionFlags struct {
 	envFile  string
 }
 
-func (f *functionFlags) register(cmd *cobra.Command) {
-	f.settings = addSettings(cmd, new(manifest.Manifest).Settings())
+func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
+	f.settings = addSettings(cmd, settings)
 	cmd.Flags().StringVar(&f.envFile, "env-file", "", "file of environment variables, one NAME=VALUE per line")
 }
 
@@ -181,6 +221,12 @@ func (f *functionFlags) load(path string) (*build.Source, error) {
 	if err != nil {
 		return nil, inputError(err)
 	}
+	_, err = f.override(src.Manifest)
+	return src, err
+}
+
+// override applies the flags to m and returns them.
+func (f *functionFlags) override(m *manifest.Manifest) (settingFlags, error) {
 	flags := maps.Clone(f.settings)
 	if f.envFile != "" {
 		lines, err := readLines(f.envFile)
@@ -189,10 +235,10 @@ func (f *functionFlags) load(path string) (*build.Source, error) {
 		}
 		flags["env"] = &settingFlag{texts: append(lines, flags["env"].texts...)} // --env overrides the file.
 	}
-	if err := src.Manifest.Override(flags); err != nil {
+	if err := m.Override(flags); err != nil {
 		return nil, &usageError{err}
 	}
-	return src, nil
+	return flags, nil
 }
 
 // inputError converts a build.InputError to a usage error.
@@ -203,22 +249,18 @@ func inputError(err error) error {
 	return err
 }
 
-// readLines returns the lines of an env file, skipping blank lines and comments.
-func readLines(path string) ([]string, error) {
-	f, err := os.Open(path)
-	if err != nil {
+// readLines returns the assignments in an env file, without "export" and enclosing quotes.
+func readLines(path string) (lines []string, err error) {
+	_, missing := os.Stat(path)
+	text, err := archive.ReadText(os.DirFS(filepath.Dir(path)), filepath.Base(path))
+	if err := cmp.Or(missing, err); err != nil {
 		return nil, fmt.Errorf("read env file: %w", err)
 	}
-	defer f.Close()
-	var lines []string
-	s := bufio.NewScanner(f)
-	for s.Scan() {
-		if line := strings.TrimSpace(s.Text()); line != "" && !strings.HasPrefix(line, "#") {
-			lines = append(lines, line)
+	quoted := regexp.MustCompile(`^(\w+=)(?:"([^"]*)"|'([^']*)')$`)
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+			lines = append(lines, quoted.ReplaceAllString(strings.TrimPrefix(line, "export "), "$1$2$3"))
 		}
-	}
-	if err := s.Err(); err != nil {
-		return nil, fmt.Errorf("read env file %s: %w", path, err)
 	}
 	return lines, nil
 }

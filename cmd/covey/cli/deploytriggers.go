@@ -157,6 +157,23 @@ func (d *triggerPlan) show(sess *session, prune bool) {
 			sess.say("trigger %s is not in %s; use --prune to delete it", name, manifest.FileName)
 		}
 	}
+	if !prune && len(d.extra) > 0 && slices.ContainsFunc(d.triggers, func(t change) bool { return t.status == "new" }) {
+		sess.say("warning: if you renamed a trigger, its events are handled twice until you deploy with --prune")
+	}
+}
+
+// createSources creates the missing sources, which the function may need in order to start.
+func (d *triggerPlan) createSources(ctx context.Context, c *client.Client) error {
+	for i, ch := range d.sources {
+		if ch.status != "new" {
+			continue
+		}
+		if _, err := ch.put(ctx, c); err != nil {
+			return fmt.Errorf("create %s: %w", ch.name, err)
+		}
+		d.sources[i].status = "unchanged"
+	}
+	return nil
 }
 
 // apply makes the changes, sources first.

@@ -36,6 +36,7 @@ import (
 
 // control is the real state machine without Raft.
 type control struct {
+	management.Code
 	store *state.Store
 	mu    sync.Mutex
 	index state.Index // guarded by mu
@@ -71,6 +72,8 @@ type unused struct {
 }
 
 type operations struct{ management.Operations }
+
+func (operations) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
 
 // eventCluster gives a script a real API, state machine and single-node broker.
 // Functions do not run.

@@ -21,7 +21,7 @@ import (
 type functionCommands struct{ *session }
 
 func (g functionCommands) command() *cobra.Command {
-	return group("function", "Manage deployed functions", g.listCommand(), g.showCommand(), g.deleteCommand(),
+	return group("function", "Manage deployed functions", g.listCommand(), g.showCommand(), g.updateCommand(), g.downloadCommand(), g.deleteCommand(),
 		group("version", "Inspect the versions of a function", g.versionsCommand()))
 }
 

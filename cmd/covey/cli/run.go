@@ -16,6 +16,7 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -49,7 +50,7 @@ input, prints the response and exits. Exit code 8 means that the function failed
 		Args: exactly(1, "PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error { return runLocal(sess, cmd, l, args[0]) },
 	}
-	l.function.register(cmd)
+	l.function.register(cmd, new(manifest.Manifest).Settings())
 	f := cmd.Flags()
 	f.BoolVar(&l.once, "once", false, "print one result and exit")
 	l.event.register(cmd)

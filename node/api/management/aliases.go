@@ -114,17 +114,9 @@ func (s *Functions) warmVersion(c *rest.Request) error {
 	if err := c.Decode(&in); err != nil {
 		return err
 	}
-	number, err := versionNumber(c)
+	f, v, err := findVersion(c)
 	if err != nil {
 		return err
-	}
-	f, err := findFunction(c)
-	if err != nil {
-		return err
-	}
-	v := f.Version(number)
-	if v == nil {
-		return state.ErrNoVersion
 	}
 	if in.Alias == "" {
 		in.Alias = string(state.Live)

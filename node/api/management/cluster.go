@@ -26,6 +26,9 @@ type Operations interface {
 	// Warm starts instances of version on the nodes where the versions in like are
 	// warm. It reports progress without waiting.
 	Warm(ctx context.Context, version *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport
+	// CheckStart starts and stops an instance of an uncommitted version on one of the able
+	// nodes, of which there is at least one. Its error is meant for the client.
+	CheckStart(ctx context.Context, version *state.Version, able []*state.Member) error
 	// Drain starts or stops draining a node.
 	Drain(ctx context.Context, node state.NodeID, on bool) error
 	// Remove removes a node and retires its id.

@@ -29,6 +29,8 @@ type Code interface {
 	// Put returns once the code is durably replicated. app is the app that the caller is
 	// confined to, if any.
 	Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error)
+	// Open returns stored code, after verifying it.
+	Open(ctx context.Context, digest string) (io.ReadSeekCloser, error)
 }
 
 // Functions serves functions, versions, aliases and code uploads.
@@ -52,10 +54,12 @@ func (s *Functions) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/functions", Action: auth.Read, On: rest.OnVisible, Handle: s.listFunctions},
 		{Method: "GET", Path: "/v1/apps/{app}/functions", Action: auth.Read, Handle: s.listFunctions},
 		{Method: "PUT", Path: function, Action: auth.Deploy, Handle: s.deploy},
+		{Method: "PATCH", Path: function, Action: auth.Deploy, Handle: s.update},
 		{Method: "GET", Path: function, Action: auth.Read, Handle: s.describe},
 		{Method: "DELETE", Path: function, Action: auth.Deploy, Handle: s.deleteFunction},
 		{Method: "GET", Path: function + "/versions", Action: auth.Read, Handle: s.listVersions},
 		{Method: "GET", Path: function + "/versions/{version}", Action: auth.Read, Handle: s.getVersion},
+		{Method: "GET", Path: function + "/versions/{version}/code", Action: auth.Deploy, Handle: s.downloadCode},
 		{Method: "POST", Path: function + "/versions/{version}/warm", Action: auth.Deploy, Handle: s.warmVersion},
 		{Method: "DELETE", Path: function + "/versions/{version}", Action: auth.Deploy, Handle: s.deleteVersion},
 		{Method: "GET", Path: function + "/aliases", Action: auth.Read, Handle: s.listAliases},
@@ -81,38 +85,6 @@ func (s *Functions) listFunctions(c *rest.Request) error {
 		}
 	}
 	return c.Reply(http.StatusOK, out)
-}
-
-// deploy serves PUT on a function. It creates a version and, by default, points "live"
-// at it.
-func (s *Functions) deploy(c *rest.Request) error {
-	var in wire.DeployRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
-	app, name := rest.AppOf(c.R), c.R.PathValue("name")
-	if err := checkProvisions(&in.FunctionSpec); err != nil {
-		return err
-	}
-	cfg := s.Control.View().WithNetworkRules(app, state.WithDefaults(configOf(&in.FunctionSpec)))
-	cfg.DeployedByAdmin = c.Caller.Allows(auth.Admin, auth.Cluster) == nil
-	var result *clusterpb.Result
-	err := s.Storage.Deploy(c.R.Context(), c.Caller, string(app), cfg.GetArtifacts(), func() (err error) {
-		result, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
-			App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive,
-		}}})
-		return err
-	})
-	if err != nil {
-		return s.noNode(err, cfg)
-	}
-	// Respond from the proposal, because the local state may lag.
-	return c.Reply(http.StatusCreated, wire.Deployed{
-		Version: wire.Version{
-			App: string(app), Function: name, Number: result.GetVersion(), Created: s.Clock.Now().UTC(), Spec: specOf(cfg),
-		},
-		Warnings: s.runnableWarnings(cfg),
-	})
 }
 
 // findFunction returns the function in the request's path.
@@ -190,21 +162,52 @@ func versionNumber(c *rest.Request) (state.VersionNumber, error) {
 	return state.VersionNumber(n), nil
 }
 
-// getVersion serves GET …/versions/{version}.
-func (s *Functions) getVersion(c *rest.Request) error {
+// findVersion returns the version in the request's path.
+func findVersion(c *rest.Request) (*state.Function, *state.Version, error) {
 	n, err := versionNumber(c)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	f, err := findFunction(c)
 	if err != nil {
+		return nil, nil, err
+	}
+	if f.Version(n) == nil {
+		return nil, nil, state.ErrNoVersion
+	}
+	return f, f.Version(n), nil
+}
+
+// getVersion serves GET …/versions/{version}.
+func (s *Functions) getVersion(c *rest.Request) error {
+	f, v, err := findVersion(c)
+	if err != nil {
 		return err
 	}
-	v := f.Version(n)
-	if v == nil {
-		return state.ErrNoVersion
-	}
 	return c.Reply(http.StatusOK, versionOf(f, v))
+}
+
+// downloadCode serves GET …/versions/{version}/code.
+func (s *Functions) downloadCode(c *rest.Request) error {
+	_, v, err := findVersion(c)
+	if err != nil {
+		return err
+	}
+	artifact := v.Config.GetArtifacts()[0]
+	if arch := c.R.URL.Query().Get("arch"); arch != "" {
+		if artifact = state.SelectArtifact(v.Config, "linux", arch); artifact == nil {
+			return rest.NotFound(fmt.Sprintf("%s has no code for %.20q", v.Key, arch))
+		}
+	}
+	rest.SetReadDeadline(c.W, time.Time{})
+	code, err := s.Code.Open(c.R.Context(), artifact.GetDigest())
+	if err != nil {
+		return fmt.Errorf("open code: %w", err)
+	}
+	defer code.Close() // read-only
+	c.W.Header().Set("Content-Type", "application/octet-stream")
+	http.ServeContent(c.W, c.R, "", time.Time{}, code)
+	return nil
 }
 
 // deleteVersion serves DELETE …/versions/{version}.

@@ -235,7 +235,7 @@ func (s *Router) fail(c *Request, err error) {
 // method, and 404 otherwise.
 func (s *Router) unknown(c *Request) error {
 	allow := ""
-	for _, method := range []string{"GET", "PUT", "POST", "DELETE"} {
+	for _, method := range []string{"GET", "PUT", "PATCH", "POST", "DELETE"} {
 		probe := &http.Request{Method: method, URL: c.R.URL, Host: c.R.Host}
 		if _, pattern := s.mux.Handler(probe); pattern != "" && pattern != "/" {
 			if allow != "" {

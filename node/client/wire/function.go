@@ -84,6 +84,25 @@ type DeployRequest struct {
 	FunctionSpec
 	// KeepLive leaves the alias "live" where it is.
 	KeepLive bool `json:"keep_live,omitempty"`
+	// NoCheck creates the version without starting an instance of it first.
+	NoCheck bool `json:"no_check,omitempty"`
+}
+
+// UpdateRequest is the body of a PATCH on a function. See [DeployRequest] for its options.
+type UpdateRequest struct {
+	// Settings is a JSON merge patch (RFC 7396) of the live version's [FunctionSpec].
+	Settings map[string]any `json:"settings"`
+	KeepLive bool           `json:"keep_live,omitempty"`
+	NoCheck  bool           `json:"no_check,omitempty"`
+}
+
+// Change is a setting in which a new version differs from the one that was live.
+type Change struct {
+	// Setting is a flag's name, such as "memory", or an entry, such as "env.TOKEN".
+	Setting string `json:"setting"`
+	// From and To are for display. They are empty if not set, and [Redacted] for a variable.
+	From string `json:"from,omitempty"`
+	To   string `json:"to,omitempty"`
 }
 
 // Version is one immutable version of a function.
@@ -101,6 +120,7 @@ type Deployed struct {
 	Version
 	// Warnings explains, for example, why some nodes cannot run the version.
 	Warnings []string `json:"warnings,omitempty"`
+	Changes  []Change `json:"changes,omitempty"`
 }
 
 // Alias is a movable name for a version, or for a weighted pair.

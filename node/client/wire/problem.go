@@ -18,6 +18,7 @@ const (
 	CodeBusy            Code = "busy"
 	CodeTooDeep         Code = "too_deep"
 	CodeStartFailed     Code = "start_failed"
+	CodeCheckFailed     Code = "check_failed"
 	CodeFunctionError   Code = "function_error"
 	CodeUnknownOutcome  Code = "unknown_outcome"
 	CodeTimeout         Code = "timeout"

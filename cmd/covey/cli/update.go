@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// updateCommand is `covey function update`.
+func (g functionCommands) updateCommand() *cobra.Command {
+	var flags functionFlags
+	var in wire.UpdateRequest
+	var unset []string
+	cmd := &cobra.Command{
+		Use: "update [APP/]NAME", Short: "Change settings or variables without the source",
+		Long: `Deploy the live version's code again with the given settings, and keep all others.
+As in any deploy, the new version must start before "live" moves to it.
+
+The next covey deploy replaces all settings, so also record lasting changes in covey.yaml.`,
+		Example: `  covey function update hello --memory 512MiB
+  covey function update hello --env GREETING=hi --unset env.DEBUG`,
+		Args: exactly(1, "NAME"),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) (err error) {
+			if in.Settings, err = flags.patch(unset); err != nil {
+				return err
+			}
+			version, err := c.Update(cmd.Context(), app, name, in)
+			if err != nil {
+				return fmt.Errorf("update %s: %w", args[0], err)
+			}
+			showChanges(g.session, version)
+			return printVersion(g.session, version)
+		}),
+	}
+	flags.register(cmd, updatable(new(manifest.Manifest)))
+	versionFlags(cmd, &in.KeepLive, &in.NoCheck)
+	cmd.Flags().StringSliceVar(&unset, "unset", nil, "settings to reset, such as timeout, or entries to remove, such as env.DEBUG")
+	return cmd
+}
+
+// specField returns the field of wire.FunctionSpec that holds a setting.
+func specField(s setting.Setting) string {
+	return cmp.Or(map[string]string{"command": "handler", "burst": "rate"}[s.Name], s.Field())
+}
+
+// updatable returns the settings that can change while the code stays the same.
+func updatable(m *manifest.Manifest) setting.List {
+	fields := setting.StructOf(new(wire.FunctionSpec))
+	return slices.DeleteFunc(m.Settings(), func(s setting.Setting) bool { return s.Name == "runtime" || !fields[specField(s)].IsValid() })
+}
+
+// patch returns the flags as a JSON merge patch.
+func (f *functionFlags) patch(unset []string) (map[string]any, error) {
+	m := new(manifest.Manifest)
+	given, err := f.override(m)
+	if err != nil {
+		return nil, err
+	}
+	var values map[string]any
+	text, err := json.Marshal(m.Spec())
+	if err := cmp.Or(err, json.Unmarshal(text, &values)); err != nil {
+		return nil, err
+	}
+	patch, settings := map[string]any{}, updatable(m)
+	for _, s := range settings {
+		if given.Has(s) {
+			patch[specField(s)] = values[specField(s)]
+		}
+	}
+	for _, item := range unset {
+		name, key, isEntry := strings.Cut(item, ".")
+		i := slices.IndexFunc(settings, func(s setting.Setting) bool { return s.Flag() == name || s.Name == name })
+		if i < 0 || isEntry != (settings[i].Type() == "map") {
+			return nil, usagef("--unset %s: want a setting, such as timeout, or an entry, such as env.DEBUG", item)
+		}
+		if name == "burst" {
+			key, isEntry = name, true
+		}
+		field := specField(settings[i])
+		if entries, ok := patch[field].(map[string]any); !isEntry {
+			patch[field] = nil
+		} else if ok {
+			entries[key] = nil
+		} else {
+			patch[field] = map[string]any{key: nil}
+		}
+	}
+	if len(patch) == 0 {
+		return nil, usagef("nothing to change: give a setting, such as --memory 512MiB or --env NAME=VALUE")
+	}
+	return patch, nil
+}
+
+// downloadCommand is `covey function download`.
+func (g functionCommands) downloadCommand() *cobra.Command {
+	var arch string
+	cmd := &cobra.Command{
+		Use: "download [APP/]NAME[:VERSION|:ALIAS] [FILE]", Short: "Download a function's code",
+		Long: `Save the code of the live version, or of another, exactly as the nodes run it: a zip with
+its dependencies or, for Go, an executable. FILE defaults to NAME-VERSION[.zip], and - is
+standard output. Existing files are never overwritten. The token needs the deploy scope.`,
+		Example: "  covey function download hello\n  covey function download hello:3 old.zip",
+		Args:    between(1, 2, "a NAME and an optional FILE"),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			app, name, qualifier, err := g.target(args[0])
+			if err != nil {
+				return err
+			}
+			versions, err := c.Versions(cmd.Context(), app, name)
+			if err != nil {
+				return fmt.Errorf("download %s: %w", args[0], err)
+			}
+			for _, v := range slices.Backward(versions) {
+				if qualifier == strconv.FormatUint(v.Number, 10) || qualifier == "$LATEST" || slices.Contains(v.Aliases, cmp.Or(qualifier, "live")) {
+					return g.download(cmd, c, &v, arch, strings.Join(args[1:], ""))
+				}
+			}
+			return fmt.Errorf("download %s: version or alias %w", args[0], client.ErrNotFound)
+		}),
+	}
+	cmd.Flags().StringVar(&arch, "arch", "", "architecture to download, if the version has code for several")
+	return cmd
+}
+
+func (g functionCommands) download(cmd *cobra.Command, c *client.Client, v *wire.Version, arch, path string) error {
+	if path == "-" {
+		return c.Download(cmd.Context(), v, arch, g.env.Stdout)
+	}
+	extension, mode := ".zip", os.FileMode(0o644)
+	if v.Spec.Runtime == manifest.Go {
+		extension, mode = "", 0o755
+	}
+	path = cmp.Or(path, fmt.Sprintf("%s-%d%s", v.Function, v.Number, extension))
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(c.Download(cmd.Context(), v, arch, f), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	if g.json() {
+		return g.printJSON(map[string]any{"file": path, "version": v.Number})
+	}
+	_, err = fmt.Fprintln(g.env.Stdout, path)
+	return err
+}

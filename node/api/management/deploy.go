@@ -1,0 +1,195 @@
+package management
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	jsonv2 "github.com/go-json-experiment/json"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// deploy serves PUT on a function. It creates a version and, by default, points "live"
+// at it.
+func (s *Functions) deploy(c *rest.Request) error {
+	var in wire.DeployRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	}
+	return s.createVersion(c, view, &in, 0)
+}
+
+// update serves PATCH on a function. It deploys the live version's code with other settings.
+func (s *Functions) update(c *rest.Request) error {
+	var in wire.UpdateRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	}
+	f := view.Function(rest.AppOf(c.R), state.FunctionName(c.R.PathValue("name")))
+	if f == nil {
+		return state.ErrNoFunction
+	}
+	live := f.Alias(state.Live)
+	if live.Other != 0 && !in.KeepLive {
+		return rest.Error(http.StatusConflict, wire.CodeConflict,
+			fmt.Sprintf("live is split between versions %d and %d; point it to one of them, or use --keep-live", live.Version, live.Other))
+	}
+	next := wire.DeployRequest{KeepLive: in.KeepLive, NoCheck: in.NoCheck}
+	merged, _ := json.Marshal(mergePatch(settingsOf(f.Version(live.Version).Config), in.Settings)) // both came from JSON
+	if err := jsonv2.Unmarshal(merged, &next.FunctionSpec, jsonv2.RejectUnknownMembers(true)); err != nil {
+		return rest.BadRequest("invalid settings: " + err.Error())
+	}
+	return s.createVersion(c, view, &next, live.Revision)
+}
+
+// createVersion checks a version against view and commits it. Unless liveRevision is 0, it
+// fails if "live" has moved in the meantime.
+func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.DeployRequest, liveRevision uint64) error {
+	app, name := rest.AppOf(c.R), c.R.PathValue("name")
+	if err := checkProvisions(&in.FunctionSpec); err != nil {
+		return err
+	}
+	cfg := view.WithNetworkRules(app, state.WithDefaults(configOf(&in.FunctionSpec)))
+	cfg.DeployedByAdmin = c.Caller.Allows(auth.Admin, auth.Cluster) == nil
+	op := &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, ExpectedLiveRevision: liveRevision}
+	var result *clusterpb.Result
+	err := s.Storage.Deploy(c.R.Context(), c.Caller, string(app), cfg.GetArtifacts(), func() error {
+		// The code runs only once it has passed every limit and network rule.
+		version, err := view.Preview(op)
+		if err != nil {
+			return err
+		}
+		able, err := nodesFor(view, cfg)
+		if err == nil && !in.NoCheck {
+			err = s.Operations.CheckStart(c.R.Context(), version, able)
+		}
+		if err == nil {
+			result, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: op}})
+		}
+		return err
+	})
+	if err != nil {
+		return s.noNode(err, cfg)
+	}
+	// Respond from the proposal, because the local state may lag.
+	out := wire.Deployed{
+		Version: wire.Version{
+			App: string(app), Function: name, Number: result.GetVersion(), Created: s.Clock.Now().UTC(), Spec: specOf(cfg),
+		},
+		Warnings: s.runnableWarnings(cfg),
+	}
+	if before, err := view.Resolve(app, state.FunctionName(name), "", 1); err == nil {
+		out.Changes = changes(before.Config, cfg)
+	}
+	return c.Reply(http.StatusCreated, out)
+}
+
+// nodesFor returns the eligible nodes that have enough memory for one instance, or an error
+// if there are none.
+func nodesFor(view *state.View, cfg *clusterpb.VersionConfig) (able []*state.Member, err error) {
+	var most uint64
+	for _, m := range view.Members() {
+		if !m.Eligible(cfg) {
+			continue
+		}
+		if most = max(most, m.MemoryBytes); m.MemoryBytes >= cfg.GetMemoryBytes() {
+			able = append(able, m)
+		}
+	}
+	if len(able) == 0 {
+		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, fmt.Sprintf(
+			"no node can run it; --memory is %v, and the largest node has %d MiB for functions (--node-memory)", setting.Bytes(cfg.GetMemoryBytes()), most>>20))
+	}
+	return able, nil
+}
+
+// settingsOf returns a configuration as a JSON object, with the values of its variables.
+func settingsOf(cfg *clusterpb.VersionConfig) (settings map[string]any) {
+	spec := specOf(cfg)
+	spec.Env = cfg.GetEnv()
+	text, _ := json.Marshal(spec) // it holds only strings and numbers
+	_ = json.Unmarshal(text, &settings)
+	return settings
+}
+
+// mergePatch applies a JSON merge patch (RFC 7396).
+func mergePatch(target any, patch map[string]any) map[string]any {
+	out, ok := target.(map[string]any)
+	if !ok {
+		out = map[string]any{}
+	}
+	for name, value := range patch {
+		switch value := value.(type) {
+		case nil:
+			delete(out, name)
+		case map[string]any:
+			out[name] = mergePatch(out[name], value)
+		default:
+			out[name] = value
+		}
+	}
+	return out
+}
+
+// changes lists the settings that differ, without the values of variables.
+func changes(before, after *clusterpb.VersionConfig) (all []wire.Change) {
+	from, to := settingTexts(before), settingTexts(after)
+	names := maps.Clone(from)
+	maps.Copy(names, to)
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		if from[name] == to[name] {
+			continue
+		}
+		show := func(text string) string {
+			if text != "" && strings.HasPrefix(name, "env.") {
+				return wire.Redacted
+			}
+			return text
+		}
+		all = append(all, wire.Change{Setting: name, From: show(from[name]), To: show(to[name])})
+	}
+	return all
+}
+
+// settingTexts returns the settings under the names of their flags. The entries of a map
+// are separate settings, such as env.TOKEN.
+func settingTexts(cfg *clusterpb.VersionConfig) map[string]string {
+	texts := map[string]string{}
+	add := func(name string, value any) {
+		text, _ := jsonv2.Marshal(value, jsonv2.Deterministic(true)) // it came from JSON
+		texts[name] = string(text)
+	}
+	for field, value := range settingsOf(cfg) {
+		name := strings.ReplaceAll(field, "_", "-")
+		number, _ := value.(float64)
+		if entries, ok := value.(map[string]any); ok {
+			for key, entry := range entries {
+				add(name+"."+key, entry)
+			}
+		} else if name, ok := strings.CutSuffix(name, "-ms"); ok {
+			texts[name] = setting.Millis(number).String()
+		} else if name, ok := strings.CutSuffix(name, "-bytes"); ok {
+			texts[name] = setting.Bytes(number).String()
+		} else if name != "artifacts" {
+			add(name, value)
+		}
+	}
+	return texts
+}
