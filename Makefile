@@ -43,6 +43,7 @@ generate: ## regenerate protobuf code, API types, schemas and the reference
 	@ln -sf "$$($(TOOL) -n protoc-gen-go)" build/tools/protoc-gen-go
 	@ln -sf "$$($(TOOL) -n protoc-gen-go-grpc)" build/tools/protoc-gen-go-grpc
 	PATH="$(CURDIR)/build/tools:$$PATH" $(TOOL) buf generate
+	$(GO) run ./node/api/aws/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger ./cmd/covey/cli/manifest ./cmd/covey/cli
 
 demo: build examples ## three nodes on loopback, a photograph through each, the leader killed (KEEP=1 leaves them running)

@@ -92,6 +92,8 @@ const (
 	EntryOverhead = 128
 	// DedupWindow is how long an Append's Dedup is remembered.
 	DedupWindow = 10 * time.Minute
+	// MaxDelay limits how long a sender can delay a message.
+	MaxDelay = 7 * 24 * time.Hour
 	// MaxWait limits how long one Lease or Read call waits.
 	MaxWait = 30 * time.Second
 )

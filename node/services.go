@@ -9,8 +9,13 @@ import (
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/api/aws"
+	"github.com/covey-dev/covey/node/api/aws/eventbridge"
+	"github.com/covey-dev/covey/node/api/aws/kinesis"
 	"github.com/covey-dev/covey/node/api/aws/s3"
+	"github.com/covey-dev/covey/node/api/aws/sns"
 	"github.com/covey-dev/covey/node/api/aws/sqs"
+	"github.com/covey-dev/covey/node/api/aws/sts"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -24,7 +29,8 @@ type services struct {
 	buckets   *bucket.Store
 	tables    *table.Store
 	s3        *s3.Handler
-	sqs       *sqs.Handler
+	aws       *aws.Server
+	signed    aws.Admit
 }
 
 func (n *Node) openServices(context.Context) (err error) {
@@ -42,29 +48,33 @@ func (n *Node) openServices(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.sqs, err = sqs.New(sqs.Config{
-		Queues: n.events, Publisher: s.publisher, View: n.cluster.View, Admit: requests.Signed, Clock: n.cfg.Clock, Logger: n.log,
-	})
+	s.signed = requests.Signed
+	s.aws, err = aws.NewServer(n.log, n.registry,
+		eventbridge.New(s.publisher),
+		kinesis.New(s.publisher),
+		sns.New(s.publisher),
+		sqs.New(n.events, s.publisher, control{n.cluster}),
+		sts.New(),
+	)
 	return err
 }
 
 // forClients returns the AWS services of the API port, which authenticate every request.
-func (s *services) forClients() map[string]http.Handler {
-	return map[string]http.Handler{sigv4.ServiceS3: s.s3, sqs.Service: s.sqs}
+func (s *services) forClients() aws.Mux {
+	return s.aws.Mount(aws.Mux{sigv4.ServiceS3: s.s3}, s.signed)
 }
 
 // forFunctions returns the AWS services for host calls. A function's connection identifies
 // it, so they ignore signatures.
-func (s *services) forFunctions() map[string]http.Handler {
-	return map[string]http.Handler{
+func (s *services) forFunctions() aws.Mux {
+	return s.aws.Mount(aws.Mux{
 		sigv4.ServiceS3: s.s3.WithAdmit(func(r *http.Request) (auth.Principal, *sigv4.Body, error) {
 			return hostcall.Principal(r.Context()), sigv4.UnsignedBody(r), nil
 		}),
-		sqs.Service: s.sqs.WithAdmit(func(r *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
-			body, err := read()
-			return hostcall.Principal(r.Context()), body, err
-		}),
-	}
+	}, func(r *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
+		body, err := read()
+		return hostcall.Principal(r.Context()), body, err
+	})
 }
 
 func (n *Node) openHostCalls(context.Context) (err error) {

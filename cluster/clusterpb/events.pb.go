@@ -43,6 +43,12 @@ type Source struct {
 	Ordered bool `protobuf:"varint,7,opt,name=ordered,proto3" json:"ordered,omitempty"`
 	// Queues: default delivery delay.
 	DelayMs uint64 `protobuf:"varint,8,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	// Queues: the tags that clients of the SQS API have set, and those of their attributes
+	// that have no field here.
+	Tags          map[string]string `protobuf:"bytes,120,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	SqsAttributes map[string]string `protobuf:"bytes,121,rep,name=sqs_attributes,json=sqsAttributes,proto3" json:"sqs_attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Queues: the app's functions may change and delete it.
+	CreatedByFunction bool `protobuf:"varint,122,opt,name=created_by_function,json=createdByFunction,proto3" json:"created_by_function,omitempty"`
 	// Queues that clients poll: how long a received message stays invisible, and how many
 	// times it is delivered before it is dead-lettered.
 	VisibilityTimeoutMs uint64 `protobuf:"varint,9,opt,name=visibility_timeout_ms,json=visibilityTimeoutMs,proto3" json:"visibility_timeout_ms,omitempty"`
@@ -141,6 +147,27 @@ func (x *Source) GetDelayMs() uint64 {
 	return 0
 }
 
+func (x *Source) GetTags() map[string]string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+func (x *Source) GetSqsAttributes() map[string]string {
+	if x != nil {
+		return x.SqsAttributes
+	}
+	return nil
+}
+
+func (x *Source) GetCreatedByFunction() bool {
+	if x != nil {
+		return x.CreatedByFunction
+	}
+	return false
+}
+
 func (x *Source) GetVisibilityTimeoutMs() uint64 {
 	if x != nil {
 		return x.VisibilityTimeoutMs
@@ -206,7 +233,7 @@ type Trigger struct {
 	Prefix  string   `protobuf:"bytes,21,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Suffix  string   `protobuf:"bytes,22,opt,name=suffix,proto3" json:"suffix,omitempty"`
 	Changes []string `protobuf:"bytes,23,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Payload format: "raw", "lambda", "cloudevents" or "google".
+	// Payload format: "auto", "raw", "lambda", "cloudevents" or "google".
 	Format string `protobuf:"bytes,24,opt,name=format,proto3" json:"format,omitempty"`
 	// Maximum events per invocation, and how long to wait for a full batch.
 	Batch    uint32 `protobuf:"varint,25,opt,name=batch,proto3" json:"batch,omitempty"`
@@ -667,7 +694,9 @@ type Route struct {
 	// Host names that the route matches. Without any, it is served under /app/APP.
 	Domains []string `protobuf:"bytes,80,rep,name=domains,proto3" json:"domains,omitempty"`
 	// Serve files without invoking a function.
-	Files         *StaticFiles `protobuf:"bytes,81,opt,name=files,proto3" json:"files,omitempty"`
+	Files *StaticFiles `protobuf:"bytes,81,opt,name=files,proto3" json:"files,omitempty"`
+	// The version of the lambda format: "1.0" or "2.0". Empty means 2.0.
+	Payload       string `protobuf:"bytes,120,opt,name=payload,proto3" json:"payload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -756,6 +785,13 @@ func (x *Route) GetFiles() *StaticFiles {
 		return x.Files
 	}
 	return nil
+}
+
+func (x *Route) GetPayload() string {
+	if x != nil {
+		return x.Payload
+	}
+	return ""
 }
 
 // StaticFiles names the files that a route serves. Either dir or bucket is set.
@@ -1545,7 +1581,7 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\x96\x03\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xcd\x05\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -1554,13 +1590,22 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\fretention_ms\x18\x05 \x01(\x04R\vretentionMs\x12\x15\n" +
 	"\x06ttl_ms\x18\x06 \x01(\x04R\x05ttlMs\x12\x18\n" +
 	"\aordered\x18\a \x01(\bR\aordered\x12\x19\n" +
-	"\bdelay_ms\x18\b \x01(\x04R\adelayMs\x122\n" +
+	"\bdelay_ms\x18\b \x01(\x04R\adelayMs\x126\n" +
+	"\x04tags\x18x \x03(\v2\".covey.cluster.v1.Source.TagsEntryR\x04tags\x12R\n" +
+	"\x0esqs_attributes\x18y \x03(\v2+.covey.cluster.v1.Source.SqsAttributesEntryR\rsqsAttributes\x12.\n" +
+	"\x13created_by_function\x18z \x01(\bR\x11createdByFunction\x122\n" +
 	"\x15visibility_timeout_ms\x18\t \x01(\x04R\x13visibilityTimeoutMs\x12!\n" +
 	"\fmax_receives\x18\n" +
 	" \x01(\rR\vmaxReceives\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x0f \x01(\x03R\rcreatedUnixMs\x12&\n" +
-	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\"\xf2\a\n" +
+	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\x1a7\n" +
+	"\tTagsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
+	"\x12SqsAttributesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf2\a\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -1606,7 +1651,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\amisfire\x18\x04 \x01(\tR\amisfire\x12\x1d\n" +
 	"\n" +
 	"no_overlap\x18\x05 \x01(\bR\tnoOverlap\x12\x14\n" +
-	"\x05input\x18\x06 \x01(\tR\x05input\"\xb5\x02\n" +
+	"\x05input\x18\x06 \x01(\tR\x05input\"\xcf\x02\n" +
 	"\x05Route\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -1615,7 +1660,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x04cors\x18\x05 \x01(\v2\x16.covey.cluster.v1.CorsR\x04cors\x12<\n" +
 	"\bresponse\x18\x06 \x01(\v2 .covey.cluster.v1.StaticResponseR\bresponse\x12\x18\n" +
 	"\adomains\x18P \x03(\tR\adomains\x123\n" +
-	"\x05files\x18Q \x01(\v2\x1d.covey.cluster.v1.StaticFilesR\x05files\"\x87\x01\n" +
+	"\x05files\x18Q \x01(\v2\x1d.covey.cluster.v1.StaticFilesR\x05files\x12\x18\n" +
+	"\apayload\x18x \x01(\tR\apayload\"\x87\x01\n" +
 	"\vStaticFiles\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12\x16\n" +
 	"\x06bucket\x18\x02 \x01(\tR\x06bucket\x12\x14\n" +
@@ -1697,7 +1743,7 @@ func file_cluster_clusterpb_events_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_events_proto_rawDescData
 }
 
-var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Source)(nil),         // 0: covey.cluster.v1.Source
 	(*Trigger)(nil),        // 1: covey.cluster.v1.Trigger
@@ -1714,27 +1760,31 @@ var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Retry)(nil),          // 12: covey.cluster.v1.Retry
 	(*Destination)(nil),    // 13: covey.cluster.v1.Destination
 	(*Endpoint)(nil),       // 14: covey.cluster.v1.Endpoint
-	nil,                    // 15: covey.cluster.v1.StaticResponse.HeadersEntry
+	nil,                    // 15: covey.cluster.v1.Source.TagsEntry
+	nil,                    // 16: covey.cluster.v1.Source.SqsAttributesEntry
+	nil,                    // 17: covey.cluster.v1.StaticResponse.HeadersEntry
 }
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
-	2,  // 0: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
-	3,  // 1: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
-	4,  // 2: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
-	11, // 3: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
-	12, // 4: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
-	13, // 5: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
-	13, // 6: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
-	8,  // 7: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
-	9,  // 8: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
-	10, // 9: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
-	5,  // 10: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
-	7,  // 11: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
-	15, // 12: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	15, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
+	16, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
+	2,  // 2: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
+	3,  // 3: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
+	4,  // 4: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
+	11, // 5: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
+	12, // 6: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
+	13, // 7: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
+	13, // 8: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
+	8,  // 9: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
+	9,  // 10: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
+	10, // 11: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
+	5,  // 12: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
+	7,  // 13: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
+	17, // 14: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_events_proto_init() }
@@ -1754,7 +1804,7 @@ func file_cluster_clusterpb_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_events_proto_rawDesc), len(file_cluster_clusterpb_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -122,22 +122,10 @@ func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte,
 			out.Status = a.status
 		}
 		if a.failure != nil {
-			out.Error, out.Response = handled(a.failure), failureBody(a.failure)
+			out.Error, out.Response = "Unhandled", failureBody(a.failure)
 		}
 	}
-	return format.Destination(origin(r.App), out)
-}
-
-// origin returns the region and account for an app's ARNs.
-func origin(app string) format.Origin { return format.Origin{Region: "covey", Account: app} }
-
-// handled returns Lambda's error category: "Handled" if the function returned the
-// error, or "Unhandled" if it raised it.
-func handled(e *plugins.FunctionError) string {
-	if e.Unhandled {
-		return "Unhandled"
-	}
-	return "Handled"
+	return format.Destination(out)
 }
 
 // failureBody encodes a function error in Lambda's format.

@@ -549,7 +549,9 @@ type Delivery struct {
 	// Why the previous attempt failed.
 	LastReason string `protobuf:"bytes,4,opt,name=last_reason,json=lastReason,proto3" json:"last_reason,omitempty"`
 	// The time since the message was accepted or redriven, on the replicated clock.
-	AgeMs         int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	AgeMs int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// The position in the stream that a subscription copied the message from, or 0.
+	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -615,6 +617,13 @@ func (x *Delivery) GetLastReason() string {
 func (x *Delivery) GetAgeMs() int64 {
 	if x != nil {
 		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *Delivery) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
 	}
 	return 0
 }
@@ -2218,7 +2227,9 @@ type Stored struct {
 	// The node that holds the lease, if any.
 	Node string `protobuf:"bytes,8,opt,name=node,proto3" json:"node,omitempty"`
 	// The number of consecutive leases that were lost.
-	Lost          uint32 `protobuf:"varint,9,opt,name=lost,proto3" json:"lost,omitempty"`
+	Lost uint32 `protobuf:"varint,9,opt,name=lost,proto3" json:"lost,omitempty"`
+	// The position in the stream that a subscription copied the message from, or 0.
+	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2330,6 +2341,13 @@ func (x *Stored) GetLost() uint32 {
 	return 0
 }
 
+func (x *Stored) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
 var File_events_eventspb_model_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_model_proto_rawDesc = "" +
@@ -2370,14 +2388,15 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12\x19\n" +
 	"\bdelay_ms\x18\x03 \x01(\x03R\adelayMs\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x12\n" +
-	"\x04lost\x18\x05 \x01(\bR\x04lost\"\xbf\x01\n" +
+	"\x04lost\x18\x05 \x01(\bR\x04lost\"\xdb\x01\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x03R\aleaseMs\x12\x1f\n" +
 	"\vlast_reason\x18\x04 \x01(\tR\n" +
 	"lastReason\x12\x15\n" +
-	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\"X\n" +
+	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x1a\n" +
+	"\bposition\x18x \x01(\x04R\bposition\"X\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x129\n" +
 	"\n" +
@@ -2508,7 +2527,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06newest\x18\x06 \x01(\x04R\x06newest\":\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\xd1\x02\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xed\x02\n" +
 	"\x06Stored\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
@@ -2522,7 +2541,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06due_ms\x18\v \x01(\x03R\x05dueMs\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
 	"\x04node\x18\b \x01(\tR\x04node\x12\x12\n" +
-	"\x04lost\x18\t \x01(\rR\x04lost*n\n" +
+	"\x04lost\x18\t \x01(\rR\x04lost\x12\x1a\n" +
+	"\bposition\x18x \x01(\x04R\bposition*n\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fVERDICT_DONE\x10\x01\x12\x11\n" +

@@ -3,6 +3,8 @@ package format
 import (
 	"encoding/json"
 	"time"
+
+	"github.com/covey-dev/covey/internal/arn"
 )
 
 // Condition is the reason that an asynchronous invocation finished.
@@ -28,7 +30,7 @@ type Outcome struct {
 	// The last attempt's response. Status is 0 if there was none.
 	Status   int
 	Executed string // the version that ran
-	Error    string // Handled, Unhandled, or empty
+	Error    string // Unhandled or empty
 	Response []byte
 }
 
@@ -56,7 +58,7 @@ type destinationContext struct {
 
 // Destination returns the record that Lambda sends to a destination or dead-letter
 // queue. Non-JSON payloads are embedded as strings.
-func Destination(from Origin, o Outcome) ([]byte, error) {
+func Destination(o Outcome) ([]byte, error) {
 	request, err := value(o.Payload)
 	if err != nil {
 		return nil, err
@@ -68,7 +70,7 @@ func Destination(from Origin, o Outcome) ([]byte, error) {
 	r := destinationRecord{
 		Version: "1.0", Timestamp: timestamp(o.Time),
 		RequestContext: destinationRequest{
-			RequestID: o.RequestID, FunctionARN: from.arn("lambda", "function:"+o.Function+":"+o.Version),
+			RequestID: o.RequestID, FunctionARN: arn.New("lambda", "function:"+o.Function+":"+o.Version),
 			Condition: o.Condition, InvokeCount: o.Attempts,
 		},
 		RequestPayload: request, ResponsePayload: response,

@@ -18,20 +18,17 @@ import (
 
 var update = flag.Bool("update", false, "update the golden files")
 
-var (
-	origin = format.Origin{Region: "eu-central-1", Account: "111122223333"}
-	noon   = time.Date(2026, 12, 18, 12, 0, 0, 123_000_000, time.UTC)
-)
+var noon = time.Date(2026, 12, 18, 12, 0, 0, 123_000_000, time.UTC)
 
 func message() format.Message {
 	return format.Message{
 		ID: "01JF", Source: "orders", Type: "order.paid", Subject: "Order 7", Time: noon, Key: "customer-1",
-		Attributes: map[string]string{"trace-id": "abc", "Type": "x"}, Body: []byte(`{"total": 12}`), Position: 41, Attempt: 2, FirstAttempt: noon.Add(time.Second),
+		Attributes: map[string]string{"trace-id": "abc", "Type": "x"}, Body: []byte(`{"total": 12}`), Position: 41, Attempt: 2,
 	}
 }
 
 func ExampleSQS() {
-	payload, err := format.SQS(format.Origin{Region: "us-east-1", Account: "000000000000"}, []format.Message{{ID: "1", Source: "orders", Body: []byte("hello")}})
+	payload, err := format.SQS([]format.Message{{ID: "1", Source: "orders", Body: []byte("hello")}})
 	var event events.SQSEvent
 	_ = json.Unmarshal(payload, &event)
 	fmt.Println(event.Records[0].EventSourceARN, event.Records[0].Body, err)
@@ -74,8 +71,8 @@ func golden[T any](t *testing.T, name string, payload []byte, err error) T {
 
 func TestSQSFormat(t *testing.T) {
 	t.Parallel()
-	binary := format.Message{ID: "2", Source: "orders", Time: noon, Attempt: 1, FirstAttempt: noon, Body: []byte{0xff}}
-	payload, err := format.SQS(origin, []format.Message{message(), binary})
+	binary := format.Message{ID: "2", Source: "orders", Time: noon, Attempt: 1, Body: []byte{0xff}}
+	payload, err := format.SQS([]format.Message{message(), binary})
 	r := golden[events.SQSEvent](t, "sqs", payload, err).Records
 	if r[0].MessageId != "01JF" || r[0].Body != `{"total": 12}` || r[0].Attributes["MessageGroupId"] != "customer-1" || *r[0].MessageAttributes["trace-id"].StringValue != "abc" {
 		t.Errorf("got %+v", r[0])
@@ -87,7 +84,7 @@ func TestSQSFormat(t *testing.T) {
 
 func TestSNSFormat(t *testing.T) {
 	t.Parallel()
-	payload, err := format.SNS(origin, "mail", []format.Message{message()})
+	payload, err := format.SNS("mail", []format.Message{message()})
 	r := golden[events.SNSEvent](t, "sns", payload, err).Records
 	if r[0].SNS.Message != `{"total": 12}` || r[0].SNS.Subject != "Order 7" || !r[0].SNS.Timestamp.Equal(noon) {
 		t.Errorf("got %+v", r[0])
@@ -96,7 +93,7 @@ func TestSNSFormat(t *testing.T) {
 
 func TestKinesisFormat(t *testing.T) {
 	t.Parallel()
-	payload, err := format.Kinesis(origin, []format.Message{message()})
+	payload, err := format.Kinesis([]format.Message{message()})
 	r := golden[events.KinesisEvent](t, "kinesis", payload, err).Records
 	if string(r[0].Kinesis.Data) != `{"total": 12}` || r[0].Kinesis.PartitionKey != "customer-1" || r[0].Kinesis.SequenceNumber != "41" {
 		t.Errorf("got %+v", r[0])
@@ -109,18 +106,18 @@ func TestKinesisFormat(t *testing.T) {
 func TestEventBridgeFormat(t *testing.T) {
 	t.Parallel()
 	m := message()
-	payload, err := format.EventBridge(origin, m)
+	payload, err := format.EventBridge(m)
 	e := golden[events.EventBridgeEvent](t, "eventbridge", payload, err)
 	if e.DetailType != "order.paid" || e.Source != "orders" || string(e.Detail) != `{"total":12}` {
 		t.Errorf("got %+v", e)
 	}
 	m.Body = []byte("hello")
-	if _, err := format.EventBridge(origin, m); err == nil {
+	if _, err := format.EventBridge(m); err == nil {
 		t.Error("text was accepted as detail")
 	}
-	payload, err = format.Scheduled(origin, format.Message{ID: "t1", Source: "nightly", Time: noon})
+	payload, err = format.Scheduled(format.Message{ID: "t1", Source: "nightly", Time: noon})
 	e = golden[events.EventBridgeEvent](t, "scheduled", payload, err)
-	if e.DetailType != "Scheduled Event" || e.Resources[0] != "arn:aws:events:eu-central-1:111122223333:rule/nightly" {
+	if e.DetailType != "Scheduled Event" || e.Resources[0] != "arn:aws:events:us-east-1:000000000000:rule/nightly" {
 		t.Errorf("got %+v", e)
 	}
 }
@@ -132,7 +129,7 @@ func TestS3Format(t *testing.T) {
 		Revision: 255, Time: noon, Trigger: "thumbnail", RequestID: "r1", SourceIP: "10.0.0.1", Principal: "alice",
 	}
 	gone := format.Object{Event: "ObjectRemoved:Delete", Bucket: "pictures", Key: "x", Revision: 256, Time: noon}
-	payload, err := format.S3(origin, []format.Object{put, gone})
+	payload, err := format.S3([]format.Object{put, gone})
 	r := golden[events.S3Event](t, "s3", payload, err).Records
 	if r[0].S3.Object.URLDecodedKey != put.Key || r[0].S3.Object.Size != 1024 {
 		t.Errorf("got %+v", r[0])
@@ -144,7 +141,7 @@ func TestS3Format(t *testing.T) {
 
 func TestDynamoDBFormat(t *testing.T) {
 	t.Parallel()
-	payload, err := format.DynamoDB(origin, []format.Change{
+	payload, err := format.DynamoDB([]format.Change{
 		{ID: "1", Table: "carts", Key: "c1", New: []byte(`{"total": 12.50, "items": ["a", null, true], "by": {"id": 9007199254740993}}`), Revision: 5, Time: noon},
 		{ID: "2", Table: "carts", Key: "c1", Old: []byte(`1`), New: []byte("two"), Revision: 6, Time: noon},
 		{ID: "3", Table: "carts", Key: "c1", Old: []byte{0xff}, Revision: 7, Time: noon, Expired: true},
@@ -173,12 +170,12 @@ func TestDestinationsGetLambdasRecord(t *testing.T) {
 		RequestID: "r1", Function: "mail", Version: "$LATEST", Condition: format.RetriesExhausted, Attempts: 3, Time: noon, Payload: []byte(`{"a":1}`),
 		Status: 200, Executed: "4", Error: "Unhandled", Response: []byte(`{"errorMessage":"no"}`),
 	}
-	payload, err := format.Destination(origin, o)
+	payload, err := format.Destination(o)
 	r := golden[record](t, "destination", payload, err)
-	if r.RequestContext["functionArn"] != "arn:aws:lambda:eu-central-1:111122223333:function:mail:$LATEST" || r.ResponseContext["functionError"] != "Unhandled" {
+	if r.RequestContext["functionArn"] != "arn:aws:lambda:us-east-1:000000000000:function:mail:$LATEST" || r.ResponseContext["functionError"] != "Unhandled" {
 		t.Errorf("got %+v", r)
 	}
-	payload, err = format.Destination(origin, format.Outcome{RequestID: "r2", Function: "mail", Version: "live", Condition: format.EventAgeExceeded, Time: noon, Payload: []byte("not JSON")})
+	payload, err = format.Destination(format.Outcome{RequestID: "r2", Function: "mail", Version: "live", Condition: format.EventAgeExceeded, Time: noon, Payload: []byte("not JSON")})
 	r = golden[record](t, "destination-expired", payload, err)
 	if r.RequestPayload != "not JSON" || r.ResponseContext != nil {
 		t.Errorf("got %+v", r)

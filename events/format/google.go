@@ -7,14 +7,19 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/cloudevent"
 )
 
 // PubSub encodes a topic's message as the structured CloudEvent that Google's Eventarc sends
 // for Pub/Sub. Its data is a google.events.cloud.pubsub.v1.MessagePublishedData.
 func PubSub(project, subscription string, m Message) ([]byte, error) {
+	attributes := map[string]string{}
+	for name, a := range events.SenderAttributes(m.Attributes) {
+		attributes[name] = a.Value
+	}
 	message := map[string]any{
-		"data": base64.StdEncoding.EncodeToString(m.Body), "attributes": m.Attributes,
+		"data": base64.StdEncoding.EncodeToString(m.Body), "attributes": attributes,
 		"messageId": m.ID, "publishTime": timestamp(m.Time), "orderingKey": m.Key,
 	}
 	return withData(cloudevent.Event{

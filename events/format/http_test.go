@@ -19,7 +19,7 @@ func TestAPIGatewayFormat(t *testing.T) {
 		Host: "shop.example.com:7070", SourceIP: "192.0.2.1", Parameters: map[string]string{"id": "a b"}, Time: noon, Body: []byte(`{"n": "<1>"}`),
 		Header: http.Header{"Content-Type": {"application/json; charset=utf-8"}, "Cookie": {"a=1; b=2"}, "Accept": {"a", "b"}, "User-Agent": {"curl/8"}},
 	}
-	payload, err := format.HTTP(origin, r)
+	payload, err := format.HTTP(r)
 	e := golden[events.APIGatewayV2HTTPRequest](t, "http", payload, err)
 	if e.Headers["accept"] != "a,b" || e.Headers["host"] != "shop.example.com:7070" || e.Headers["cookie"] != "" || e.Body != `{"n": "<1>"}` {
 		t.Errorf("got %+v", e)
@@ -31,7 +31,7 @@ func TestAPIGatewayFormat(t *testing.T) {
 		t.Error(diff)
 	}
 
-	payload, err = format.HTTP(origin, format.Request{
+	payload, err = format.HTTP(format.Request{
 		ID: "r2", API: "up", Method: "PUT", Path: "/", Protocol: "HTTP/2.0", Host: "up", Time: noon,
 		Header: http.Header{"Content-Type": {"image/png"}}, Body: []byte{0x89, 'P'},
 	})

@@ -2,13 +2,13 @@
 // follows the formats that AWS documents, so Lambda functions can decode them with
 // AWS's own types.
 //
-// The inputs are small structs that are independent of event storage. The queue, topic,
-// stream, bucket and table formats hold a batch of events. The bus, schedule and HTTP
-// formats hold one.
+// The queue, topic, stream, bucket and table formats hold a batch of events. The bus,
+// schedule and HTTP formats hold one.
 package format
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -17,7 +17,9 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/cloudevent"
+	"github.com/covey-dev/covey/events/eventspb"
 )
 
 // Message is an event from a queue, topic, bus, stream or schedule. Not every format
@@ -27,29 +29,31 @@ type Message struct {
 	Source      string // the source's name; the sender on a bus; a URI reference in a CloudEvent
 	Type        string // the event type, such as order.paid
 	Subject     string
-	Time        time.Time // when it was accepted
-	Key         string    // messages with the same key are ordered
-	Attributes  map[string]string
-	ContentType string // empty means JSON
+	Time        time.Time         // when it was accepted
+	Key         string            // messages with the same key are ordered
+	Attributes  map[string]string // as stored, including internal ones
+	ContentType string            // empty means JSON
 	Body        []byte
 	Position    uint64 // the stream position or sequence number
-
-	Attempt      int       // 1 on the first delivery
-	FirstAttempt time.Time // the time of the first delivery
+	Attempt     int    // 1 on the first delivery
 }
 
-// Origin supplies the region and account for ARNs.
-type Origin struct {
-	Region  string // such as us-east-1
-	Account string // twelve digits, or the app
-}
-
-// arn returns a resource's ARN. Bucket ARNs have no region or account.
-func (o Origin) arn(service, name string) string {
-	if service == "s3" {
-		return "arn:aws:s3:::" + name
+// MessageOf converts a delivery. It leaves Source, ContentType and Body to the caller.
+func MessageOf(d *eventspb.Delivery) Message {
+	m := d.GetMessage()
+	return Message{
+		ID: m.GetId(), Key: m.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Attributes: m.GetAttributes(),
+		Type: m.GetAttributes()[events.AttrType], Subject: m.GetAttributes()[events.AttrSubject],
+		Position: cmp.Or(d.GetPosition(), d.GetLease().GetSeq()), Attempt: int(d.GetLease().GetAttempt()),
 	}
-	return "arn:aws:" + service + ":" + o.Region + ":" + o.Account + ":" + name
+}
+
+// happened returns the time that the sender stated, or else when m was accepted.
+func (m Message) happened() time.Time {
+	if t, err := time.Parse(time.RFC3339Nano, m.Attributes[events.AttrTime]); err == nil {
+		return t
+	}
+	return m.Time
 }
 
 // CloudEvent converts m to a CloudEvent. The key becomes the partitionkey extension.
@@ -57,13 +61,16 @@ func (o Origin) arn(service, name string) string {
 // Attributes with reserved names are dropped.
 func CloudEvent(m Message) cloudevent.Event {
 	e := cloudevent.Event{
-		ID: m.ID, Source: m.Source, Type: m.Type, Subject: m.Subject, Time: m.Time,
-		DataContentType: m.ContentType, Data: m.Body, Extensions: map[string]string{},
+		ID: cmp.Or(m.Attributes[events.AttrID], m.ID), Source: m.Source, Type: m.Type, Subject: m.Subject, Time: m.happened(),
+		DataSchema: m.Attributes[events.AttrSchema], DataContentType: m.ContentType, Data: m.Body, Extensions: map[string]string{},
 	}
-	for name, value := range m.Attributes {
+	for name, a := range events.SenderAttributes(m.Attributes) {
 		if name = extension(name); name != "" {
-			e.Extensions[name] = value
+			e.Extensions[name] = a.Value
 		}
+	}
+	if trace := m.Attributes[events.AttrTrace]; trace != "" {
+		e.Extensions["traceparent"] = trace
 	}
 	if m.Key != "" {
 		e.Extensions["partitionkey"] = m.Key

@@ -1,10 +1,13 @@
 package format
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/covey-dev/covey/internal/arn"
 )
 
 // Object is a change to an object in a bucket.
@@ -57,7 +60,7 @@ type s3Bucket struct {
 
 type s3Object struct {
 	Key       string `json:"key"`
-	Size      int64  `json:"size,omitempty"`
+	Size      *int64 `json:"size,omitempty"`
 	ETag      string `json:"eTag,omitempty"`
 	VersionID string `json:"versionId,omitempty"`
 	Sequencer string `json:"sequencer"`
@@ -65,18 +68,22 @@ type s3Object struct {
 
 // S3 encodes object changes as an S3 event. As in S3, keys are query-escaped, so a
 // space becomes a plus sign.
-func S3(from Origin, objects []Object) ([]byte, error) {
+func S3(objects []Object) ([]byte, error) {
 	return encodeRecords(objects, func(o Object) s3Record {
+		var size *int64
+		if strings.HasPrefix(o.Event, "ObjectCreated") {
+			size = &o.Size
+		}
 		return s3Record{
-			EventVersion: "2.1", EventSource: "aws:s3", AWSRegion: from.Region, EventTime: timestamp(o.Time), EventName: o.Event,
-			UserIdentity: s3Principal{o.Principal},
-			Request:      map[string]string{"sourceIPAddress": o.SourceIP},
-			Response:     map[string]string{"x-amz-request-id": o.RequestID},
+			EventVersion: "2.1", EventSource: "aws:s3", AWSRegion: arn.Region, EventTime: timestamp(o.Time), EventName: o.Event,
+			UserIdentity: s3Principal{cmp.Or(o.Principal, arn.Account)},
+			Request:      map[string]string{"sourceIPAddress": cmp.Or(o.SourceIP, "0.0.0.0")},
+			Response:     map[string]string{"x-amz-request-id": o.RequestID, "x-amz-id-2": o.RequestID},
 			S3: s3Entity{
 				SchemaVersion: "1.0", ConfigurationID: o.Trigger,
-				Bucket: s3Bucket{Name: o.Bucket, OwnerIdentity: s3Principal{from.Account}, ARN: from.arn("s3", o.Bucket)},
+				Bucket: s3Bucket{Name: o.Bucket, OwnerIdentity: s3Principal{arn.Account}, ARN: arn.New("s3", o.Bucket)},
 				Object: s3Object{
-					Key: strings.ReplaceAll(url.QueryEscape(o.Key), "%2F", "/"), Size: o.Size, ETag: o.ETag,
+					Key: strings.ReplaceAll(url.QueryEscape(o.Key), "%2F", "/"), Size: size, ETag: o.ETag,
 					VersionID: o.VersionID, Sequencer: fmt.Sprintf("%018X", o.Revision),
 				},
 			},

@@ -2,70 +2,23 @@ package format
 
 import (
 	"bytes"
-	"crypto/md5" //nolint:gosec // the SQS format requires an MD5 checksum
-	"encoding/hex"
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/internal/arn"
 )
 
-type sqsRecord struct {
-	MessageID         string                  `json:"messageId"`
-	ReceiptHandle     string                  `json:"receiptHandle"`
-	Body              string                  `json:"body"`
-	Attributes        map[string]string       `json:"attributes"`
-	MessageAttributes map[string]sqsAttribute `json:"messageAttributes"`
-	MD5OfBody         string                  `json:"md5OfBody"`
-	EventSource       string                  `json:"eventSource"`
-	EventSourceARN    string                  `json:"eventSourceARN"`
-	AWSRegion         string                  `json:"awsRegion"`
-}
+// Shard is the ID of a stream's only shard.
+const Shard = "shardId-000000000000"
 
-type sqsAttribute struct {
-	StringValue      string   `json:"stringValue"`
-	StringListValues []string `json:"stringListValues"`
-	BinaryListValues []string `json:"binaryListValues"`
-	DataType         string   `json:"dataType"`
-}
-
-// SQS encodes queue messages as an SQS event. SQS allows only UTF-8, so other bodies
-// are base64-encoded and marked with a Content-Transfer-Encoding message attribute.
-func SQS(from Origin, messages []Message) ([]byte, error) {
-	return encodeRecords(messages, func(m Message) sqsRecord {
-		body, encoded := text(m.Body)
-		sum := md5.Sum([]byte(body)) //nolint:gosec // see the import
-		r := sqsRecord{
-			MessageID: m.ID, ReceiptHandle: m.ID + "#" + strconv.Itoa(m.Attempt), Body: body,
-			Attributes: map[string]string{
-				"ApproximateReceiveCount":          strconv.Itoa(m.Attempt),
-				"SentTimestamp":                    millis(m.Time),
-				"SenderId":                         from.Account,
-				"ApproximateFirstReceiveTimestamp": millis(m.FirstAttempt),
-			},
-			MessageAttributes: map[string]sqsAttribute{},
-			MD5OfBody:         hex.EncodeToString(sum[:]),
-			EventSource:       "aws:sqs", EventSourceARN: from.arn("sqs", m.Source), AWSRegion: from.Region,
-		}
-		if m.Key != "" {
-			r.Attributes["MessageGroupId"] = m.Key
-			r.Attributes["MessageDeduplicationId"] = m.ID
-			r.Attributes["SequenceNumber"] = strconv.FormatUint(m.Position, 10)
-		}
-		for name, v := range m.Attributes {
-			r.MessageAttributes[name] = sqsString(v)
-		}
-		if encoded {
-			r.MessageAttributes["Content-Transfer-Encoding"] = sqsString("base64")
-		}
-		return r
-	})
-}
-
-func sqsString(v string) sqsAttribute {
-	return sqsAttribute{StringValue: v, StringListValues: []string{}, BinaryListValues: []string{}, DataType: "String"}
-}
+// snsURL fills the fields that parsers require to be URLs. It never resolves.
+const snsURL = "https://sns.covey.invalid/"
 
 type snsRecord struct {
 	EventSource          string     `json:"EventSource"`
@@ -94,27 +47,30 @@ type snsAttribute struct {
 }
 
 // SNS encodes topic messages as an SNS event for the named subscription. The messages
-// are unsigned, because only Covey delivers them. Non-UTF-8 bodies are base64-encoded
-// as in [SQS].
-func SNS(from Origin, subscription string, messages []Message) ([]byte, error) {
+// are unsigned, because only Covey delivers them.
+func SNS(subscription string, messages []Message) ([]byte, error) {
 	return encodeRecords(messages, func(m Message) snsRecord {
-		body, encoded := text(m.Body)
-		topic := from.arn("sns", m.Source)
+		m.Attributes = maps.Clone(m.Attributes)
+		delete(m.Attributes, events.AttrSubject)
+		body, attributes := m.Text()
+		topic := arn.New("sns", m.Source)
 		r := snsRecord{
 			EventSource: "aws:sns", EventVersion: "1.0", EventSubscriptionARN: topic + ":" + subscription,
 			SNS: snsMessage{
 				Type: "Notification", MessageID: m.ID, TopicARN: topic, Message: body,
 				Timestamp: timestamp(m.Time), SignatureVersion: "1", MessageAttributes: map[string]snsAttribute{},
+				SigningCertURL: snsURL + "unsigned.pem", UnsubscribeURL: snsURL + "?Action=Unsubscribe",
 			},
 		}
 		if m.Subject != "" {
 			r.SNS.Subject = &m.Subject
 		}
-		for name, v := range m.Attributes {
-			r.SNS.MessageAttributes[name] = snsAttribute{Type: "String", Value: v}
-		}
-		if encoded {
-			r.SNS.MessageAttributes["Content-Transfer-Encoding"] = snsAttribute{Type: "String", Value: "base64"}
+		for name, a := range attributes {
+			v := snsAttribute{Type: "String", Value: a.Value} // SNS passes numbers and arrays to Lambda as strings
+			if a.Binary() {
+				v.Type = "Binary"
+			}
+			r.SNS.MessageAttributes[name] = v
 		}
 		return r
 	})
@@ -141,18 +97,18 @@ type kinesisData struct {
 
 // Kinesis encodes stream records as a Kinesis event. Functions report failed records by
 // sequence number, which is the position.
-func Kinesis(from Origin, messages []Message) ([]byte, error) {
+func Kinesis(messages []Message) ([]byte, error) {
 	return encodeRecords(messages, func(m Message) kinesisRecord {
 		position := strconv.FormatUint(m.Position, 10)
 		return kinesisRecord{
 			Kinesis: kinesisData{
-				SchemaVersion: "1.0", PartitionKey: m.Key, SequenceNumber: position,
+				SchemaVersion: "1.0", PartitionKey: cmp.Or(m.Key, m.ID), SequenceNumber: position,
 				Data: append([]byte{}, m.Body...), Arrival: seconds(m.Time),
 			},
 			EventSource: "aws:kinesis", EventVersion: "1.0", EventName: "aws:kinesis:record",
-			EventID:           "shardId-000000000000:" + position,
-			InvokeIdentityARN: "arn:aws:iam::" + from.Account + ":role/covey",
-			AWSRegion:         from.Region, EventSourceARN: from.arn("kinesis", "stream/"+m.Source),
+			EventID:           Shard + ":" + position,
+			InvokeIdentityARN: arn.New("iam", "role/covey"),
+			AWSRegion:         arn.Region, EventSourceARN: arn.New("kinesis", "stream/"+m.Source),
 		}
 	})
 }
@@ -173,22 +129,26 @@ type busEvent struct {
 
 // EventBridge encodes m as an EventBridge event, the format that patterns match. Type
 // becomes detail-type, and Body, which must be JSON, becomes detail.
-func EventBridge(from Origin, m Message) ([]byte, error) {
+func EventBridge(m Message) ([]byte, error) {
 	if !json.Valid(m.Body) {
 		return nil, fmt.Errorf("event %s: the body of a bus event must be JSON", m.ID)
 	}
+	resources := []string{}
+	if list := m.Attributes[events.AttrResources]; list != "" {
+		_ = json.Unmarshal([]byte(list), &resources) // Covey encoded it
+	}
 	return encode(busEvent{
-		Version: "0", ID: m.ID, DetailType: m.Type, Source: m.Source, Account: from.Account, Region: from.Region,
-		Time: m.Time.UTC().Format(time.RFC3339), Resources: []string{}, Detail: m.Body,
+		Version: "0", ID: m.ID, DetailType: m.Type, Source: m.Source, Account: arn.Account, Region: arn.Region,
+		Time: m.happened().UTC().Format(time.RFC3339), Resources: resources, Detail: m.Body,
 	})
 }
 
 // Scheduled encodes an EventBridge scheduled event. m.Source is the schedule's name and
 // m.Time is the scheduled time. A schedule with a custom input sends that instead.
-func Scheduled(from Origin, m Message) ([]byte, error) {
+func Scheduled(m Message) ([]byte, error) {
 	return encode(busEvent{
-		Version: "0", ID: m.ID, DetailType: "Scheduled Event", Source: "aws.events", Account: from.Account, Region: from.Region,
-		Time: m.Time.UTC().Format(time.RFC3339), Resources: []string{from.arn("events", "rule/"+m.Source)}, Detail: json.RawMessage("{}"),
+		Version: "0", ID: m.ID, DetailType: "Scheduled Event", Source: "aws.events", Account: arn.Account, Region: arn.Region,
+		Time: m.Time.UTC().Format(time.RFC3339), Resources: []string{arn.New("events", "rule/"+m.Source)}, Detail: json.RawMessage("{}"),
 	})
 }
 

@@ -1,6 +1,7 @@
 package format
 
 import (
+	"cmp"
 	"encoding/base64"
 	"maps"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/covey-dev/covey/internal/arn"
 )
 
 // Request is an HTTP request for a function.
@@ -63,12 +66,15 @@ type httpDescription struct {
 	UserAgent string `json:"userAgent"`
 }
 
-const defaultRoute = "$default"
+const (
+	defaultRoute = "$default"
+	requestTime  = "02/Jan/2006:15:04:05 -0700"
+)
 
 // HTTP encodes a request in API Gateway's payload format 2.0, which function URLs also
 // use. Header names are lowercased, repeated values are joined with commas, cookies are
 // listed separately, and binary bodies are base64-encoded.
-func HTTP(from Origin, r Request) ([]byte, error) {
+func HTTP(r Request) ([]byte, error) {
 	headers, cookies := httpHeaders(r)
 	domain, _, _ := strings.Cut(r.Host, ":")
 	prefix, _, _ := strings.Cut(domain, ".")
@@ -80,8 +86,8 @@ func HTTP(from Origin, r Request) ([]byte, error) {
 		Version: "2.0", RouteKey: route, RawPath: r.Path, RawQueryString: r.Query, Cookies: cookies, Headers: headers,
 		Query: queryParameters(r.Query), PathParameters: r.Parameters,
 		RequestContext: httpContext{
-			AccountID: from.Account, APIID: r.API, DomainName: domain, DomainPrefix: prefix, RequestID: r.ID,
-			RouteKey: route, Stage: defaultRoute, Time: r.Time.UTC().Format("02/Jan/2006:15:04:05 -0700"), TimeEpoch: r.Time.UnixMilli(),
+			AccountID: arn.Account, APIID: r.API, DomainName: domain, DomainPrefix: prefix, RequestID: r.ID,
+			RouteKey: route, Stage: defaultRoute, Time: r.Time.UTC().Format(requestTime), TimeEpoch: r.Time.UnixMilli(),
 			HTTP: httpDescription{
 				Method: r.Method, Path: r.Path, Protocol: r.Protocol, SourceIP: r.SourceIP, UserAgent: headers["user-agent"],
 			},
@@ -93,6 +99,60 @@ func HTTP(from Origin, r Request) ([]byte, error) {
 		e.Body = string(r.Body)
 	}
 	return encode(e)
+}
+
+// REST encodes a request in payload format 1.0, as API Gateway's REST APIs do. Header names
+// keep their capitals, the single-value maps hold the last value, and absent parts are null.
+func REST(r Request) ([]byte, error) {
+	header := http.Header{"Host": {r.Host}}
+	maps.Copy(header, r.Header)
+	query, _ := url.ParseQuery(r.Query) // malformed pairs are dropped
+	resource := "/"
+	if i := strings.IndexByte(r.Route, '/'); i >= 0 {
+		resource = r.Route[i:]
+	} else if rest := strings.TrimPrefix(r.Path, "/"); rest != "" { // a REST API's equivalent of $default
+		resource, r.Parameters = "/{proxy+}", map[string]string{"proxy": rest}
+	}
+	domain, _, _ := strings.Cut(r.Host, ":")
+	prefix, _, _ := strings.Cut(domain, ".")
+	identity := map[string]any{"sourceIp": r.SourceIP, "userAgent": header.Get("User-Agent")}
+	for name := range strings.FieldsSeq(`accessKey accountId caller user userArn cognitoIdentityId cognitoIdentityPoolId
+		cognitoAuthenticationType cognitoAuthenticationProvider`) {
+		identity[name] = nil
+	}
+	e := map[string]any{
+		"resource": resource, "path": r.Path, "httpMethod": r.Method, "pathParameters": orNull(r.Parameters), "stageVariables": nil,
+		"headers": lastValues(header), "multiValueHeaders": header,
+		"queryStringParameters": lastValues(query), "multiValueQueryStringParameters": orNull(query),
+		"body": nil, "isBase64Encoded": false,
+		"requestContext": map[string]any{
+			"accountId": arn.Account, "apiId": r.API, "stage": defaultRoute, "domainName": domain, "domainPrefix": prefix,
+			"resourceId": cmp.Or(r.Route, defaultRoute), "resourcePath": resource, "path": r.Path, "httpMethod": r.Method,
+			"protocol": r.Protocol, "identity": identity, "requestId": r.ID, "extendedRequestId": r.ID,
+			"requestTime": r.Time.UTC().Format(requestTime), "requestTimeEpoch": r.Time.UnixMilli(),
+		},
+	}
+	if len(r.Body) > 0 {
+		e["body"], e["isBase64Encoded"] = text(r.Body)
+	}
+	return encode(e)
+}
+
+func lastValues(all map[string][]string) map[string]string {
+	last := map[string]string{}
+	for name, values := range all {
+		for _, value := range values {
+			last[name] = value
+		}
+	}
+	return orNull(last)
+}
+
+func orNull[V any](m map[string]V) map[string]V {
+	if len(m) == 0 {
+		return nil
+	}
+	return m
 }
 
 func httpHeaders(r Request) (headers map[string]string, cookies []string) {

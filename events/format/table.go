@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"time"
 	"unicode/utf8"
+
+	"github.com/covey-dev/covey/internal/arn"
 )
 
 // Change is a change to one table item. Old is nil for an insert, and New is nil for a
@@ -38,7 +40,7 @@ type dynamoIdentity struct {
 }
 
 type dynamoChange struct {
-	Created        float64        `json:"ApproximateCreationDateTime"`
+	Created        int64          `json:"ApproximateCreationDateTime"`
 	Keys           map[string]any `json:"Keys"`
 	NewImage       map[string]any `json:"NewImage,omitempty"`
 	OldImage       map[string]any `json:"OldImage,omitempty"`
@@ -53,13 +55,13 @@ const keyAttribute = "key"
 // DynamoDB encodes table changes as a DynamoDB Streams event. The item's key becomes
 // the attribute "key". If the value is a JSON object, its fields become attributes. Any
 // other value becomes the attribute "value".
-func DynamoDB(from Origin, changes []Change) ([]byte, error) {
+func DynamoDB(changes []Change) ([]byte, error) {
 	return encodeRecords(changes, func(c Change) dynamoRecord {
 		r := dynamoRecord{
-			EventID: c.ID, EventName: "MODIFY", EventVersion: "1.1", EventSource: "aws:dynamodb", AWSRegion: from.Region,
-			EventSourceARN: from.arn("dynamodb", "table/"+c.Table+"/stream/changes"),
+			EventID: c.ID, EventName: "MODIFY", EventVersion: "1.1", EventSource: "aws:dynamodb", AWSRegion: arn.Region,
+			EventSourceARN: arn.New("dynamodb", "table/"+c.Table+"/stream/changes"),
 			Change: dynamoChange{
-				Created: seconds(c.Time), Keys: map[string]any{keyAttribute: map[string]any{"S": c.Key}},
+				Created: c.Time.Unix(), Keys: map[string]any{keyAttribute: map[string]any{"S": c.Key}},
 				NewImage: item(c.Key, c.New), OldImage: item(c.Key, c.Old),
 				SequenceNumber: strconv.FormatUint(c.Revision, 10), SizeBytes: len(c.Key) + len(c.Old) + len(c.New),
 				StreamViewType: "NEW_AND_OLD_IMAGES",

@@ -95,9 +95,9 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 	if to.Kind == state.BucketSource || to.Kind == state.TableSource {
 		return nil, fmt.Errorf("publish to %s: %w", to, ErrKind)
 	}
-	source, err := p.source(ctx, to)
+	source, err := p.Source(ctx, to)
 	if err != nil {
-		return nil, fmt.Errorf("publish to %s: %w", to, err)
+		return nil, fmt.Errorf("publish: %w", err)
 	}
 	now := p.clock.Now()
 	appends, room := make([]*eventspb.Append, len(all)), maxInlineTotal
@@ -137,9 +137,9 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 	return out.GetReceipts(), nil
 }
 
-// source returns a source's definition. If the local view lacks it, source does a
+// Source returns a source's definition. If the local view lacks it, Source does a
 // consistent read, because another node may just have created it.
-func (p *Publisher) source(ctx context.Context, key state.SourceKey) (*clusterpb.Source, error) {
+func (p *Publisher) Source(ctx context.Context, key state.SourceKey) (*clusterpb.Source, error) {
 	if source := p.control.View().Source(key); source != nil {
 		return source, nil
 	}
@@ -150,11 +150,14 @@ func (p *Publisher) source(ctx context.Context, key state.SourceKey) (*clusterpb
 	if source := view.Source(key); source != nil {
 		return source, nil
 	}
-	return nil, ErrNoSource
+	return nil, fmt.Errorf("%w: %.200s; create it with `covey %s create`", ErrNoSource, key, key.Kind)
 }
 
 // check rejects an event that could not be delivered unchanged.
 func check(e *Event) error {
+	if e.Delay > events.MaxDelay {
+		return fmt.Errorf("%w: the delay is %v; the limit is %v", events.ErrInvalid, e.Delay, events.MaxDelay)
+	}
 	for _, text := range [...]string{e.ID, e.Key, e.ContentType, e.Dedup} {
 		if !utf8.ValidString(text) {
 			return fmt.Errorf("%w: %.80q is not UTF-8", events.ErrInvalid, text)

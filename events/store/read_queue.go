@@ -63,7 +63,7 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 		v.corrupt(messages, err)
 	}
 	return &eventspb.Stored{
-		Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg,
+		Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg, Position: h.GetPosition(),
 		AcceptedMs: h.GetAcceptedMs(), DueMs: h.GetDueMs(), Reason: h.GetReason(), Lost: h.GetLost(),
 	}
 }

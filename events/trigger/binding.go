@@ -30,7 +30,12 @@ type Bindings struct {
 // cache holds compiled triggers until a source or trigger changes.
 type cache struct {
 	view     *state.View
-	bindings sync.Map // *clusterpb.Trigger → *binding
+	bindings sync.Map // bindingKey → *binding
+}
+
+type bindingKey struct {
+	trigger *clusterpb.Trigger
+	format  string
 }
 
 // binding is a compiled trigger.
@@ -60,10 +65,11 @@ func (b *Bindings) cacheFor(view *state.View) *cache {
 // bind returns a trigger's binding, compiling it on first use.
 func (b *Bindings) bind(view *state.View, t *clusterpb.Trigger) *binding {
 	p := b.cacheFor(view)
-	if found, ok := p.bindings.Load(t); ok {
+	key := bindingKey{t, Format(view, t)}
+	if found, ok := p.bindings.Load(key); ok {
 		return found.(*binding)
 	}
-	found, _ := p.bindings.LoadOrStore(t, newBinding(t))
+	found, _ := p.bindings.LoadOrStore(key, newBinding(t, key.format))
 	return found.(*binding)
 }
 
@@ -99,7 +105,7 @@ func (b *Bindings) Rule(queue string) *dispatch.Rule {
 		return nil
 	}
 	if kind == events.KindAsync && t.GetName() == "" {
-		return newBinding(t).rule // the default trigger is a new value each time, so do not cache it
+		return newBinding(t, "raw").rule // the default trigger is a new value each time, so do not cache it
 	}
 	return b.bind(view, t).rule
 }
@@ -120,7 +126,7 @@ func (b *Bindings) Ordered(app, queue string) bool {
 const ResultRetention = 24 * time.Hour
 
 // newBinding compiles a trigger.
-func newBinding(t *clusterpb.Trigger) *binding {
+func newBinding(t *clusterpb.Trigger, format string) *binding {
 	r := t.GetRetry()
 	b := &binding{rule: &dispatch.Rule{
 		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Endpoint: t.GetEndpoint(),
@@ -146,8 +152,8 @@ func newBinding(t *clusterpb.Trigger) *binding {
 		return b
 	}
 	source := resolve(t)
-	b.rule.Payload = payloadOf(source)
-	if t.GetFormat() == "lambda" {
+	b.rule.Payload = payloadOf(source, format)
+	if format == "lambda" {
 		b.rule.Identify = source.kind.lambdaID
 	}
 	accept, err := filter(source)

@@ -26,7 +26,7 @@ func bucketKind() Kind {
 			return format.CloudStorage(objectOf(t, d.GetMessage(), changeOf(d.GetMessage())))
 		},
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
-			return format.S3(origin(t), each(t, batch, func(t resolved, d *eventspb.Delivery) format.Object {
+			return format.S3(each(t, batch, func(t resolved, d *eventspb.Delivery) format.Object {
 				return objectOf(t, d.GetMessage(), changeOf(d.GetMessage()))
 			}))
 		},

@@ -38,7 +38,7 @@ func document(t resolved, m *eventspb.Message) ([]byte, error) {
 		}
 		sm.Body = text
 	}
-	return format.EventBridge(origin(t), sm)
+	return format.EventBridge(sm)
 }
 
 // busSource returns the EventBridge source field for an event.

@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/cloudevent"
 	"github.com/covey-dev/covey/events/dispatch"
@@ -17,9 +17,6 @@ import (
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/store"
 )
-
-// Region is the region used in ARNs. The app name serves as the account.
-const Region = "covey"
 
 // AttributeIDs holds the comma-separated event IDs of a raw batch, in order, so that
 // the function can report partial failures.
@@ -36,10 +33,28 @@ func resolve(t *clusterpb.Trigger) resolved { return resolved{t, new(kindOf(t))}
 // sourceName returns the name of the source, or of the trigger if it has no source.
 func (t resolved) sourceName() string { return cmp.Or(t.GetSource().GetName(), t.GetName()) }
 
+// Format returns the format of the events that t delivers. The format auto follows the
+// function's current runtime, so it survives a redeploy with another one.
+func Format(view *state.View, t *clusterpb.Trigger) string {
+	switch {
+	case t.GetFormat() != "auto":
+		return t.GetFormat()
+	case t.GetRoute().GetPayload() != "", CallsLambda(view, t):
+		return "lambda"
+	}
+	return "raw"
+}
+
+// CallsLambda reports whether t's function has the lambda runtime.
+func CallsLambda(view *state.View, t *clusterpb.Trigger) bool {
+	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
+	return err == nil && v.Config.GetRuntime() == "lambda"
+}
+
 // payloadOf returns the payload encoder for a trigger's format.
-func payloadOf(t resolved) func(string, []*eventspb.Delivery) (*dispatch.Payload, error) {
+func payloadOf(t resolved, format string) func(string, []*eventspb.Delivery) (*dispatch.Payload, error) {
 	return func(_ string, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
-		switch t.GetFormat() {
+		switch format {
 		case "lambda":
 			return lambda(t, batch)
 		case "google":
@@ -89,9 +104,7 @@ func content(t resolved, m *eventspb.Message) (body []byte, contentType string) 
 func attributes(m *eventspb.Message) map[string]string {
 	out := map[string]string{"event-id": m.GetId()}
 	for name, v := range m.GetAttributes() {
-		switch {
-		case name == events.AttrDepth, name == events.AttrTrace, name == events.AttrCaller, strings.HasPrefix(name, events.ReservedPrefix):
-		default:
+		if !events.Internal(name) {
 			out[name] = v
 		}
 	}
@@ -101,23 +114,11 @@ func attributes(m *eventspb.Message) map[string]string {
 	return out
 }
 
-func origin(t resolved) format.Origin {
-	return format.Origin{Region: Region, Account: t.GetApp()}
-}
-
 // message converts a delivery for package format.
 func message(t resolved, d *eventspb.Delivery) format.Message {
-	m, at := d.GetMessage(), time.UnixMilli(d.GetMessage().GetTimeUnixMs())
-	body, contentType := content(t, m)
-	own := attributes(m)
-	delete(own, "event-id")
-	delete(own, "event-key")
-	out := format.Message{
-		ID: m.GetId(), Source: t.sourceName(), Type: own[events.AttrType], Subject: own[events.AttrSubject], Time: at, FirstAttempt: at,
-		Key: m.GetKey(), Attributes: own, ContentType: contentType, Body: body, Position: d.GetLease().GetSeq(), Attempt: int(d.GetLease().GetAttempt()),
-	}
-	delete(own, events.AttrType)
-	delete(own, events.AttrSubject)
+	out := format.MessageOf(d)
+	out.Source = t.sourceName()
+	out.Body, out.ContentType = content(t, d.GetMessage())
 	return out
 }
 
@@ -163,7 +164,6 @@ func cloudEvents(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, err
 		if m.Source = d.GetMessage().GetAttributes()[events.AttrSource]; m.Source == "" {
 			m.Source = "/apps/" + t.GetApp() + "/" + t.kind.Name + "/" + t.sourceName()
 		}
-		delete(m.Attributes, events.AttrSource)
 		if c := changeOf(d.GetMessage()); m.Type == "" && c != nil {
 			m.Type = "covey." + t.kind.Name + "." + changeType(c)
 		}

@@ -62,6 +62,7 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 		{Name: "responseHeaders", Value: &r.Response.Headers, Max: maxBody, NoFile: true, Help: "headers of the static response"},
 		{Name: "responseBody", Value: &r.Response.Body, Max: maxBody, NoFile: true, Help: "body of the static response"},
 		formatSetting(t),
+		{Name: "payload", Value: &r.Payload, Choices: []string{"1.0", "2.0"}, Help: "version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0)"},
 	}
 }
 

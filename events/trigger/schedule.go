@@ -74,7 +74,7 @@ func scheduledEvent(t resolved, m *eventspb.Message) []byte {
 	if err != nil {
 		at = time.UnixMilli(m.GetTimeUnixMs())
 	}
-	body, err := format.Scheduled(origin(t), format.Message{ID: m.GetId(), Source: t.GetName(), Time: at})
+	body, err := format.Scheduled(format.Message{ID: m.GetId(), Source: t.GetName(), Time: at})
 	if err != nil {
 		return nil // it holds names and times only, which always encode
 	}

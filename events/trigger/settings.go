@@ -54,8 +54,8 @@ func commonSettings(t *clusterpb.Trigger) setting.List {
 
 func formatSetting(t *clusterpb.Trigger) setting.Setting {
 	return setting.Setting{
-		Name: "format", Value: &t.Format, Default: "raw", Choices: []string{"raw", "lambda", "cloudevents", "google"},
-		Help: "event format that the function receives",
+		Name: "format", Value: &t.Format, Default: "auto", Choices: []string{"auto", "raw", "lambda", "cloudevents", "google"},
+		Help: "event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise",
 	}
 }
 
@@ -100,6 +100,9 @@ func checkDelivery(t *clusterpb.Trigger) error {
 	}
 	if t.GetFormat() == "google" && (kindOf(t).google == nil || t.GetBatch() > 1) {
 		return errors.New("format google needs a bucket or a topic, and has no batches")
+	}
+	if t.GetRoute().GetPayload() != "" && t.GetFormat() != "auto" && t.GetFormat() != "lambda" {
+		return fmt.Errorf("payload applies to format lambda, not %s", t.GetFormat())
 	}
 	if t.GetWindowMs() != 0 && t.GetBatch() < 2 {
 		return errors.New("a window has no effect on single events: set batch to 2 or more")

@@ -17,8 +17,8 @@ func streamKind() Kind {
 		source:     retention("24h"),
 		trigger:    consumerSettings,
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
-			return format.Kinesis(origin(t), each(t, batch, message))
+			return format.Kinesis(each(t, batch, message))
 		},
-		lambdaID: func(d *eventspb.Delivery) string { return strconv.FormatUint(d.GetLease().GetSeq(), 10) },
+		lambdaID: func(d *eventspb.Delivery) string { return strconv.FormatUint(format.MessageOf(d).Position, 10) },
 	}
 }

@@ -1,6 +1,7 @@
 package trigger
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -23,7 +24,7 @@ func tableKind() Kind {
 			return rowDetail(rowOf(t.sourceName(), m, c))
 		}),
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
-			return format.DynamoDB(origin(t), each(t, batch, func(t resolved, d *eventspb.Delivery) format.Change {
+			return format.DynamoDB(each(t, batch, func(t resolved, d *eventspb.Delivery) format.Change {
 				return rowOf(t.sourceName(), d.GetMessage(), changeOf(d.GetMessage()))
 			}))
 		},
@@ -42,7 +43,8 @@ func tableSettings(s *clusterpb.Source) setting.List {
 func rowOf(table string, m *eventspb.Message, c *eventspb.Change) format.Change {
 	r := format.Change{
 		ID: m.GetId(), Table: table, Key: c.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Expired: c.GetExpired(),
-		Revision: max(c.GetNew().GetRevision(), c.GetOld().GetRevision()),
+		// A deletion uses up a revision, so its number differs from those of the writes around it.
+		Revision: cmp.Or(c.GetNew().GetRevision(), c.GetOld().GetRevision()+1),
 	}
 	if c.GetOld() != nil {
 		r.Old = append([]byte{}, c.GetOld().GetValue()...)

@@ -1,7 +1,6 @@
 package trigger
 
 import (
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 )
@@ -16,16 +15,10 @@ func topicKind() Kind {
 		source:     retention("5m"),
 		trigger:    consumerSettings,
 		google: func(t resolved, d *eventspb.Delivery) ([]byte, error) {
-			m := message(t, d)
-			for name, value := range map[string]string{events.AttrType: m.Type, events.AttrSubject: m.Subject} {
-				if value != "" {
-					m.Attributes[name] = value
-				}
-			}
-			return format.PubSub(t.GetApp(), t.GetName(), m)
+			return format.PubSub(t.GetApp(), t.GetName(), message(t, d))
 		},
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
-			return format.SNS(origin(t), t.GetName(), each(t, batch, message))
+			return format.SNS(t.GetName(), each(t, batch, message))
 		},
 	}
 }

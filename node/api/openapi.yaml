@@ -3388,7 +3388,7 @@ components:
         pattern: {"description":"EventBridge pattern that an event must match.","type":["object","boolean"]}
         batch: {"description":"Maximum number of events per call (default 1; at most 10000).","maximum":10000,"minimum":1,"type":"integer"}
         window_ms: {"description":"How long to wait for a batch to fill (at most 5m).","maximum":300000,"minimum":0,"type":"integer"}
-        format: {"description":"Event format that the function receives (raw, lambda, cloudevents, google; default raw).","enum":["raw","lambda","cloudevents","google"],"type":"string"}
+        format: {"description":"Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).","enum":["auto","raw","lambda","cloudevents","google"],"type":"string"}
         max_concurrency: {"description":"Maximum number of events in progress across the cluster (at most 1000000).","maximum":1000000,"minimum":1,"type":"integer"}
         attempts: {"description":"Number of attempts before an event is dead-lettered (default 3; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
         min_backoff_ms: {"description":"Minimum delay before a retry (default 10s; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
@@ -3434,6 +3434,7 @@ components:
         response_status: {"description":"Status of a static response, sent instead of calling a function (at least 200; at most 599).","maximum":599,"minimum":200,"type":"integer"}
         response_headers: {"additionalProperties":{"type":"string"},"description":"Headers of the static response.","type":"object"}
         response_body: {"description":"Body of the static response.","type":"string"}
+        payload: {"description":"Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).","enum":["1.0","2.0"],"type":"string"}
         async: {"description":"Use the function's queue of asynchronous calls.","type":"boolean"}
         # End generated settings.
     Trigger:
@@ -3448,7 +3449,7 @@ components:
         pattern: {"description":"EventBridge pattern that an event must match.","type":["object","boolean"]}
         batch: {"description":"Maximum number of events per call (default 1; at most 10000).","maximum":10000,"minimum":1,"type":"integer"}
         window_ms: {"description":"How long to wait for a batch to fill (at most 5m).","maximum":300000,"minimum":0,"type":"integer"}
-        format: {"description":"Event format that the function receives (raw, lambda, cloudevents, google; default raw).","enum":["raw","lambda","cloudevents","google"],"type":"string"}
+        format: {"description":"Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).","enum":["auto","raw","lambda","cloudevents","google"],"type":"string"}
         max_concurrency: {"description":"Maximum number of events in progress across the cluster (at most 1000000).","maximum":1000000,"minimum":1,"type":"integer"}
         attempts: {"description":"Number of attempts before an event is dead-lettered (default 3; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
         min_backoff_ms: {"description":"Minimum delay before a retry (default 10s; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
@@ -3494,6 +3495,7 @@ components:
         response_status: {"description":"Status of a static response, sent instead of calling a function (at least 200; at most 599).","maximum":599,"minimum":200,"type":"integer"}
         response_headers: {"additionalProperties":{"type":"string"},"description":"Headers of the static response.","type":"object"}
         response_body: {"description":"Body of the static response.","type":"string"}
+        payload: {"description":"Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).","enum":["1.0","2.0"],"type":"string"}
         async: {"description":"Use the function's queue of asynchronous calls.","type":"boolean"}
         # End generated settings.
         revision: {type: integer, minimum: 0}

@@ -36,16 +36,21 @@ func New(t testing.TB) *Cluster {
 // Consistent returns the current view.
 func (c *Cluster) Consistent(context.Context) (*state.View, error) { return c.View(), nil }
 
-// Do applies a command, and fails the test if it is refused.
-func (c *Cluster) Do(cmd *clusterpb.Command) *clusterpb.Result {
-	c.t.Helper()
+// Propose applies a command.
+func (c *Cluster) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	c.index++
 	cmd.Level, cmd.TimeUnixMs, cmd.Id = state.FeatureLevel, time.Now().UnixMilli(), fmt.Sprint(c.index)
 	raw, err := state.Encode(cmd)
 	if err != nil {
-		c.t.Fatal(err)
+		return nil, err
 	}
-	result, err := c.Apply(c.index, raw)
+	return c.Apply(c.index, raw)
+}
+
+// Do applies a command, and fails the test if it is refused.
+func (c *Cluster) Do(cmd *clusterpb.Command) *clusterpb.Result {
+	c.t.Helper()
+	result, err := c.Propose(context.Background(), cmd)
 	if err = errors.Join(err, state.Refused(result)); err != nil {
 		c.t.Fatal(err)
 	}

@@ -1,9 +1,16 @@
 package aws
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // Code is a kind of error that AWS's clients recognize.
@@ -31,5 +38,55 @@ func (e *Error) Error() string { return e.Message }
 
 // The codes that all services share, which the models therefore omit.
 var (
+	ErrValidation = Code{"ValidationException", "ValidationError", http.StatusBadRequest}
+	ErrDenied     = Code{"AccessDeniedException", "AccessDenied", http.StatusForbidden}
+
 	errUnsupported = Code{"UnknownOperationException", "InvalidAction", http.StatusBadRequest}
+	errUnknownKey  = Code{"UnrecognizedClientException", "InvalidClientTokenId", http.StatusForbidden}
+	errExpiredKey  = Code{"ExpiredTokenException", "ExpiredToken", http.StatusForbidden}
+	errThrottled   = Code{"ThrottlingException", "Throttling", http.StatusServiceUnavailable}
+	errMissing     = code("MissingParameter", http.StatusBadRequest)
+	errNotFound    = code("ResourceNotFoundException", http.StatusBadRequest)
+	errLimit       = code("OverLimit", http.StatusForbidden)
+	errUnavailable = code("ServiceUnavailable", http.StatusServiceUnavailable)
+	errInternal    = code("InternalFailure", http.StatusInternalServerError)
 )
+
+func code(name string, status int) Code { return Code{name, name, status} }
+
+func unsupported(service, operation string) *Error {
+	return errUnsupported.New("Covey does not support the %.64s operation %.200s.", service, operation)
+}
+
+// Failure maps any error to the service's response. It logs internal errors, whose cause
+// the client does not see.
+func (r *Request) Failure(err error) *Error {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e
+	}
+	if e, ok := errors.AsType[*sigv4.Error](err); ok {
+		return &Error{code(string(e.Code), http.StatusForbidden), e.Message}
+	}
+	f, c := rest.FailureOf(err), errUnavailable
+	switch f.Code {
+	case wire.CodeUnauthenticated:
+		if c = errUnknownKey; errors.Is(err, auth.ErrExpiredKey) {
+			c = errExpiredKey
+		}
+	case wire.CodeDenied:
+		c = cmp.Or(r.service.Denied, ErrDenied)
+	case wire.CodeNotFound:
+		c = cmp.Or(r.service.NotFound, errNotFound)
+	case wire.CodeBadRequest, wire.CodeTooLarge, wire.CodeConflict:
+		c = r.service.Invalid
+	case wire.CodeLimit:
+		c = errLimit
+	case wire.CodeOverloaded:
+		c = errThrottled
+	case wire.CodeInternal:
+		if c = errInternal; r.HTTP.Context().Err() == nil {
+			r.Log.Error().Err(err).Str("operation", r.Operation).Msg("internal error")
+		}
+	}
+	return c.New("%s", f.Detail)
+}

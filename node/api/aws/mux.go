@@ -53,6 +53,5 @@ func Unsupported(w http.ResponseWriter, r *http.Request) {
 	}
 	// AWS's clients send the whole body before they read the response.
 	_, _ = io.CopyN(io.Discard, r.Body, maxBody)
-	p.fail(w, r, rest.NewID(), errUnsupported.New("Covey does not support the %.64s operation %.200s.",
-		cmp.Or(sigv4.Service(r), "AWS"), p.operation(r, head)))
+	p.fail(w, r, rest.NewID(), unsupported(cmp.Or(sigv4.Service(r), "AWS"), p.operation(r, head)))
 }

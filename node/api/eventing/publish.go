@@ -5,6 +5,7 @@ package eventing
 import (
 	"context"
 	"errors"
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -104,10 +105,10 @@ func (s *Messages) publishOne(c *rest.Request) error {
 	}
 	var out []publish.Event
 	for _, e := range all {
-		out = append(out, fromCloudEvent(e))
+		out = append(out, fromCloudEvent(c, e))
 	}
 	if errors.Is(err, cloudevent.ErrNone) {
-		out = []publish.Event{{ContentType: rest.Header(c.R, "Content-Type"), Body: body, Attributes: attributesOf(c.R)}}
+		out = []publish.Event{{ContentType: rest.Header(c.R, "Content-Type"), Body: body, Attributes: external(c, attributesOf(c.R))}}
 	}
 	for i := range out {
 		e := &out[i]
@@ -146,13 +147,25 @@ func attributesOf(r *http.Request) map[string]string {
 	return all
 }
 
-// fromCloudEvent preserves the id, so that consumers can detect duplicates.
-func fromCloudEvent(e cloudevent.Event) publish.Event {
+func external(c *rest.Request, attributes map[string]string) map[string]string {
+	return events.ExternalAttributes(string(c.Caller.ID), attributes)
+}
+
+// fromCloudEvent preserves every attribute of e.
+func fromCloudEvent(c *rest.Request, e cloudevent.Event) publish.Event {
 	out := publish.Event{ContentType: e.DataContentType, Body: e.Data, Attributes: map[string]string{
-		events.AttrType: e.Type, events.AttrSource: e.Source,
+		events.AttrType: e.Type, events.AttrSource: e.Source, events.AttrCaller: string(c.Caller.ID),
 	}}
 	if wire.ValidRequestID(e.ID) {
 		out.ID = e.ID
+	} else {
+		out.Attributes[events.AttrID] = e.ID
+	}
+	if !e.Time.IsZero() {
+		out.Attributes[events.AttrTime] = e.Time.Format(time.RFC3339Nano)
+	}
+	if e.DataSchema != "" {
+		out.Attributes[events.AttrSchema] = e.DataSchema
 	}
 	if out.ContentType == "" {
 		out.ContentType = "application/json"
@@ -167,7 +180,7 @@ func fromCloudEvent(e cloudevent.Event) publish.Event {
 		case "traceparent":
 			out.Attributes[events.AttrTrace] = value
 		default:
-			out.Attributes[name] = value
+			events.SetAttribute(out.Attributes, name, events.Attribute{Type: "String", Value: value})
 		}
 	}
 	return out
@@ -186,13 +199,13 @@ func (s *Messages) publishBatch(c *rest.Request) error {
 	for i := range in.Events {
 		e := &in.Events[i]
 		out[i] = publish.Event{
-			ID: e.ID, Key: e.Key, ContentType: e.ContentType, Attributes: e.Attributes, Body: e.Content(), Delay: -1, Dedup: e.Dedup,
+			ID: e.ID, Key: e.Key, ContentType: e.ContentType, Attributes: external(c, e.Attributes), Body: e.Content(), Delay: -1, Dedup: e.Dedup,
 		}
 		if e.ID != "" && !wire.ValidRequestID(e.ID) {
 			return rest.BadRequest("events[" + strconv.Itoa(i) + "]: the id must have at most 64 letters, digits, dots, underscores and hyphens")
 		}
 		if e.DelayMS != nil {
-			out[i].Delay = time.Duration(max(*e.DelayMS, 0)) * time.Millisecond
+			out[i].Delay = time.Duration(min(max(*e.DelayMS, 0), math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 		}
 	}
 	return s.publish(c, out)
@@ -202,9 +215,6 @@ func (s *Messages) publishBatch(c *rest.Request) error {
 func (s *Messages) publish(c *rest.Request, all []publish.Event) error {
 	if s.Publisher == nil {
 		return rest.ErrNoEvents
-	}
-	for i := range all {
-		all[i].Attributes = events.ExternalAttributes(string(c.Caller.ID), all[i].Attributes)
 	}
 	receipts, err := s.Publisher.PublishOnce(c.R.Context(), c.ID, rest.SourceKey(c), all...)
 	if err != nil {

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
@@ -24,6 +26,7 @@ import (
 	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/aws/s3"
 	"github.com/covey-dev/covey/node/api/aws/sqs"
 	"github.com/covey-dev/covey/node/auth"
@@ -65,17 +68,14 @@ func (n *fixture) services() map[string]http.Handler {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	queues, err := sqs.New(sqs.Config{
-		Queues: n.plane, Publisher: publish.New(n.plane, noBlobs{}, n.store, clock.System{}), View: n.cfg.View, Clock: clock.System{},
-		Admit: func(r *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
-			body, err := read()
-			return Principal(r.Context()), body, err
-		},
-	})
+	server, err := aws.NewServer(zerolog.Nop(), prometheus.NewRegistry(), sqs.New(n.plane, publish.New(n.plane, noBlobs{}, n.store, clock.System{}), n.store))
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	return map[string]http.Handler{sigv4.ServiceS3: objects, sqs.Service: queues}
+	return server.Mount(aws.Mux{sigv4.ServiceS3: objects}, func(r *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
+		body, err := read()
+		return Principal(r.Context()), body, err
+	})
 }
 
 // TestIntegrationFunctionsWrittenForAWSFindTheirServices runs a function that uses boto3, in the

@@ -128,7 +128,9 @@ func copyHeader(to, from http.Header) {
 
 // respondRoute calls a route's function and sends its response.
 func (in *exchange) respondRoute(to *trigger.Match, path string) {
-	resp, err := in.callRoute(to, path)
+	view := in.s.Control.View()
+	lambda := trigger.Format(view, to.Trigger) == "lambda"
+	resp, err := in.callRoute(to, path, lambda)
 	if resp == nil && err == nil {
 		return
 	}
@@ -140,7 +142,9 @@ func (in *exchange) respondRoute(to *trigger.Match, path string) {
 		in.fail(redact(to.Trigger, rest.FailureOf(err)), err)
 		return
 	}
-	if to.Trigger.GetFormat() != "lambda" || resp.FunctionError != nil {
+	// A Lambda function that streams sends its status and headers ahead of a plain body.
+	streamed := lambda && (resp.Stream != nil || resp.Status != 0) && trigger.CallsLambda(view, to.Trigger)
+	if !lambda || streamed || resp.FunctionError != nil {
 		in.respond(resp)
 		return
 	}
@@ -186,8 +190,8 @@ func redact(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 
 // callRoute authorizes and validates the request, then invokes the function. It returns
 // no result if a web app has already responded.
-func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, error) {
-	web := to.Trigger.GetFormat() != "lambda" && in.isWebApp(in.s.Control.View(), to.Trigger.GetQualifier())
+func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plugins.Result, error) {
+	web := !lambda && in.isWebApp(in.s.Control.View(), to.Trigger.GetQualifier())
 	// A signature or a schema needs the whole body.
 	in.streamBody = web && !proxy.Buffered(in.r) && to.Trigger.GetRoute().GetWebhook() == nil && to.Trigger.GetSchema() == ""
 	caller, err := in.admitRoute(to.Trigger)
@@ -206,7 +210,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, 
 	if web {
 		return nil, in.proxy(q, req)
 	}
-	if to.Trigger.GetFormat() == "lambda" {
+	if lambda {
 		if err := in.hold().Take(int64(len(in.body)) / 3 * 4); err != nil { // the event holds an encoded copy
 			return nil, err
 		}
@@ -214,7 +218,11 @@ func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, 
 			q.Header.Set("Content-Length", strconv.Itoa(len(in.body)))
 		}
 		req.ContentType = "application/json"
-		req.Body, err = format.HTTP(format.Origin{Region: "covey", Account: string(in.app)}, format.Request{
+		encode := format.HTTP
+		if to.Trigger.GetRoute().GetPayload() == "1.0" {
+			encode = format.REST
+		}
+		req.Body, err = encode(format.Request{
 			ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
 			Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: q.Header, Parameters: to.Parameters,
 			Time: in.begin, Body: in.body,

@@ -77,6 +77,9 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	if err != nil {
 		return rest.BadRequest(err.Error())
 	}
+	if old := s.Control.View().Source(key); old != nil { // only AWS's APIs set these
+		source.Tags, source.SqsAttributes = old.GetTags(), old.GetSqsAttributes()
+	}
 	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{
 		Source: source, ExpectedRevision: expected,
 	}}})

@@ -17,7 +17,7 @@ type TriggerSpec struct {
 	Batch uint32 `json:"batch,omitempty"`
 	// How long to wait for a batch to fill (at most 5m).
 	WindowMS uint64 `json:"window_ms,omitempty"`
-	// Event format that the function receives (raw, lambda, cloudevents, google; default raw).
+	// Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
 	Format string `json:"format,omitempty"`
 	// Maximum number of events in progress across the cluster (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
@@ -109,6 +109,8 @@ type TriggerSpec struct {
 	ResponseHeaders map[string]string `json:"response_headers,omitempty"`
 	// Body of the static response.
 	ResponseBody string `json:"response_body,omitempty"`
+	// Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).
+	Payload string `json:"payload,omitempty"`
 	// Use the function's queue of asynchronous calls.
 	Async bool `json:"async,omitempty"`
 }

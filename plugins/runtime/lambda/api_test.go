@@ -35,7 +35,7 @@ func TestEventCarriesLambdasHeaders(t *testing.T) {
 	}
 	want := map[string]string{
 		"Lambda-Runtime-Aws-Request-Id":       "8476a536-e9f4-11e8-9739-2dfe598c3fcd",
-		"Lambda-Runtime-Invoked-Function-Arn": "arn:aws:lambda:us-east-1:shop:function:f:1",
+		"Lambda-Runtime-Invoked-Function-Arn": "arn:aws:lambda:us-east-1:000000000000:function:f:1",
 		"Lambda-Runtime-Trace-Id":             "Root=1-4bf92f35-77b34da6a3ce929d0e0e4736;Parent=00f067aa0ba902b7;Sampled=1",
 		"Lambda-Runtime-Client-Context":       `{"custom":{"bird":"k\u0101k\u0101p\u014d \ud83e\udd9c"}}`,
 		"Lambda-Runtime-Cognito-Identity":     "",

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,16 +16,14 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
+	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/aws"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
 const (
-	defaultRegion = "us-east-1"
-	// noAccount is the account id used for the default app.
-	noAccount  = "000000000000"
-	defaultApp = "default"
+	defaultRegion = arn.Region
 	// attributeClientContext carries the client context from the node's Lambda routes.
 	attributeClientContext = "lambda-client-context"
 )
@@ -51,11 +50,7 @@ func (i *identity) setFunction(s *covey.Setup, _ *program) {
 	i.began = time.Now()
 	i.version = strconv.FormatUint(s.Version, 10)
 	i.timeout = s.Timeout
-	account := s.App
-	if account == "" || account == defaultApp {
-		account = noAccount
-	}
-	i.arn = "arn:aws:lambda:" + region(s.Env) + ":" + account + ":function:" + s.Function + ":" + i.version
+	i.arn = arn.New("lambda", "function:"+s.Function+":"+i.version)
 }
 
 // ready records the init duration, which lasts until the program's first poll.
@@ -88,9 +83,11 @@ func (i *identity) appendHeaders(b []byte, c *call) []byte {
 	b = append(b, "\r\nLambda-Runtime-Deadline-Ms: "...)
 	b = strconv.AppendInt(b, deadline.UnixMilli(), 10)
 	b = append(append(b, "\r\nLambda-Runtime-Invoked-Function-Arn: "...), i.arn...)
-	if t := xrayTrace(c.Trace); t != "" {
-		b = append(append(b, "\r\nLambda-Runtime-Trace-Id: "...), t...)
+	trace := xrayTrace(c.Trace)
+	if trace == "" { // X-Ray's SDKs take a call without a trace for the function's initialization
+		trace = newTrace()
 	}
+	b = append(append(b, "\r\nLambda-Runtime-Trace-Id: "...), trace...)
 	if t := headerJSON(c.Attributes[attributeClientContext]); t != "" {
 		b = append(append(b, "\r\nLambda-Runtime-Client-Context: "...), t...)
 	}
@@ -236,6 +233,13 @@ func xrayTrace(traceparent string) string {
 		return ""
 	}
 	return "Root=1-" + trace[:8] + "-" + trace[8:] + ";Parent=" + parent + ";Sampled=" + strconv.FormatUint(flags&1, 10)
+}
+
+// newTrace returns the header of a trace that is not sampled.
+func newTrace() string {
+	var id [20]byte
+	_, _ = rand.Read(id[:]) // It never fails.
+	return fmt.Sprintf("Root=1-%08x-%x;Parent=%x;Sampled=0", time.Now().Unix(), id[:12], id[12:])
 }
 
 func isHex(s string) bool {

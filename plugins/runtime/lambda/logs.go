@@ -165,10 +165,13 @@ func translate(line []byte) (message, structured []byte) {
 	if json.Unmarshal(line, &fields) != nil {
 		return line, line
 	}
-	level := levelOf(take(fields, "level"))
+	level := levelOf(take(fields, "level", "levelname", "severity"))
 	stamp, err := time.Parse(time.RFC3339Nano, take(fields, "timestamp", "time"))
+	if err != nil { // loggers such as Powertools have their own formats
+		stamp = time.Now()
+	}
 	text, ok := messageOf(fields)
-	if level == "" || err != nil || !ok {
+	if level == "" || !ok {
 		return line, line
 	}
 	out := map[string]any{"@level": level, "@message": text, "@timestamp": stamp.Format(lineTime)}

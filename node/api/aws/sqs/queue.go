@@ -1,95 +1,289 @@
+// Package sqs serves queues through the Amazon SQS API.
+//
+// A queue's URL is http://ADDRESS/ACCOUNT/QUEUE; see [aws.App]. Using a queue needs the
+// invoke scope, and creating, changing, purging or deleting one needs deploy. Functions may
+// create queues in their app, and manage only those.
 package sqs
 
 import (
-	"strconv"
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"path"
+	"slices"
 	"strings"
+	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/node/api/aws"
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 )
 
-type urlBody struct {
-	QueueURL string `json:"QueueUrl" xml:"QueueUrl"`
+const (
+	// maxQueues limits a page of ListQueues. It is also the number of queues in an app at
+	// which its functions cannot create more.
+	maxQueues = 1000
+	// maxConflicts limits the retries of a change that races with others.
+	maxConflicts = 10
+)
+
+var (
+	errInvalid = aws.Code{Name: "InvalidParameterValue", Query: "InvalidParameterValue", Status: http.StatusBadRequest}
+	batch      = aws.BatchCodes{Empty: errEmptyBatchRequest, TooMany: errTooManyEntriesInBatchRequest, NotDistinct: errBatchEntryIdsNotDistinct}
+)
+
+// Broker is the part of the event broker that the service uses.
+type Broker interface {
+	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error)
+	Extend(ctx context.Context, lease *eventspb.Lease, timeout time.Duration) error
+	Settle(ctx context.Context, settles ...*eventspb.Settle) error
+	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
+	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 }
 
-func (c *call) queueURL() (any, error) {
-	key, _, err := c.find(c.in.Owner, c.in.QueueName)
-	return &urlBody{c.url(key)}, err
+// New returns the service.
+func New(broker Broker, publisher *publish.Publisher, control rest.Control) *aws.Service {
+	return &aws.Service{Model: describe(service{broker, publisher, control}), Invalid: errInvalid, NotFound: errQueueDoesNotExist}
 }
 
-type listBody struct {
-	URLs []string `json:"QueueUrls,omitempty" xml:"QueueUrl"`
+type service struct {
+	broker    Broker
+	publisher *publish.Publisher
+	control   rest.Control
 }
 
-func (c *call) list() (any, error) {
-	app := c.app("")
-	if err := c.principal.Allows(auth.Invoke, app); err != nil {
+// queue is a queue that the caller may use.
+type queue struct {
+	*clusterpb.Source
+	key state.SourceKey
+}
+
+// open finds a queue by the last two segments of its URL.
+func (s service) open(ctx context.Context, r *aws.Request, url string) (queue, error) {
+	dir, name := path.Split(strings.TrimSuffix(url, "/"))
+	_, account := path.Split(strings.TrimSuffix(dir, "/"))
+	return s.find(ctx, r, account, name)
+}
+
+func (s service) find(ctx context.Context, r *aws.Request, account, name string) (q queue, err error) {
+	if q.key, err = r.Source(state.QueueSource, account, name); err == nil {
+		q.Source, err = s.publisher.Source(ctx, q.key)
+	}
+	return q, err
+}
+
+// account returns the account by which the caller reaches the queue.
+func (q queue) account(r *aws.Request) string {
+	if q.key.App == aws.App(r.Caller, "") {
+		return arn.Account
+	}
+	return string(q.key.App)
+}
+
+func (q queue) url(r *aws.Request) string {
+	scheme := "http://"
+	if r.HTTP.TLS != nil {
+		scheme = "https://"
+	}
+	return scheme + r.HTTP.Host + "/" + q.account(r) + "/" + q.key.Name
+}
+
+func (q queue) mayManage(r *aws.Request) error {
+	switch {
+	case !r.Caller.IsFunction():
+		return r.Caller.Allows(auth.Deploy, q.key.App)
+	case !q.GetCreatedByFunction():
+		return aws.ErrDenied.New("A function may call %s only for queues that a function created; use `covey queue` for %s.", r.Operation, q.key.Name)
+	}
+	return nil
+}
+
+func (s service) getQueueURL(ctx context.Context, r *aws.Request, in *getQueueURLRequest) (*getQueueURLResult, error) {
+	q, err := s.find(ctx, r, in.QueueOwnerAWSAccountID, in.QueueName)
+	return &getQueueURLResult{QueueURL: q.url(r)}, err
+}
+
+func (s service) listQueues(_ context.Context, r *aws.Request, in *listQueuesRequest) (*listQueuesResult, error) {
+	key, err := r.Source(state.QueueSource, "", "")
+	limit := *cmp.Or(in.MaxResults, new(int64(maxQueues)))
+	if err := cmp.Or(err, within("MaxResults", limit, 1, maxQueues)); err != nil {
 		return nil, err
 	}
-	out := &listBody{}
-	for _, source := range c.cfg.View().Sources(app, state.QueueSource) {
-		if strings.HasPrefix(source.GetName(), c.in.Prefix) {
-			out.URLs = append(out.URLs, c.url(state.SourceKeyOf(source)))
+	out := new(listQueuesResult)
+	for _, source := range s.control.View().Sources(key.App, key.Kind) {
+		if key.Name = source.GetName(); key.Name < in.NextToken || !strings.HasPrefix(key.Name, in.QueueNamePrefix) {
+			continue
+		}
+		if len(out.QueueUrls) == int(limit) {
+			out.NextToken = key.Name
+			break
+		}
+		out.QueueUrls = append(out.QueueUrls, queue{key: key}.url(r))
+	}
+	return out, nil
+}
+
+// createQueue also succeeds if the queue exists and has the given attributes. That needs
+// no permission to manage it, because many programs start this way.
+func (s service) createQueue(ctx context.Context, r *aws.Request, in *createQueueRequest) (*createQueueResult, error) {
+	q, err := s.find(ctx, r, "", in.QueueName)
+	out := &createQueueResult{QueueURL: q.url(r)}
+	if errors.Is(err, publish.ErrNoSource) {
+		if err = s.create(ctx, r, q.key, in); !refused(err, clusterpb.RefusalCode_REFUSAL_CODE_EXISTS) {
+			return out, err
+		}
+		q, err = s.find(ctx, r, "", in.QueueName)
+	}
+	if err != nil {
+		return nil, err
+	}
+	wanted := queue{proto.CloneOf(q.Source), q.key}
+	if err := s.configure(ctx, r, wanted, in.Attributes); err != nil {
+		return nil, err
+	}
+	for name := range in.Attributes {
+		if have := q.attribute(name); have != wanted.attribute(name) {
+			return nil, errQueueNameExists.New("The queue %s already exists, and its %s is %q.", q.key.Name, name, have)
 		}
 	}
 	return out, nil
 }
 
-type attributesBody struct {
-	Attributes stringMap `json:"Attributes,omitempty" xml:"Attribute"`
+func (s service) create(ctx context.Context, r *aws.Request, key state.SourceKey, in *createQueueRequest) error {
+	q := queue{trigger.SourceWithDefaults(&clusterpb.Source{
+		Kind: string(key.Kind), App: string(key.App), Name: key.Name, Tags: in.Tags, CreatedByFunction: r.Caller.IsFunction(),
+		MaxReceives: trigger.MaxReceives, // SQS has no limit
+	}), key}
+	if err := cmp.Or(q.mayManage(r), checkTags(in.Tags), s.configure(ctx, r, q, in.Attributes)); err != nil {
+		return err
+	}
+	if q.GetOrdered() != strings.HasSuffix(key.Name, ".fifo") {
+		return errInvalid.New("FifoQueue must be true if, and only if, the queue's name ends in .fifo.")
+	}
+	if r.Caller.IsFunction() && len(s.control.View().Sources(key.App, key.Kind)) >= maxQueues {
+		return errOverLimit.New("Functions cannot create queues in an app that has %d.", maxQueues)
+	}
+	return s.put(ctx, q)
 }
 
-func (c *call) attributes() (any, error) {
-	key, source, err := c.queue()
-	if err != nil {
-		return nil, err
+// put saves a queue unless another request has changed or created it meanwhile.
+func (s service) put(ctx context.Context, q queue) error {
+	return s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{
+		Source: q.Source, ExpectedRevision: q.GetRevision(), CreateOnly: q.GetRevision() == 0,
+	}}})
+}
+
+func (s service) propose(ctx context.Context, cmd *clusterpb.Command) error {
+	cmd.Id = rest.NewID()
+	if _, err := proto.Marshal(cmd); err != nil {
+		return errInvalid.New("Names and values must be UTF-8.")
 	}
-	found, err := c.cfg.Queues.Inspect(c.ctx(), key.String())
+	result, err := s.control.Propose(ctx, cmd)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	info := &eventspb.QueueInfo{} // the broker does not list a queue until its first message
-	for _, q := range found.GetQueues() {
-		if q.GetQueue() == key.String() {
-			info = q
+	// Catch up, so that the client's next request sees the outcome. It stands either way.
+	_, _ = s.control.Consistent(ctx)
+	return state.Refused(result)
+}
+
+func refused(err error, code clusterpb.RefusalCode) bool {
+	e, ok := errors.AsType[*state.RefusalError](err)
+	return ok && e.Code == code
+}
+
+// manage is open for the operations that change or discard a queue.
+func (s service) manage(ctx context.Context, r *aws.Request, url string) (queue, error) {
+	q, err := s.open(ctx, r, url)
+	return q, cmp.Or(err, q.mayManage(r))
+}
+
+// update saves the changes that edit makes to a copy of the queue.
+func (s service) update(ctx context.Context, r *aws.Request, url string, edit func(queue) error) error {
+	for range maxConflicts {
+		q, err := s.manage(ctx, r, url)
+		if err != nil {
+			return err
+		}
+		q.Source = proto.CloneOf(q.Source)
+		if err := edit(q); err != nil {
+			return err
+		}
+		if err := s.put(ctx, q); !refused(err, clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT) {
+			return err
 		}
 	}
-	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-	all := map[string]string{
-		"ApproximateNumberOfMessages":           number(info.GetReady()),
-		"ApproximateNumberOfMessagesNotVisible": number(info.GetLeased()),
-		"ApproximateNumberOfMessagesDelayed":    number(info.GetDelayed()),
-		"CreatedTimestamp":                      number(uint64(source.GetCreatedUnixMs()) / 1000),
-		"LastModifiedTimestamp":                 number(uint64(source.GetUpdatedUnixMs()) / 1000),
-		"VisibilityTimeout":                     number(source.GetVisibilityTimeoutMs() / 1000),
-		"DelaySeconds":                          number(source.GetDelayMs() / 1000),
-		"MaximumMessageSize":                    number(maxMessageBytes),
-		"QueueArn":                              "arn:aws:sqs:us-east-1:" + string(key.App) + ":" + key.Name,
-	}
-	if source.GetOrdered() {
-		all["FifoQueue"] = "true"
-	}
-	return &attributesBody{selectAttributes(all, c.in.AttributeNames)}, nil
+	return errRequestThrottled.New("Other requests keep changing the queue.")
 }
 
-// purgeStep is the maximum number of messages that the broker removes per transaction.
-const purgeStep = 10_000
+// deleteQueue fails while a trigger uses the queue.
+func (s service) deleteQueue(ctx context.Context, r *aws.Request, in *deleteQueueRequest) error {
+	q, err := s.manage(ctx, r, in.QueueURL)
+	if err != nil {
+		return err
+	}
+	err = s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
+		Kind: q.GetKind(), App: q.GetApp(), Name: q.GetName(),
+	}}})
+	if err != nil {
+		return err
+	}
+	if _, err := s.broker.Commit(ctx, trigger.DeleteSourceTxn(q.key)); err != nil {
+		r.Log.Warn().Err(err).Msg("the leader will remove the deleted queue's messages")
+	}
+	return nil
+}
 
-// purge requires the deploy scope, as in the native API, because it discards accepted
-// events.
-func (c *call) purge() (any, error) {
-	key, _, err := c.queue()
+func (s service) purgeQueue(ctx context.Context, r *aws.Request, in *purgeQueueRequest) error {
+	q, err := s.manage(ctx, r, in.QueueURL)
 	if err == nil {
-		err = c.principal.Allows(auth.Deploy, key.App)
+		_, err = s.broker.Commit(ctx, &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: q.key.String()}}})
 	}
-	if err != nil {
-		return nil, err
+	return err
+}
+
+func (s service) listQueueTags(ctx context.Context, r *aws.Request, in *listQueueTagsRequest) (*listQueueTagsResult, error) {
+	q, err := s.open(ctx, r, in.QueueURL)
+	return &listQueueTagsResult{Tags: q.GetTags()}, err
+}
+
+func (s service) tagQueue(ctx context.Context, r *aws.Request, in *tagQueueRequest) error {
+	return s.update(ctx, r, in.QueueURL, func(q queue) error {
+		proto.Merge(q.Source, &clusterpb.Source{Tags: in.Tags})
+		return checkTags(q.Tags)
+	})
+}
+
+func (s service) untagQueue(ctx context.Context, r *aws.Request, in *untagQueueRequest) error {
+	return s.update(ctx, r, in.QueueURL, func(q queue) error {
+		maps.DeleteFunc(q.Tags, func(key, _ string) bool { return slices.Contains(in.TagKeys, key) })
+		return nil
+	})
+}
+
+// checkTags applies SQS's limits.
+func checkTags(tags map[string]string) error {
+	err := within("The number of tags", len(tags), 0, 50)
+	for key, value := range tags {
+		err = cmp.Or(err, within("The length of a tag's key", len(key), 1, 128), within("The length of a tag's value", len(value), 0, 256))
 	}
-	for {
-		out, err := c.cfg.Queues.Commit(c.ctx(), &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: key.String()}}})
-		if err != nil || out.GetMoved() < purgeStep {
-			return &empty{}, err
-		}
+	return err
+}
+
+func within[N int | int64](what string, n, low, high N) error {
+	if n < low || n > high {
+		return errInvalid.New("%s is %d; it must be %d to %d.", what, n, low, high)
 	}
+	return nil
 }

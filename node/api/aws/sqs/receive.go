@@ -1,6 +1,8 @@
 package sqs
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -9,212 +11,214 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/node/api/aws"
 )
 
-// SQS limits.
 const (
-	maxReceive    = 10
-	maxWait       = 20
-	maxVisibility = 12 * 60 * 60
-	// maxMessageBytes is the size of the largest message that can be sent or received.
-	maxMessageBytes = 1 << 20
+	// maxReceive is SQS's limit on the messages in one response.
+	maxReceive = 10
+	// unreadableBackoff delays a message whose payload could not be read, so that the next
+	// receive does not pick it up immediately.
+	unreadableBackoff = 5 * time.Second
 )
 
-// unreadableBackoff delays a message whose payload could not be read, so that the next
-// receive does not pick it up immediately.
-const unreadableBackoff = 5 * time.Second
-
-type receivedBody struct {
-	Messages []received `json:"Messages,omitempty" xml:"Message"`
-}
-
-type received struct {
-	MessageID         string       `json:"MessageId" xml:"MessageId"`
-	Receipt           string       `json:"ReceiptHandle" xml:"ReceiptHandle"`
-	BodySum           string       `json:"MD5OfBody" xml:"MD5OfBody"`
-	Body              string       `json:"Body" xml:"Body"`
-	Attributes        stringMap    `json:"Attributes,omitempty" xml:"Attribute"`
-	AttributesSum     string       `json:"MD5OfMessageAttributes,omitempty" xml:"MD5OfMessageAttributes,omitempty"`
-	MessageAttributes attributeMap `json:"MessageAttributes,omitempty" xml:"MessageAttribute"`
-}
-
-func (c *call) receive() (any, error) {
-	key, source, err := c.queue()
+func (s service) receiveMessage(ctx context.Context, r *aws.Request, in *receiveMessageRequest) (*receiveMessageResult, error) {
+	q, err := s.open(ctx, r, in.QueueURL)
+	limit, wait := *cmp.Or(in.MaxNumberOfMessages, new(int64(1))), *cmp.Or(in.WaitTimeSeconds, new(q.number("ReceiveMessageWaitTimeSeconds")))
+	lease := int64(q.GetVisibilityTimeoutMs())
+	if seconds := in.VisibilityTimeout; seconds != nil {
+		err = cmp.Or(err, within("VisibilityTimeout", *seconds, 0, maxVisibility))
+		lease = max(*seconds*1000, 1) // 0 would mean the default
+	}
+	if err := cmp.Or(err, within("MaxNumberOfMessages", limit, 1, maxReceive), within("WaitTimeSeconds", wait, 0, maxWait)); err != nil {
+		return nil, err
+	}
+	works, err := s.broker.Lease(ctx, &eventspb.LeaseRequest{Queue: q.key.String(), Max: int32(limit), WaitMs: wait * 1000, LeaseMs: lease})
 	if err != nil {
 		return nil, err
 	}
-	limit, wait, hidden := orElse(c.in.Max, 1), orElse(c.in.Wait, 0), orElse(c.in.Visibility, 0)
-	if limit < 1 || limit > maxReceive || wait < 0 || wait > maxWait || hidden < 0 || hidden > maxVisibility {
-		return nil, invalid("MaxNumberOfMessages must be 1 to 10, WaitTimeSeconds 0 to 20 and VisibilityTimeout 0 to 43200.")
-	}
-	lease := int64(source.GetVisibilityTimeoutMs())
-	if c.in.Visibility != nil {
-		lease = max(int64(hidden)*1000, 1) // 0 would mean the default
-	}
-	works, err := c.cfg.Queues.Lease(c.ctx(), &eventspb.LeaseRequest{Queue: key.String(), Max: int32(limit), WaitMs: int64(wait) * 1000, LeaseMs: lease})
-	if err != nil {
-		return nil, err
-	}
-	out := &receivedBody{}
+	out := new(receiveMessageResult)
+	policy, receives := parseRedrive(q.attribute("RedrivePolicy"))
 	for _, work := range works {
 		for _, task := range work.Tasks {
-			m, err := c.message(task.Delivery)
-			if err != nil {
-				c.settleUndeliverable(task.Delivery, err)
-				continue
+			d := task.Delivery
+			body, err := s.publisher.Payload(ctx, d.GetMessage(), maxMessageBytes)
+			switch {
+			case err != nil:
+				err = fmt.Errorf("read message: %w", err)
+			case receives > 0 && int64(d.GetLease().GetAttempt()) > receives:
+				err = s.move(ctx, q, policy, d, body)
+			default:
+				out.Messages = append(out.Messages, received(in, d, body))
 			}
-			out.Messages = append(out.Messages, m)
+			if err != nil {
+				s.settleUndeliverable(ctx, r, d, err)
+			}
 		}
 	}
 	return out, nil
 }
 
-// settleUndeliverable dead-letters an oversized message, and delays one that cannot be
-// delivered for any other reason.
-func (c *call) settleUndeliverable(d *eventspb.Delivery, cause error) {
-	s := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE, Reason: cause.Error()}
-	if errors.Is(cause, publish.ErrTooLarge) {
-		s.Verdict = eventspb.Verdict_VERDICT_DEAD
-		s.Reason = fmt.Sprintf("message has %d bytes; the SQS API delivers at most %d", d.GetMessage().GetBlobBytes(), maxMessageBytes)
-	} else {
-		s.DelayMs = unreadableBackoff.Milliseconds()
+// move sends a message to the queue that the redrive policy names. The deduplication key
+// makes it safe to repeat after a failure between the two steps.
+func (s service) move(ctx context.Context, q queue, p redrivePolicy, d *eventspb.Delivery, body []byte) error {
+	to, m := q.key, d.GetMessage()
+	_, to.Name, _ = arn.Parse(p.Target, "sqs")
+	_, err := s.publisher.Publish(events.WithoutQuota(ctx), to, publish.Event{
+		ID: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(), Body: body,
+		Dedup: fmt.Sprintf("%s %d", q.key, d.GetLease().GetSeq()),
+	})
+	if err != nil {
+		return err
 	}
-	err := c.cfg.Queues.Settle(c.ctx(), s) // on failure, the lease expires and the message is redelivered
-	if c.ctx().Err() == nil {
-		c.log.Warn().Err(errors.Join(cause, err)).Str("invocation", c.id).Str("message_id", d.GetMessage().GetId()).Msg("cannot deliver message")
+	return s.delete(ctx, q, receiptOf(d.GetLease()))
+}
+
+// settleUndeliverable dead-letters a message that can never be delivered, and delays any
+// other.
+func (s service) settleUndeliverable(ctx context.Context, r *aws.Request, d *eventspb.Delivery, cause error) {
+	settle := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: cause.Error()}
+	if errors.Is(cause, publish.ErrTooLarge) {
+		settle.Reason = fmt.Sprintf("message has %d bytes; the SQS API delivers at most %d", d.GetMessage().GetBlobBytes(), maxMessageBytes)
+	} else if !errors.Is(cause, publish.ErrNoSource) {
+		settle.Verdict, settle.DelayMs = eventspb.Verdict_VERDICT_RELEASE, unreadableBackoff.Milliseconds()
+	}
+	err := s.broker.Settle(ctx, settle) // on failure, the lease expires and the message is redelivered
+	if ctx.Err() == nil {
+		r.Log.Warn().Err(errors.Join(cause, err)).Str("message_id", d.GetMessage().GetId()).Msg("cannot deliver message")
 	}
 }
 
-// message converts a delivery to an SQS message with the requested attributes.
-func (c *call) message(d *eventspb.Delivery) (received, error) {
-	m := d.GetMessage()
-	body, err := c.cfg.Publisher.Payload(c.ctx(), m, maxMessageBytes)
-	if err != nil {
-		return received{}, fmt.Errorf("read message: %w", err)
+// received converts a delivery to a message with the requested attributes.
+func received(in *receiveMessageRequest, d *eventspb.Delivery, body []byte) message {
+	m := format.MessageOf(d)
+	m.Body = body
+	text, attributes := m.Text()
+	attributes = selectAttributes(attributes, in.MessageAttributeNames)
+	out := message{
+		MessageID: m.ID, ReceiptHandle: receiptOf(d.GetLease()), Body: text, MD5OfBody: format.MD5([]byte(text)),
+		Attributes:             selectAttributes(m.SQSAttributes(), append(in.AttributeNames, in.MessageSystemAttributeNames...)),
+		MD5OfMessageAttributes: format.MD5OfAttributes(attributes),
 	}
-	about := map[string]string{
-		"SenderId": m.GetAttributes()[events.AttrCaller], "SentTimestamp": strconv.FormatInt(m.GetTimeUnixMs(), 10),
-		"ApproximateReceiveCount": strconv.FormatUint(uint64(d.GetLease().GetAttempt()), 10),
-		// The first receive time is not stored. The send time is a lower bound.
-		"ApproximateFirstReceiveTimestamp": strconv.FormatInt(m.GetTimeUnixMs(), 10),
+	if attributes != nil {
+		out.MessageAttributes = map[string]messageAttributeValue{}
 	}
-	if m.GetKey() != "" {
-		about["MessageGroupId"] = m.GetKey()
-		about["SequenceNumber"] = fmt.Sprintf("%020d", d.GetLease().GetSeq())
+	for name, a := range attributes {
+		v := messageAttributeValue{DataType: a.Type, StringValue: a.Value}
+		if a.Binary() {
+			v.StringValue, v.BinaryValue = "", a.Bytes()
+		}
+		out.MessageAttributes[name] = v
 	}
-	attributes := selectAttributes(fromEvent(m.GetAttributes()), c.in.MessageAttributeNames)
-	return received{
-		MessageID: m.GetId(), Receipt: receiptOf(d.GetLease()), Body: string(body), BodySum: sumOf(string(body)),
-		Attributes:        selectAttributes(about, append(c.in.AttributeNames, c.in.SystemAttributeNames...)),
-		MessageAttributes: attributes, AttributesSum: sumOfAttributes(attributes),
-	}, nil
+	return out
 }
 
 // receiptOf encodes a lease as a receipt handle, and leaseOf decodes it. The handle
 // omits the queue, which every request names.
 func receiptOf(lease *eventspb.Lease) string {
-	return strconv.FormatUint(lease.GetSeq(), 10) + "." + strconv.FormatUint(uint64(lease.GetAttempt()), 10)
+	return fmt.Sprintf("%d.%d", lease.GetSeq(), lease.GetAttempt())
 }
 
-func leaseOf(queue, receipt string) (*eventspb.Lease, error) {
+// leaseOf returns nil for a handle from a Lambda event. The trigger holds that lease and
+// settles it by the call's outcome, so deleting the message or changing its visibility
+// succeeds without effect.
+func (q queue) leaseOf(receipt string) (*eventspb.Lease, error) {
+	if strings.HasPrefix(receipt, format.ReceiptPrefix) {
+		return nil, nil
+	}
 	first, second, _ := strings.Cut(receipt, ".")
 	seq, err := strconv.ParseUint(first, 10, 64)
 	attempt, bad := strconv.ParseUint(second, 10, 32)
 	if err != nil || bad != nil {
-		return nil, errReceipt
+		return nil, errReceiptHandleIsInvalid.New("The receipt handle %.80q is invalid.", receipt)
 	}
-	return &eventspb.Lease{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
+	return &eventspb.Lease{Queue: q.key.String(), Seq: seq, Attempt: uint32(attempt)}, nil
 }
 
-// eachEntry calls do for each batch entry and collects the successes and failures.
-func (c *call) eachEntry(do func(*call, entry) error) ([]done, []batchError, error) {
-	entries, err := c.entries()
+func (s service) deleteMessage(ctx context.Context, r *aws.Request, in *deleteMessageRequest) error {
+	q, err := s.open(ctx, r, in.QueueURL)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	var good []done
-	var bad []batchError
-	for _, e := range entries {
-		if err := do(c, e); err != nil {
-			bad = append(bad, failure(e.ID, err))
-			continue
+	return s.delete(ctx, q, in.ReceiptHandle)
+}
+
+func (s service) deleteMessageBatch(ctx context.Context, r *aws.Request, in *deleteMessageBatchRequest) (*deleteMessageBatchResult, error) {
+	q, err := s.open(ctx, r, in.QueueURL)
+	if err := cmp.Or(err, batch.Check(len(in.Entries), func(i int) string { return in.Entries[i].ID })); err != nil {
+		return nil, err
+	}
+	out := new(deleteMessageBatchResult)
+	for _, e := range in.Entries {
+		if err := s.delete(ctx, q, e.ReceiptHandle); err != nil {
+			out.Failed = append(out.Failed, failure(r, e.ID, err))
+		} else {
+			out.Successful = append(out.Successful, deleteMessageBatchResultEntry{ID: e.ID})
 		}
-		good = append(good, done{e.ID})
 	}
-	return good, bad, nil
+	return out, nil
 }
 
-type done struct {
-	ID string `json:"Id" xml:"Id"`
-}
-
-type empty struct{}
-
-func (c *call) remove() (any, error) { return &empty{}, c.removeOne(c.in.entry) }
-
-// removeOne deletes a message. As in SQS, it succeeds even if the message was already
-// deleted or redelivered.
-func (c *call) removeOne(e entry) error {
-	key, _, err := c.queue()
-	if err != nil {
+// delete removes a message, even after its visibility timeout, unless another consumer
+// holds it by then. As in SQS, it succeeds either way.
+func (s service) delete(ctx context.Context, q queue, receipt string) error {
+	lease, err := q.leaseOf(receipt)
+	if lease == nil {
 		return err
 	}
-	lease, err := leaseOf(key.String(), e.Receipt)
-	if err != nil {
-		return err
-	}
-	err = c.cfg.Queues.Settle(c.ctx(), &eventspb.Settle{Lease: lease, Verdict: eventspb.Verdict_VERDICT_DONE})
-	if errors.Is(err, events.ErrLeaseLost) {
-		return nil
+	err = s.broker.Settle(ctx, &eventspb.Settle{Lease: lease, Verdict: eventspb.Verdict_VERDICT_DONE})
+	if errors.Is(err, events.ErrLeaseLost) { // a purge spares leased messages
+		_, err = s.broker.Commit(ctx, &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: lease.GetQueue(), Seqs: []uint64{lease.GetSeq()}}}})
 	}
 	return err
 }
 
-func (c *call) removeBatch() (any, error) {
-	good, bad, err := c.eachEntry((*call).removeOne)
-	return &struct {
-		Successful []done       `json:"Successful" xml:"DeleteMessageBatchResultEntry"`
-		Failed     []batchError `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
-	}{good, bad}, err
+func (s service) changeMessageVisibility(ctx context.Context, r *aws.Request, in *changeMessageVisibilityRequest) error {
+	q, err := s.open(ctx, r, in.QueueURL)
+	if err != nil {
+		return err
+	}
+	return s.hide(ctx, q, in.ReceiptHandle, *in.VisibilityTimeout)
 }
 
-func (c *call) changeVisibility() (any, error) { return &empty{}, c.changeVisibilityOne(c.in.entry) }
+func (s service) changeMessageVisibilityBatch(ctx context.Context, r *aws.Request, in *changeMessageVisibilityBatchRequest) (*changeMessageVisibilityBatchResult, error) {
+	q, err := s.open(ctx, r, in.QueueURL)
+	if err := cmp.Or(err, batch.Check(len(in.Entries), func(i int) string { return in.Entries[i].ID })); err != nil {
+		return nil, err
+	}
+	out := new(changeMessageVisibilityBatchResult)
+	for _, e := range in.Entries {
+		// The Go SDK omits a timeout of 0.
+		if err := s.hide(ctx, q, e.ReceiptHandle, *cmp.Or(e.VisibilityTimeout, new(int64))); err != nil {
+			out.Failed = append(out.Failed, failure(r, e.ID, err))
+		} else {
+			out.Successful = append(out.Successful, changeMessageVisibilityBatchResultEntry{ID: e.ID})
+		}
+	}
+	return out, nil
+}
 
-// changeVisibilityOne restarts a message's visibility timeout. A timeout of 0 returns
-// the message to the queue, or dead-letters it if it has reached the receive limit.
-func (c *call) changeVisibilityOne(e entry) error {
-	key, source, err := c.queue()
-	if err != nil {
+// hide restarts a message's visibility timeout. A timeout of 0 returns the message to the
+// queue, or dead-letters it if it has reached the receive limit.
+func (s service) hide(ctx context.Context, q queue, receipt string, seconds int64) error {
+	lease, err := q.leaseOf(receipt)
+	if err := cmp.Or(err, within("VisibilityTimeout", seconds, 0, maxVisibility)); err != nil || lease == nil {
 		return err
-	}
-	lease, err := leaseOf(key.String(), e.Receipt)
-	if err != nil {
-		return err
-	}
-	seconds := orElse(e.Visibility, -1)
-	if seconds < 0 || seconds > maxVisibility {
-		return invalid("VisibilityTimeout must be 0 to 43200.")
 	}
 	if seconds > 0 {
-		err = c.cfg.Queues.Extend(c.ctx(), lease, time.Duration(seconds)*time.Second)
+		err = s.broker.Extend(ctx, lease, time.Duration(seconds)*time.Second)
 	} else {
-		s := &eventspb.Settle{Lease: lease, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "returned by the receiver"}
-		if lease.GetAttempt() >= source.GetMaxReceives() {
-			s.Verdict = eventspb.Verdict_VERDICT_DEAD
+		settle := &eventspb.Settle{Lease: lease, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "returned by the receiver"}
+		if lease.GetAttempt() >= q.GetMaxReceives() {
+			settle.Verdict = eventspb.Verdict_VERDICT_DEAD
 		}
-		err = c.cfg.Queues.Settle(c.ctx(), s)
+		err = s.broker.Settle(ctx, settle)
 	}
 	if errors.Is(err, events.ErrLeaseLost) {
-		return errNotInFlight
+		return errMessageNotInflight.New("The message is not in flight.")
 	}
 	return err
-}
-
-func (c *call) changeVisibilityBatch() (any, error) {
-	good, bad, err := c.eachEntry((*call).changeVisibilityOne)
-	return &struct {
-		Successful []done       `json:"Successful" xml:"ChangeMessageVisibilityBatchResultEntry"`
-		Failed     []batchError `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
-	}{good, bad}, err
 }

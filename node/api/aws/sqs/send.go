@@ -1,139 +1,112 @@
 package sqs
 
 import (
+	"cmp"
+	"context"
+	"crypto/sha256"
 	"fmt"
 	"strings"
 	"time"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/node/api/aws"
 )
 
-// sendResult is the response for one sent message.
-type sendResult struct {
-	ID            string `json:"Id,omitempty" xml:"Id,omitempty"`
-	MessageID     string `json:"MessageId" xml:"MessageId"`
-	BodySum       string `json:"MD5OfMessageBody" xml:"MD5OfMessageBody"`
-	AttributesSum string `json:"MD5OfMessageAttributes,omitempty" xml:"MD5OfMessageAttributes,omitempty"`
-	Sequence      string `json:"SequenceNumber,omitempty" xml:"SequenceNumber,omitempty"`
-}
-
-// maxDelay is the longest delay that SQS allows, in seconds.
-const maxDelay = 900
-
-func (c *call) send() (any, error) {
-	key, _, err := c.queue()
+func (s service) sendMessage(ctx context.Context, r *aws.Request, in *sendMessageRequest) (*sendMessageResult, error) {
+	q, err := s.open(ctx, r, in.QueueURL)
 	if err != nil {
 		return nil, err
 	}
-	all, err := c.publish(key, c.in.entry)
+	e, err := q.event(r, sendMessageBatchRequestEntry{
+		MessageBody: in.MessageBody, DelaySeconds: in.DelaySeconds, MessageAttributes: in.MessageAttributes,
+		MessageGroupID: in.MessageGroupID, MessageDeduplicationID: in.MessageDeduplicationID,
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &all[0], nil
-}
-
-type sentBatch struct {
-	Successful []sendResult `json:"Successful" xml:"SendMessageBatchResultEntry"`
-	Failed     []batchError `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
-}
-
-// batchError reports a failed batch entry.
-type batchError struct {
-	ID          string `json:"Id" xml:"Id"`
-	Code        string `json:"Code" xml:"Code"`
-	Message     string `json:"Message" xml:"Message"`
-	SenderFault bool   `json:"SenderFault" xml:"SenderFault"`
-}
-
-func failure(id string, err error) batchError {
-	e := toAPIError(err)
-	return batchError{ID: id, Code: e.code, Message: e.message, SenderFault: e.status < 500}
-}
-
-// maxBatch is the maximum number of entries in a batch.
-const maxBatch = 10
-
-// entries validates and returns the entries of a batch.
-func (c *call) entries() ([]entry, error) {
-	seen := map[string]bool{}
-	for _, e := range c.in.Entries {
-		if e.ID == "" || seen[e.ID] {
-			return nil, refuse(400, "BatchEntryIdsNotDistinct", "The entries of a batch must have distinct Ids.")
-		}
-		seen[e.ID] = true
-	}
-	switch n := len(c.in.Entries); {
-	case n == 0:
-		return nil, refuse(400, "EmptyBatchRequest", "There should be at least one entry in the request.")
-	case n > maxBatch:
-		return nil, refuse(400, "TooManyEntriesInBatchRequest", "Maximum number of entries per request are 10.")
-	}
-	return c.in.Entries, nil
-}
-
-// sendBatch stores a batch atomically.
-func (c *call) sendBatch() (any, error) {
-	key, _, err := c.queue()
+	sent, err := s.send(ctx, q, e)
 	if err != nil {
 		return nil, err
 	}
-	entries, err := c.entries()
-	if err != nil {
-		return nil, err
-	}
-	all, err := c.publish(key, entries...)
-	if err != nil {
-		return nil, err
-	}
-	for i := range all {
-		all[i].ID = entries[i].ID
-	}
-	return &sentBatch{Successful: all}, nil
+	return &sendMessageResult{
+		MessageID: sent[0].MessageID, SequenceNumber: sent[0].SequenceNumber,
+		MD5OfMessageBody: sent[0].MD5OfMessageBody, MD5OfMessageAttributes: sent[0].MD5OfMessageAttributes,
+	}, nil
 }
 
-// publish stores messages.
-func (c *call) publish(key state.SourceKey, entries ...entry) ([]sendResult, error) {
-	out := make([]publish.Event, len(entries))
-	for i, e := range entries {
-		if e.Body == "" {
-			return nil, refuse(400, "MissingParameter", "The request must contain the parameter MessageBody.")
-		}
-		if len(e.Body) > maxMessageBytes {
-			return nil, invalid("One or more parameters are invalid. Reason: Message must be shorter than 1048576 bytes.")
-		}
-		if strings.ContainsFunc(e.Body, func(r rune) bool { return r < ' ' && !strings.ContainsRune("\t\n\r", r) || r == 0xfffe || r == 0xffff }) {
-			return nil, refuse(400, "InvalidMessageContents", "The message body contains a character that XML cannot carry. Encode it, for example in base64.")
-		}
-		if err := checkAttributes(e.MessageAttributes); err != nil {
-			return nil, err
-		}
-		out[i] = publish.Event{
-			Key: e.Group, ContentType: "text/plain; charset=utf-8", Body: []byte(e.Body), Dedup: e.Dedup, Delay: -1,
-			Attributes: events.ExternalAttributes(string(c.principal.ID), toEvent(e.MessageAttributes)),
-		}
-		if e.Delay != nil {
-			if *e.Delay < 0 || *e.Delay > maxDelay {
-				return nil, invalid("Value for parameter DelaySeconds is invalid. Reason: DelaySeconds must be >= 0 and <= 900.")
-			}
-			out[i].Delay = time.Duration(*e.Delay) * time.Second
-		}
-	}
-	receipts, err := c.cfg.Publisher.Publish(c.ctx(), key, out...)
-	if err != nil {
+// sendMessageBatch stores the valid entries atomically.
+func (s service) sendMessageBatch(ctx context.Context, r *aws.Request, in *sendMessageBatchRequest) (*sendMessageBatchResult, error) {
+	q, err := s.open(ctx, r, in.QueueURL)
+	if err := cmp.Or(err, batch.Check(len(in.Entries), func(i int) string { return in.Entries[i].ID })); err != nil {
 		return nil, err
 	}
-	all := make([]sendResult, len(entries))
-	for i, e := range entries {
-		all[i] = sendResult{MessageID: receipts[i].GetId(), BodySum: sumOf(e.Body), AttributesSum: sumOfAttributes(e.MessageAttributes)}
-		if e.Group != "" {
-			all[i].Sequence = sequence(receipts[i])
+	var all []publish.Event
+	var ids []string
+	out := new(sendMessageBatchResult)
+	for _, entry := range in.Entries {
+		if e, err := q.event(r, entry); err != nil {
+			out.Failed = append(out.Failed, failure(r, entry.ID, err))
+		} else {
+			all, ids = append(all, e), append(ids, entry.ID)
 		}
 	}
-	return all, nil
+	if len(all) > 0 {
+		out.Successful, err = s.send(ctx, q, all...)
+	}
+	for i := range out.Successful {
+		out.Successful[i].ID = ids[i]
+	}
+	return out, err
 }
 
-// sequence formats a sequence number so that it sorts lexically.
-func sequence(r *eventspb.Receipt) string { return fmt.Sprintf("%020d", r.GetSeq()) }
+func failure(r *aws.Request, id string, err error) batchResultErrorEntry {
+	e := r.Failure(err)
+	return batchResultErrorEntry{ID: id, Code: e.Query, Message: e.Message, SenderFault: e.SenderFault()}
+}
+
+// event validates and converts a message.
+func (q queue) event(r *aws.Request, in sendMessageBatchRequestEntry) (publish.Event, error) {
+	e := publish.Event{
+		Key: in.MessageGroupID, Dedup: in.MessageDeduplicationID, ContentType: "text/plain; charset=utf-8",
+		Body: []byte(in.MessageBody), Attributes: r.Attributes(), Delay: -1,
+	}
+	if strings.ContainsFunc(in.MessageBody, func(r rune) bool { return r < ' ' && !strings.ContainsRune("\t\n\r", r) || r == 0xfffe || r == 0xffff }) {
+		return e, errInvalidMessageContents.New("The message body contains a character that XML cannot carry. Encode it, for example in base64.")
+	}
+	err := within("The size of MessageBody", int64(len(e.Body)), 1, q.number("MaximumMessageSize"))
+	if in.DelaySeconds != nil {
+		e.Delay, err = time.Duration(*in.DelaySeconds)*time.Second, cmp.Or(err, within("DelaySeconds", *in.DelaySeconds, 0, maxDelay))
+	}
+	for name, v := range in.MessageAttributes {
+		a, invalid := r.Attribute(name, v.DataType, v.StringValue, v.BinaryValue)
+		err = cmp.Or(err, invalid)
+		events.SetAttribute(e.Attributes, name, a)
+	}
+	if e.Dedup == "" && q.attribute("ContentBasedDeduplication") == "true" {
+		e.Dedup = fmt.Sprintf("%x", sha256.Sum256(e.Body))
+	}
+	if e.Dedup != "" {
+		e.Attributes[events.AttrDedup] = e.Dedup
+		if q.attribute("DeduplicationScope") == "messageGroup" {
+			e.Dedup = e.Key + " " + e.Dedup
+		}
+	}
+	return e, err
+}
+
+func (s service) send(ctx context.Context, q queue, all ...publish.Event) ([]sendMessageBatchResultEntry, error) {
+	receipts, err := s.publisher.Publish(ctx, q.key, all...)
+	out := make([]sendMessageBatchResultEntry, len(receipts))
+	for i, receipt := range receipts {
+		out[i] = sendMessageBatchResultEntry{
+			MessageID: receipt.GetId(), MD5OfMessageBody: format.MD5(all[i].Body),
+			MD5OfMessageAttributes: format.MD5OfAttributes(events.SenderAttributes(all[i].Attributes)),
+		}
+		if all[i].Key != "" {
+			out[i].SequenceNumber = format.Sequence(receipt.GetSeq())
+		}
+	}
+	return out, err
+}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -26,6 +27,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/aws/sqs"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -80,16 +82,14 @@ func startWithin(t testing.TB, open bool, b *budget.Budget) (string, *eventstest
 	if open {
 		admit = func(_ *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
 			body, err := read()
-			return auth.Function("default", "f"), body, err
+			return auth.Function("default", "default/f:1"), body, err
 		}
 	}
-	h, err := sqs.New(sqs.Config{
-		Queues: plane, Publisher: publish.New(plane, lost{}, store, clock.System{}), View: store.View, Admit: admit,
-		Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(t)),
-	})
+	server, err := aws.NewServer(zerolog.New(zerolog.NewTestWriter(t)), prometheus.NewRegistry(), sqs.New(plane, publish.New(plane, lost{}, store, clock.System{}), store))
 	if err != nil {
 		t.Fatal(err)
 	}
+	h := server.Mount(aws.Mux{}, admit)["sqs"]
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, hold := b.Hold(r.Context(), budget.Share{Kind: budget.Client})
 		defer hold.Release()
@@ -210,16 +210,52 @@ func TestSendersCannotHaveAnswersSentElsewhere(t *testing.T) {
 	if err != nil || len(page.GetMessages()) != 1 {
 		t.Fatalf("got %v, %v", page, err)
 	}
-	if all := page.GetMessages()[0].GetMessage().GetAttributes(); len(all) != 1 || all[events.AttrCaller] != "f" {
+	if all := page.GetMessages()[0].GetMessage().GetAttributes(); all["covey-callback"] != "" || all[events.AttrCaller] != "default/f:1" {
 		t.Errorf("the message has %v", all)
 	}
 }
 
-func TestWhoMayOnlyInvokeCannotPurge(t *testing.T) {
+func TestFunctionsManageOnlyQueuesThatFunctionsCreated(t *testing.T) {
 	t.Parallel()
 	url, _ := start(t, true)
-	if status, out := post(t, url, "PurgeQueue", `{"QueueUrl":"`+url+`/default/orders"}`); status != http.StatusForbidden {
-		t.Errorf("got %d %v", status, out)
+	for name, want := range map[string]int{"orders": http.StatusForbidden, "own": http.StatusOK} {
+		queue := url + "/000000000000/" + name
+		if _, out := post(t, url, "CreateQueue", `{"QueueName":"`+name+`"}`); out["QueueUrl"] != queue {
+			t.Fatalf("create %s: %v", name, out)
+		}
+		for _, operation := range []string{"PurgeQueue", "SetQueueAttributes", "TagQueue", "UntagQueue", "DeleteQueue"} {
+			if status, out := post(t, url, operation, `{"QueueUrl":"`+queue+`"}`); status != want {
+				t.Errorf("%s %s: %d %v", operation, name, status, out)
+			}
+		}
+	}
+}
+
+func TestLateDeleteSparesOnlyAMessageThatIsHeldAgain(t *testing.T) {
+	t.Parallel()
+	for _, held := range []int{0, 1} {
+		url, plane := start(t, true)
+		const queue = `{"QueueUrl":"/default/orders",`
+		browse := func() []*eventspb.Stored {
+			page, err := (*plane).Browse(t.Context(), &eventspb.BrowseRequest{Queue: "queue/default/orders"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return page.GetMessages()
+		}
+		post(t, url, "SendMessage", queue+`"MessageBody":"x"}`)
+		_, out := post(t, url, "ReceiveMessage", queue+`"VisibilityTimeout":600,"WaitTimeSeconds":20}`)
+		receipt := queue + `"ReceiptHandle":"` + out["Messages"].([]any)[0].(map[string]any)["ReceiptHandle"].(string) + `"`
+		post(t, url, "ChangeMessageVisibility", receipt+`,"VisibilityTimeout":0}`)
+		if m := browse(); len(m) != 1 || m[0].GetAttempt() != 2 {
+			t.Fatalf("the lease has not ended: %v", m)
+		}
+		for range held {
+			post(t, url, "ReceiveMessage", queue+`"VisibilityTimeout":600,"WaitTimeSeconds":20}`)
+		}
+		if status, out := post(t, url, "DeleteMessage", receipt+`}`); status != http.StatusOK || len(browse()) != held {
+			t.Errorf("with %d holders: %d %v, and the queue has %v", held, status, out, browse())
+		}
 	}
 }
 
@@ -228,7 +264,7 @@ func TestRefusalsHaveTheNamesThatClientsKnow(t *testing.T) {
 	url, _ := start(t, true)
 	for _, tc := range []struct{ operation, in, want string }{
 		{"SendMessage", `{"QueueUrl":"http://x/default/nothing","MessageBody":"x"}`, "QueueDoesNotExist"},
-		{"SendMessage", `{"MessageBody":"x"}`, "QueueDoesNotExist"},
+		{"SendMessage", `{"MessageBody":"x"}`, "MissingParameter"},
 		{"SendMessage", `{"QueueUrl":"http://x/default/orders"}`, "MissingParameter"},
 		{"SendMessage", `{"QueueUrl":"http://x/default/orders","MessageBody":"x","DelaySeconds":901}`, "InvalidParameterValue"},
 		{"SendMessage", `{"QueueUrl":"http://x/default/orders","MessageBody":"x","MessageAttributes":{"a":{"DataType":"Text","StringValue":"x"}}}`, "InvalidParameterValue"},
@@ -236,10 +272,17 @@ func TestRefusalsHaveTheNamesThatClientsKnow(t *testing.T) {
 		{"SendMessageBatch", `{"QueueUrl":"http://x/default/orders"}`, "EmptyBatchRequest"},
 		{"ReceiveMessage", `{"QueueUrl":"http://x/default/orders","MaxNumberOfMessages":11}`, "InvalidParameterValue"},
 		{"ReceiveMessage", `{"QueueUrl":`, "InvalidParameterValue"},
-		{"DeleteQueue", `{"QueueUrl":"http://x/default/orders"}`, "InvalidAction"},
+		{"AddPermission", `{"QueueUrl":"http://x/default/orders"}`, "UnknownOperationException"},
+		{"CreateQueue", `{"QueueName":"orders","Attributes":{"DelaySeconds":"1"}}`, "QueueNameExists"},
+		{"CreateQueue", `{"QueueName":"a/b"}`, "InvalidParameterValue"},
+		{"CreateQueue", `{"QueueName":"q.fifo"}`, "InvalidParameterValue"},
+		{"CreateQueue", `{"QueueName":"q","Attributes":{"Color":"red"}}`, "InvalidAttributeName"},
+		{"CreateQueue", `{"QueueName":"q","Attributes":{"DelaySeconds":"901"}}`, "InvalidAttributeValue"},
+		{"CreateQueue", `{"QueueName":"q","Attributes":{"KmsMasterKeyId":"key"}}`, "InvalidAttributeValue"},
+		{"CreateQueue", `{"QueueName":"q","Attributes":{"RedrivePolicy":"{}"}}`, "InvalidAttributeValue"},
 	} {
 		status, out := post(t, url, tc.operation, tc.in)
-		if status != 400 || out["__type"] != "com.amazonaws.sqs#"+tc.want {
+		if status != 400 || out["__type"] != tc.want {
 			t.Errorf("%s %s: %d %v, want %s", tc.operation, tc.in, status, out, tc.want)
 		}
 	}

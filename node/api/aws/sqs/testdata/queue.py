@@ -67,7 +67,6 @@ some = sqs.receive_message(QueueUrl=queue, MaxNumberOfMessages=10, WaitTimeSecon
 some = [{"Id": m["MessageId"], "ReceiptHandle": m["ReceiptHandle"]} for m in some]
 out = sqs.delete_message_batch(QueueUrl=queue, Entries=some + [{"Id": "bad", "ReceiptHandle": "nonsense"}] if len(some) < 10 else some)
 assert len(out["Successful"]) == len(some), out
-refused("AWS.SimpleQueueService.BatchEntryIdsNotDistinct" if botocore.__version__ > "1.32" else "BatchEntryIdsNotDistinct",
-        sqs.send_message_batch, QueueUrl=queue, Entries=[entries[0], entries[0]])
+refused("AWS.SimpleQueueService.BatchEntryIdsNotDistinct", sqs.send_message_batch, QueueUrl=queue, Entries=[entries[0], entries[0]])
 sqs.purge_queue(QueueUrl=queue)
 print("boto3", boto3.__version__, "botocore", botocore.__version__)

@@ -1,0 +1,73 @@
+package events
+
+import (
+	"cmp"
+	"encoding/base64"
+	"strings"
+)
+
+// Reserved attributes that preserve what an event's sender stated.
+const (
+	// AttrTime is when the event happened, in RFC 3339.
+	AttrTime = ReservedPrefix + "time"
+	// AttrID is a CloudEvent's id, if it is not valid as the message's.
+	AttrID = ReservedPrefix + "event-id"
+	// AttrSchema is a CloudEvent's dataschema.
+	AttrSchema = ReservedPrefix + "schema"
+	// AttrResources is an EventBridge event's resources, in JSON.
+	AttrResources = ReservedPrefix + "resources"
+	// AttrDedup is an SQS message's deduplication ID.
+	AttrDedup = ReservedPrefix + "dedup-id"
+
+	typePrefix  = ReservedPrefix + "type."
+	valuePrefix = ReservedPrefix + "value."
+)
+
+// Attribute is a sender's own attribute.
+type Attribute struct {
+	// Type is String, Number or Binary, with an optional ".label", as in SQS.
+	Type string
+	// Value is in base64 if it is binary.
+	Value string
+}
+
+// Binary reports whether the value is in base64.
+func (a Attribute) Binary() bool { return strings.HasPrefix(a.Type, "Binary") }
+
+// Bytes returns the decoded value.
+func (a Attribute) Bytes() []byte {
+	if !a.Binary() {
+		return []byte(a.Value)
+	}
+	raw, _ := base64.StdEncoding.DecodeString(a.Value) // Covey encoded it
+	return raw
+}
+
+// Internal reports whether Covey owns the attribute with this name.
+func Internal(name string) bool {
+	return name == AttrDepth || name == AttrTrace || name == AttrCaller || strings.HasPrefix(name, ReservedPrefix)
+}
+
+// SetAttribute adds a sender's attribute to a message's. It escapes a name that is internal
+// or already in use, so senders may choose any name.
+func SetAttribute(all map[string]string, name string, a Attribute) {
+	if a.Type != "String" {
+		all[typePrefix+name] = a.Type
+	}
+	if _, used := all[name]; used || Internal(name) {
+		name = valuePrefix + name
+	}
+	all[name] = a.Value
+}
+
+// SenderAttributes is the inverse of [SetAttribute]. It omits internal attributes.
+func SenderAttributes(all map[string]string) map[string]Attribute {
+	out := map[string]Attribute{}
+	for stored, value := range all {
+		name, escaped := strings.CutPrefix(stored, valuePrefix)
+		if _, hidden := all[valuePrefix+name]; escaped || !hidden && !Internal(name) {
+			out[name] = Attribute{cmp.Or(all[typePrefix+name], "String"), value}
+		}
+	}
+	return out
+}

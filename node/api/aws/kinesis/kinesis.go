@@ -1,0 +1,62 @@
+// Package kinesis writes to streams through the Amazon Kinesis API. A stream has one shard,
+// and a record's sequence number is its position.
+package kinesis
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/node/api/aws"
+)
+
+// maxRecord is Kinesis's default limit. A larger record might not fit into an invocation.
+const maxRecord = 1 << 20
+
+// New returns the service.
+func New(publisher *publish.Publisher) *aws.Service {
+	return &aws.Service{Model: describe(service{publisher}), Invalid: errInvalidArgument, NotFound: errResourceNotFound, Denied: errAccessDenied, CBOR: true}
+}
+
+type service struct{ publisher *publish.Publisher }
+
+func (s service) putRecord(ctx context.Context, r *aws.Request, in *putRecordInput) (*putRecordOutput, error) {
+	out, err := s.putRecords(ctx, r, &putRecordsInput{
+		StreamName: in.StreamName, StreamARN: in.StreamARN, DryRun: in.DryRun,
+		Records: []putRecordsRequestEntry{{Data: in.Data, PartitionKey: in.PartitionKey}},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &putRecordOutput{ShardID: format.Shard, SequenceNumber: out.Records[0].SequenceNumber, EncryptionType: out.EncryptionType}, nil
+}
+
+// putRecords stores all records or none.
+func (s service) putRecords(ctx context.Context, r *aws.Request, in *putRecordsInput) (*putRecordsOutput, error) {
+	key, err := r.SourceByARN(state.StreamSource, "stream/", cmp.Or(in.StreamARN, in.StreamName))
+	if err != nil {
+		return nil, err
+	}
+	var all []publish.Event
+	for _, record := range in.Records {
+		if len(record.Data) > maxRecord {
+			return nil, aws.ErrValidation.New("A record has %d bytes; the limit is %d.", len(record.Data), maxRecord)
+		}
+		all = append(all, publish.Event{Key: record.PartitionKey, ContentType: "application/octet-stream", Body: record.Data, Attributes: r.Attributes()})
+	}
+	if in.DryRun {
+		if _, err := s.publisher.Source(ctx, key); err != nil {
+			return nil, err
+		}
+		return nil, errDryRunOperation.New("The request would have succeeded, but DryRun is set.")
+	}
+	receipts, err := s.publisher.Publish(ctx, key, all...)
+	out := &putRecordsOutput{FailedRecordCount: new(int64), EncryptionType: "NONE"}
+	for _, receipt := range receipts {
+		out.Records = append(out.Records, putRecordsResultEntry{ShardID: format.Shard, SequenceNumber: strconv.FormatUint(receipt.GetSeq(), 10)})
+	}
+	return out, err
+}

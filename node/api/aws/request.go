@@ -1,0 +1,101 @@
+package aws
+
+import (
+	"cmp"
+	"encoding/base64"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/node/auth"
+)
+
+// Request is an authenticated request for one operation.
+type Request struct {
+	// HTTP's body has already been read.
+	HTTP          *http.Request
+	ID, Operation string
+	Caller        auth.Principal
+	Log           zerolog.Logger
+
+	service *Service
+}
+
+// App returns the app that the account in an ARN or a queue URL stands for. No account, or
+// any account number, means the caller's own app. Anything else is an app's name.
+func App(caller auth.Principal, account string) state.AppName {
+	if account != "" && !arn.IsAccount(account) {
+		return state.AppName(account)
+	}
+	return cmp.Or(caller.App, state.DefaultApp)
+}
+
+// Source authorizes the caller to use a source, which need not exist, and returns its key.
+// Every operation finds its sources this way.
+func (r *Request) Source(kind state.SourceKind, account, name string) (state.SourceKey, error) {
+	key := state.SourceKey{Kind: kind, App: App(r.Caller, account), Name: name}
+	return key, r.Caller.Allows(auth.Invoke, key.App)
+}
+
+// SourceByARN is like Source for a name, or an ARN whose resource is prefix and a name.
+func (r *Request) SourceByARN(kind state.SourceKind, prefix, text string) (state.SourceKey, error) {
+	if text != "" && !strings.Contains(text, ":") {
+		return r.Source(kind, "", text)
+	}
+	account, resource, ok := arn.Parse(text, r.service.Name)
+	name, found := strings.CutPrefix(resource, prefix)
+	if !ok || !found {
+		return state.SourceKey{}, r.service.Invalid.New("%.200q is not a %s; expected %s.", text, kind, arn.New(r.service.Name, prefix+"NAME"))
+	}
+	return r.Source(kind, account, name)
+}
+
+// Attributes returns the initial attributes of an event that the caller sends.
+func (r *Request) Attributes() map[string]string {
+	return events.ExternalAttributes(string(r.Caller.ID), nil)
+}
+
+// Attribute validates and converts a message attribute of SQS or SNS.
+func (r *Request) Attribute(name, dataType, text string, binary []byte) (events.Attribute, error) {
+	a, other := events.Attribute{Type: dataType, Value: text}, len(binary)
+	if a.Binary() {
+		a.Value, other = base64.StdEncoding.EncodeToString(binary), len(text)
+	}
+	kind, _, _ := strings.Cut(dataType, ".")
+	known := kind == "String" || kind == "Binary" || kind == "Number" && number.MatchString(text)
+	if name == "" || !known || a.Value == "" || other > 0 {
+		return a, r.service.Invalid.New("The message attribute %.256q must have a name, the type String, Number or Binary, and a value of that type.", name)
+	}
+	return a, nil
+}
+
+var number = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?$`)
+
+// BatchCodes are a service's codes for the ways in which a batch can be invalid.
+type BatchCodes struct{ Empty, TooMany, NotDistinct Code }
+
+// maxBatch is the maximum number of entries in a batch of SQS or SNS.
+const maxBatch = 10
+
+// Check validates a batch of n entries.
+func (c BatchCodes) Check(n int, id func(int) string) error {
+	if n == 0 {
+		return c.Empty.New("The batch has no entries.")
+	}
+	if n > maxBatch {
+		return c.TooMany.New("The batch has %d entries; the limit is %d.", n, maxBatch)
+	}
+	seen := map[string]bool{}
+	for i := range n {
+		if seen[id(i)] {
+			return c.NotDistinct.New("The batch has two entries with the Id %.80q.", id(i))
+		}
+		seen[id(i)] = true
+	}
+	return nil
+}

@@ -1,0 +1,222 @@
+package aws
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+)
+
+const (
+	// maxValues limits the values in a request, which take far more memory than their text.
+	maxValues = 10_000
+	// valueCost estimates the memory of one decoded value.
+	valueCost = 256
+)
+
+// Model is the generated description of a service.
+type Model struct {
+	// Name is the signing name.
+	Name string
+	// Target precedes the operation in X-Amz-Target. It is empty without a JSON protocol.
+	Target string
+	// Namespace is that of XML responses. It is empty without the query protocol.
+	Namespace string
+	// Operations holds every supported operation by name.
+	Operations map[string]Operation
+}
+
+// Service is a model together with the facts that it omits.
+type Service struct {
+	Model
+	// The service's codes for a bad parameter, a missing resource and a lack of permission.
+	// The last two default to the codes that most services use.
+	Invalid, NotFound, Denied Code
+	// CBOR accepts that encoding too. It suits only inputs without nested collections,
+	// because the decoder limits each collection separately.
+	CBOR bool
+}
+
+// Operation decodes its input and runs.
+type Operation func(ctx context.Context, r *Request, decode func(Input) error) (output any, err error)
+
+// Input is the generated input type of an operation.
+type Input interface{ Validate(*Check) }
+
+// Bind makes an operation of a method.
+func Bind[In Input, Out any](method func(context.Context, *Request, *In) (*Out, error)) Operation {
+	return func(ctx context.Context, r *Request, decode func(Input) error) (any, error) {
+		in := new(In)
+		if err := decode(any(in).(Input)); err != nil {
+			return nil, err
+		}
+		return method(ctx, r, in)
+	}
+}
+
+// BindEmpty is [Bind] for an operation without output.
+func BindEmpty[In Input](method func(context.Context, *Request, *In) error) Operation {
+	return Bind(func(ctx context.Context, r *Request, in *In) (*struct{}, error) {
+		return &struct{}{}, method(ctx, r, in)
+	})
+}
+
+// Check records an input's violation of its model.
+type Check struct{ err error }
+
+// Required fails unless the member is present.
+func (c *Check) Required(member string, present bool) {
+	if !present {
+		c.err = errMissing.New("The request must contain the parameter %s.", member)
+	}
+}
+
+// Length fails unless the member's length n is within the limits.
+func (c *Check) Length(member string, n, low, high int) {
+	if n < low || n > high {
+		c.err = ErrValidation.New("%s has length %d; it must be %d to %d.", member, n, low, high)
+	}
+}
+
+// Admit authenticates a request and reads its body with read. [auth.Verifier.Signed]
+// implements it.
+type Admit func(r *http.Request, service string, read func() ([]byte, error)) (auth.Principal, []byte, error)
+
+// Server serves generated services. It is safe for concurrent use.
+type Server struct {
+	// Services lists them, and so every operation.
+	Services []*Service
+	log      zerolog.Logger
+	requests *prometheus.CounterVec
+}
+
+// NewServer returns a server and registers its metric.
+func NewServer(log zerolog.Logger, reg prometheus.Registerer, services ...*Service) (*Server, error) {
+	s := &Server{Services: services, log: log.With().Str("component", "aws").Logger()}
+	s.requests = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "covey_aws_requests_total", Help: "Requests to AWS services other than S3 and Lambda, by operation and HTTP status.",
+	}, []string{"service", "operation", "code"})
+	return s, reg.Register(s.requests)
+}
+
+// Mount adds the services to mux, for callers that admit authenticates, and returns mux.
+func (s *Server) Mount(mux Mux, admit Admit) Mux {
+	for _, service := range s.Services {
+		mux[service.Name] = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			r, p := &Request{HTTP: req, ID: rest.NewID(), service: service}, protocolOf(req)
+			r.Log = s.log.With().Str("invocation", r.ID).Logger()
+			status := http.StatusOK
+			if body, err := r.run(w, p, admit); err != nil {
+				e := r.Failure(err)
+				status = e.Status
+				p.fail(w, req, r.ID, e)
+			} else {
+				p.write(w, r.ID, status, body)
+			}
+			s.requests.WithLabelValues(service.Name, r.Operation, strconv.Itoa(status)).Inc()
+		})
+	}
+	return mux
+}
+
+// run returns the body of the response.
+func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit) (body []byte, err error) {
+	ctx := r.HTTP.Context()
+	r.Caller, body, err = admit(r.HTTP, r.service.Name, func() ([]byte, error) {
+		return budget.ReadAll(ctx, http.MaxBytesReader(w, r.HTTP.Body, maxBody))
+	})
+	if err == nil {
+		err = budget.From(ctx).Assign(budget.App, string(r.Caller.App))
+	}
+	if err != nil {
+		return nil, err
+	}
+	rest.SetReadDeadline(w, time.Time{}) // a long poll can outlast it
+	if r.Operation, err = r.service.find(p, p.operation(r.HTTP, body)); err != nil {
+		return nil, err
+	}
+	out, err := r.service.Operations[r.Operation](ctx, r, func(in Input) error {
+		// A value takes at least two bytes of text.
+		if err := budget.From(ctx).Take(valueCost * int64(min(len(body)+len(r.HTTP.URL.RawQuery), 2*maxValues)) / 2); err != nil {
+			return err
+		}
+		if err := r.decode(p, body, in); err != nil {
+			return r.service.Invalid.New("The request is malformed: %.300v.", err)
+		}
+		var c Check
+		in.Validate(&c)
+		return c.err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if body, err = r.encode(p, out); err != nil {
+		return nil, fmt.Errorf("encode response: %w", err)
+	}
+	return body, budget.From(ctx).Cover(int64(len(body)))
+}
+
+// find returns the name of the requested operation. The protocol and the target's prefix
+// must match too, because several services can share a signing name.
+func (s *Service) find(p protocol, requested string) (string, error) {
+	name, ok := requested, p == query && s.Namespace != ""
+	if s.Target != "" && (p == json10 || p == json11 || p == cbor11 && s.CBOR) {
+		name, ok = strings.CutPrefix(requested, s.Target+".")
+	}
+	if !ok || s.Operations[name] == nil {
+		return "", unsupported(s.Name, name)
+	}
+	return name, nil
+}
+
+func (r *Request) decode(p protocol, body []byte, in Input) error {
+	switch {
+	case p == query:
+		// The first value counts. SQS's clients may address a queue by the path instead.
+		return decodeForm(string(body)+"&"+r.HTTP.URL.RawQuery+"&QueueUrl="+url.QueryEscape(r.HTTP.URL.Path), in)
+	case len(body) == 0:
+		return nil
+	case p == cbor11:
+		mode, err := cbor.DecOptions{MaxArrayElements: maxValues, MaxMapPairs: maxValues}.DecMode()
+		if err != nil {
+			return err
+		}
+		return mode.Unmarshal(body, in)
+	}
+	tokens := jsontext.NewDecoder(bytes.NewBuffer(body))
+	for range maxValues {
+		if _, err := tokens.ReadToken(); err != nil {
+			return json.Unmarshal(body, in) // which reports a syntax error too
+		}
+	}
+	return fmt.Errorf("it has more than %d values", maxValues)
+}
+
+func (r *Request) encode(p protocol, out any) ([]byte, error) {
+	switch p {
+	case cbor11:
+		return cbor.Marshal(out)
+	case query:
+		b := bytes.NewBufferString("<" + r.Operation + `Response xmlns="` + r.service.Namespace + `">`)
+		encodeXML(b, reflect.ValueOf(out), r.Operation+"Result")
+		encodeXML(b, reflect.ValueOf(r.ID), "ResponseMetadata.RequestId")
+		b.WriteString("</" + r.Operation + "Response>")
+		return b.Bytes(), nil
+	}
+	return json.Marshal(out)
+}

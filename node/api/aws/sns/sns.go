@@ -1,0 +1,104 @@
+// Package sns publishes to topics through the Amazon SNS API.
+package sns
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/node/api/aws"
+)
+
+// maxMessage is the same as for SQS, in bytes.
+const maxMessage = 1 << 20
+
+var batch = aws.BatchCodes{Empty: errEmptyBatchRequest, TooMany: errTooManyEntriesInBatchRequest, NotDistinct: errBatchEntryIdsNotDistinct}
+
+// New returns the service.
+func New(publisher *publish.Publisher) *aws.Service {
+	return &aws.Service{Model: describe(service{publisher}), Invalid: errInvalidParameter, NotFound: errNotFound, Denied: errAuthorizationError}
+}
+
+type service struct{ publisher *publish.Publisher }
+
+func (s service) publish(ctx context.Context, r *aws.Request, in *publishInput) (*publishResponse, error) {
+	if in.PhoneNumber != "" {
+		return nil, errInvalidParameter.New("Covey does not support PhoneNumber; publish to a TopicArn.")
+	}
+	out, err := s.publishBatch(ctx, r, &publishBatchInput{
+		TopicARN: cmp.Or(in.TopicARN, in.TargetARN),
+		PublishBatchRequestEntries: []publishBatchRequestEntry{{
+			Message: in.Message, Subject: in.Subject, MessageStructure: in.MessageStructure, MessageAttributes: in.MessageAttributes,
+			MessageGroupID: in.MessageGroupID, MessageDeduplicationID: in.MessageDeduplicationID,
+		}},
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(out.Failed) > 0 {
+		return nil, errInvalidParameter.New("%s", out.Failed[0].Message)
+	}
+	return &publishResponse{MessageID: out.Successful[0].MessageID, SequenceNumber: out.Successful[0].SequenceNumber}, nil
+}
+
+// publishBatch stores the valid entries atomically.
+func (s service) publishBatch(ctx context.Context, r *aws.Request, in *publishBatchInput) (*publishBatchResponse, error) {
+	entries := in.PublishBatchRequestEntries
+	key, err := r.SourceByARN(state.TopicSource, "", in.TopicARN)
+	if err := cmp.Or(err, batch.Check(len(entries), func(i int) string { return entries[i].ID })); err != nil {
+		return nil, err
+	}
+	var all []publish.Event
+	out := new(publishBatchResponse)
+	for _, entry := range entries {
+		if e, err := event(r, entry); err != nil {
+			out.Failed = append(out.Failed, batchResultErrorEntry{ID: entry.ID, Code: errInvalidParameter.Query, Message: err.Error(), SenderFault: true})
+		} else {
+			all, out.Successful = append(all, e), append(out.Successful, publishBatchResultEntry{ID: entry.ID})
+		}
+	}
+	if len(all) == 0 {
+		return out, nil
+	}
+	receipts, err := s.publisher.Publish(ctx, key, all...)
+	for i, receipt := range receipts {
+		out.Successful[i].MessageID = receipt.GetId()
+		if all[i].Key != "" {
+			out.Successful[i].SequenceNumber = format.Sequence(receipt.GetSeq())
+		}
+	}
+	return out, err
+}
+
+func event(r *aws.Request, in publishBatchRequestEntry) (publish.Event, error) {
+	e := publish.Event{
+		Key: in.MessageGroupID, Dedup: in.MessageDeduplicationID, ContentType: "text/plain; charset=utf-8",
+		Body: []byte(in.Message), Attributes: r.Attributes(),
+	}
+	if len(e.Body) > maxMessage {
+		return e, errInvalidParameter.New("The message has %d bytes; the limit is %d.", len(e.Body), maxMessage)
+	}
+	if in.MessageStructure == "json" {
+		var by struct{ Default, Lambda *string }
+		if json.Unmarshal(e.Body, &by) != nil || by.Default == nil {
+			return e, errInvalidParameter.New(`With MessageStructure json, the message must be an object with the string "default".`)
+		}
+		e.Body = []byte(*cmp.Or(by.Lambda, by.Default))
+	}
+	e.Attributes[events.AttrSubject] = in.Subject // even if empty, so that no attribute takes its place
+	for name, v := range in.MessageAttributes {
+		a, err := r.Attribute(name, v.DataType, v.StringValue, v.BinaryValue)
+		if err != nil {
+			return e, err
+		}
+		events.SetAttribute(e.Attributes, name, a)
+	}
+	if in.Subject == "" {
+		delete(e.Attributes, events.AttrSubject)
+	}
+	return e, nil
+}
