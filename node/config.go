@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -21,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/certs"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // The default ports; see docs/guides/operations.md.
@@ -117,6 +119,9 @@ type Config struct {
 	// Fast selects cluster.FastTimings, for tests and `covey dev`. Real networks need
 	// the defaults.
 	Fast bool
+
+	// BeforeHostCall, if set, sees each request of a function before the node serves it.
+	BeforeHostCall func(ctx context.Context, app string, call *plugins.HostCall)
 
 	// Logger is required.
 	Logger zerolog.Logger

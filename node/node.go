@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"net"
 	"os"
 	"path/filepath"
@@ -41,6 +42,7 @@ import (
 	"github.com/covey-dev/covey/node/nodepb"
 	"github.com/covey-dev/covey/node/quota"
 	"github.com/covey-dev/covey/node/telemetry/usage"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/scheduler"
 	"github.com/covey-dev/covey/scheduler/assign"
 )
@@ -172,6 +174,16 @@ func (n *Node) APIAddr() net.Addr { return n.listener.Addr() }
 
 // Cluster returns this node's cluster membership.
 func (n *Node) Cluster() *cluster.Cluster { return n.cluster }
+
+// Invoke runs a call without authentication, for a program that embeds the node.
+func (n *Node) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
+	return n.path.Invoke(ctx, call)
+}
+
+// Logs returns a function's log lines on this node.
+func (n *Node) Logs(ctx context.Context, q executor.LogQuery) iter.Seq2[executor.LogLine, error] {
+	return n.exec.Logs(ctx, q)
+}
 
 func (n *Node) openMetrics(context.Context) error {
 	if n.registry != nil {

@@ -88,5 +88,8 @@ func (n *Node) openHostCalls(context.Context) (err error) {
 
 // hostCall forwards to the host call server, which is created after the executor.
 func (n *Node) hostCall(ctx context.Context, caller executor.Key, call *plugins.HostCall) (*plugins.HostReply, error) {
+	if n.cfg.BeforeHostCall != nil {
+		n.cfg.BeforeHostCall(ctx, caller.App, call)
+	}
 	return n.hostCalls.Serve(ctx, caller, call)
 }

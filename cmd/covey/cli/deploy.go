@@ -98,7 +98,6 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 	if err != nil {
 		return err
 	}
-	spec := src.Manifest.Spec()
 	c, err := sess.connect(cmd)
 	if err != nil {
 		return err
@@ -114,26 +113,9 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		}
 		triggers.show(sess, d.prune)
 	}
-	dir, err := os.MkdirTemp("", "covey-deploy-")
-	if err != nil {
-		return fmt.Errorf("build: %w", err)
-	}
-	defer os.RemoveAll(dir)
-	nodes, err := c.Platforms(cmd.Context(), spec.NodeSelector)
+	spec, err := buildAndUpload(cmd.Context(), sess, c, src, d.platforms)
 	if err != nil {
 		return err
-	}
-	code, err := src.Make(cmd.Context(), build.Options{Nodes: nodes, Platforms: d.platforms, Output: sess.env.Stderr, Dir: dir})
-	if err != nil {
-		return inputError(err)
-	}
-	spec.Runtime, spec.Handler = code.Runtime, code.Handler
-	for _, artifact := range code.Artifacts {
-		stored, err := upload(cmd.Context(), sess, c, artifact)
-		if err != nil {
-			return err
-		}
-		spec.Artifacts = append(spec.Artifacts, stored)
 	}
 	request := wire.DeployRequest{FunctionSpec: spec, KeepLive: d.keepLive, NoCheck: d.noCheck}
 	if err := triggers.createSources(cmd.Context(), c); err != nil {
@@ -153,6 +135,33 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		return err
 	}
 	return printVersion(sess, version)
+}
+
+// buildAndUpload returns the function's complete specification.
+func buildAndUpload(ctx context.Context, sess *session, c *client.Client, src *build.Source, platforms []string) (wire.FunctionSpec, error) {
+	spec := src.Manifest.Spec()
+	dir, err := os.MkdirTemp("", "covey-deploy-")
+	if err != nil {
+		return spec, fmt.Errorf("build: %w", err)
+	}
+	defer os.RemoveAll(dir)
+	nodes, err := c.Platforms(ctx, spec.NodeSelector)
+	if err != nil {
+		return spec, err
+	}
+	code, err := src.Make(ctx, build.Options{Nodes: nodes, Platforms: platforms, Output: sess.env.Stderr, Dir: dir})
+	if err != nil {
+		return spec, inputError(err)
+	}
+	spec.Runtime, spec.Handler = code.Runtime, code.Handler
+	for _, artifact := range code.Artifacts {
+		stored, err := upload(ctx, sess, c, artifact)
+		if err != nil {
+			return spec, err
+		}
+		spec.Artifacts = append(spec.Artifacts, stored)
+	}
+	return spec, nil
 }
 
 // versionFlags registers the flags of the commands that create a version.

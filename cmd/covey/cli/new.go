@@ -3,10 +3,12 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/cmd/covey/cli/scaffold"
 )
@@ -24,7 +26,7 @@ func newCommand(sess *session) *cobra.Command {
 		Use:   "new [APP/]NAME --runtime RUNTIME",
 		Short: "Create a function from a template",
 		Long: `Create a directory with a working function: its code, a covey.yaml, a test and a short
-README. Existing files are never overwritten.`,
+README. Its .covey directory holds the SDK; commit it. Existing files are never overwritten.`,
 		Example: `  covey new --list
   covey new hello --runtime python
   covey new shop/resize --runtime go --dir services/resize`,
@@ -37,11 +39,36 @@ README. Existing files are never overwritten.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&n.runtime, "runtime", "", "runtime of the function ("+strings.Join(manifest.Runtimes(), ", ")+")")
+	f.StringVar(&n.runtime, "runtime", "", "runtime of the function ("+strings.Join(scaffold.Names(), ", ")+")")
 	f.StringVar(&n.dir, "dir", "", "directory to create (default NAME)")
 	f.BoolVar(&n.list, "list", false, "list the available templates")
-	completeFlag(cmd, "runtime", manifest.Runtimes()...)
+	completeFlag(cmd, "runtime", scaffold.Names()...)
 	return cmd
+}
+
+// sdkCommand is `covey sdk`.
+func sdkCommand(sess *session) *cobra.Command {
+	return &cobra.Command{
+		Use: "sdk LANGUAGE [DIR]", Short: "Copy the SDK into a project, for its tests and editor",
+		Long: `Write this binary's SDK for go, python or nodejs to DIR/.covey/sdk, replacing any older
+copy. Projects from covey new already have one, and deploying needs none.`,
+		Example:   "  covey sdk go\n  covey sdk python ./hello",
+		ValidArgs: []string{manifest.Go, manifest.Python, manifest.NodeJS},
+		Args:      between(1, 2, "a LANGUAGE and an optional DIR"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			dir := filepath.Join(append(args[1:], build.SDKDir)...)
+			if err := build.WriteSDK(dir, args[0]); err != nil {
+				return inputError(err)
+			}
+			sess.say("next, in the project: %s", map[string]string{
+				manifest.Go:     "go mod edit -replace github.com/covey-dev/covey=./.covey/sdk && go mod tidy",
+				manifest.Python: "export PYTHONPATH=.covey/sdk",
+				manifest.NodeJS: "npm install --save-dev ./.covey/sdk/covey",
+			}[args[0]])
+			_, err := fmt.Fprintln(sess.env.Stdout, dir)
+			return err
+		},
+	}
 }
 
 // listTemplates prints the available templates.
@@ -67,7 +94,7 @@ func createFunction(sess *session, cmd *cobra.Command, n *newFlags, args []strin
 		app = "" // do not write a default or inherited app to covey.yaml
 	}
 	if n.runtime == "" {
-		return usagef("--runtime is required: %s (see covey new --list)", strings.Join(manifest.Runtimes(), ", "))
+		return usagef("--runtime is required: %s (see covey new --list)", strings.Join(scaffold.Names(), ", "))
 	}
 	tmpl, err := scaffold.Find(n.runtime)
 	if err != nil {

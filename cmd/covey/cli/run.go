@@ -6,15 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
+	"os/signal"
+	"path/filepath"
+	"reflect"
+	"slices"
 	"strconv"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/build"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/node/client"
@@ -35,20 +41,24 @@ type runFlags struct {
 func runCommand(sess *session) *cobra.Command {
 	l := &runFlags{}
 	cmd := &cobra.Command{
-		Use:   "run PATH",
+		Use:   "run PATH [PATH...]",
 		Short: "Run a function on this machine, without a cluster",
-		Long: `Build a function and serve it on a loopback address, using the same executor and
-sandbox as a node. Covey rebuilds it whenever you save a file. Logs and calls appear on
-standard error.
+		Long: `Build a function and serve it on a loopback address, on a temporary node of its own.
+Covey rebuilds it whenever you save a file. Logs and calls appear on standard error.
+
+Tables, queues and buckets start empty, and are created when the function first uses them.
+Further paths add functions that it can call; flags apply only to the first. The triggers in
+covey.yaml work too, except schedules.
 
 With --once, Covey calls the function with the payload from --data, --file or standard
 input, prints the response and exits. Exit code 8 means that the function failed.`,
 		Example: `  covey run ./hello
   covey run ./hello --port 8080 --env GREETING=hi
+  covey run ./checkout ./invoice              # checkout calls invoice
   covey run ./hello --once -d '{"name":"you"}'
   covey run function.zip --runtime lambda --once -f event.json`,
-		Args: exactly(1, "PATH"),
-		RunE: func(cmd *cobra.Command, args []string) error { return runLocal(sess, cmd, l, args[0]) },
+		Args: between(1, 64, "one PATH or more"),
+		RunE: func(cmd *cobra.Command, args []string) error { return runLocal(sess, cmd, l, args) },
 	}
 	l.function.register(cmd, new(manifest.Manifest).Settings())
 	f := cmd.Flags()
@@ -56,167 +66,218 @@ input, prints the response and exits. Exit code 8 means that the function failed
 	l.event.register(cmd)
 	proxyFlag(f, &l.proxy)
 	f.Uint16Var(&l.port, "port", 0, "loopback port to listen on (default any free port)")
-	f.BoolVar(&l.debug, "debug", false, "show debug logs of the executor and the sandbox")
+	f.BoolVar(&l.debug, "debug", false, "show debug logs of the local node")
 	return cmd
 }
 
-// localFunction is a function under development, with its source path and runner.
+// localFunction is a function under development.
 type localFunction struct {
 	*session
-	l    *runFlags
-	cmd  *cobra.Command
-	path string
-
+	flags     *functionFlags
+	path      string
 	app, name string
+	once      bool
 	runner    *localrun.Runner
+
 	// builds means that the function has a build command, which may write to the source
 	// directory.
 	builds bool
+	// spec and version describe the last deploy.
+	spec    wire.FunctionSpec
+	version uint64
 }
 
-// runLocal builds the function and either calls it once or serves it until interrupted.
-func runLocal(sess *session, cmd *cobra.Command, l *runFlags, path string) (err error) {
+// errNoStart replaces an error that the function's log already shows.
+var errNoStart = errors.New("the function failed to start")
+
+// runLocal builds the functions and either calls the first or serves it until interrupted.
+func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (err error) {
 	sess.env.Stderr = unescaped(sess.env.Stderr) // the user's own code and our colors
 	if !l.once && (cmd.Flags().Changed("data") || l.event.file != "") {
 		return usagef("--data and --file require --once; without it, send events to the printed address")
 	}
-	w := &localFunction{session: sess, l: l, cmd: cmd, path: path}
+	all, err := l.functions(sess, cmd, paths)
+	if err != nil {
+		return err
+	}
+	// The node ends with its terminal, and still deletes its data.
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
+	defer stop()
+	runner, err := localrun.Start(ctx, localrun.Config{EgressProxy: l.proxy, Logger: l.logger(sess), Created: func(source string) {
+		sess.say("created %s; on a cluster, create it or declare it in %s", source, manifest.FileName)
+	}})
+	if err != nil {
+		return fmt.Errorf("start a local node: %w", err)
+	}
+	defer func() { err = errors.Join(err, runner.Close()) }()
+	if self := runner.Node.Cluster(); self.View().Member(self.ID()).Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
+		sess.say("warning: this machine cannot enforce network rules; running as with --unrestricted-network")
+	}
+	watchers, ctx := errgroup.WithContext(ctx)
 	defer func() {
-		if w.runner != nil {
-			err = errors.Join(err, w.runner.Close())
+		stop()
+		if failure := watchers.Wait(); !errors.Is(failure, context.Canceled) {
+			err = cmp.Or(err, failure)
 		}
 	}()
+	for _, w := range slices.Backward(all) { // the first may call the others as it starts
+		w.runner = runner
+		runner.Follow(w.app, w.name, runPrinter{&sess.printer}.localLog())
+		if err := w.start(ctx, watchers); err != nil {
+			return err
+		}
+	}
 	if l.once {
-		return w.once()
+		return all[0].call(ctx, cmd, &l.event)
 	}
-	return w.serve()
+	return all[0].serve(ctx, l.port)
 }
 
-// builtFunction is the result of one build.
-type builtFunction struct {
-	code *build.Code
-	spec wire.FunctionSpec
-}
-
-// build builds the function into dir.
-func (w *localFunction) build(ctx context.Context, dir string) (*builtFunction, error) {
-	src, err := w.l.function.load(w.path)
-	if err != nil {
-		return nil, err
-	}
-	w.app, w.name = w.appName, cmp.Or(src.Manifest.Name, "function")
-	if src.Manifest.App != "" && !w.cmd.Flags().Changed("app") {
-		w.app = src.Manifest.App
-	}
-	w.builds = src.Manifest.Build != ""
-	m := &builtFunction{spec: src.Manifest.Spec()}
-	if m.code, err = src.Make(ctx, build.Options{Output: w.env.Stderr, Dir: dir}); err != nil {
-		return nil, inputError(err)
-	}
-	return m, nil
-}
-
-// update builds the function and passes it to the runner, starting the runner if
-// necessary. It reports whether anything changed.
-func (w *localFunction) update(ctx context.Context) (bool, error) {
-	dir, err := os.MkdirTemp("", "covey-build-")
-	if err != nil {
-		return false, fmt.Errorf("build: %w", err)
-	}
-	defer os.RemoveAll(dir)
-	m, err := w.build(ctx, dir)
-	if err != nil {
-		return false, err
-	}
-	if w.runner == nil {
-		w.runner, err = localrun.Start(ctx, localrun.Config{
-			App: w.app, Name: w.name, Runtime: m.code.Runtime, Program: "/proc/self/exe", Warm: !w.l.once,
-			Line: runPrinter{&w.printer}.localLog(), Logger: w.logger(), EgressProxy: w.l.proxy,
-		})
+// functions names the function at each path. The default is the directory's name.
+func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) (all []*localFunction, err error) {
+	flags := &l.function
+	for _, path := range paths {
+		src, err := flags.load(path)
 		if err != nil {
-			return false, fmt.Errorf("run %s: %w", w.path, err)
+			return nil, err
 		}
-		if problem := w.runner.NetworkProblem(); problem != "" {
-			w.say("warning: this machine cannot enforce network rules (%s); running as with --unrestricted-network", problem)
+		absolute, _ := filepath.Abs(path) // it was just read
+		name, _, _ := strings.Cut(filepath.Base(absolute), ".")
+		if state.CheckFunctionName(state.FunctionName(name)) != nil {
+			name = "function"
 		}
+		w := &localFunction{session: sess, flags: flags, path: path, once: l.once, app: sess.appName, name: cmp.Or(src.Manifest.Name, name)}
+		if src.Manifest.App != "" && !cmd.Flags().Changed("app") {
+			w.app = src.Manifest.App
+		}
+		if slices.ContainsFunc(all, func(other *localFunction) bool { return other.app == w.app && other.name == w.name }) {
+			return nil, usagef("two functions are named %s/%s; set name in %s", w.app, w.name, manifest.FileName)
+		}
+		all, flags = append(all, w), new(functionFlags)
 	}
-	return w.runner.Use(ctx, m.code, m.spec)
+	return all, nil
 }
 
-// logger returns the logger for the executor and sandbox.
-func (w *localFunction) logger() zerolog.Logger {
+// logger returns the logger for the node.
+func (l *runFlags) logger(sess *session) zerolog.Logger {
 	level := zerolog.ErrorLevel
-	if w.l.debug {
+	if l.debug {
 		level = zerolog.DebugLevel
 	}
-	console := zerolog.ConsoleWriter{Out: w.env.Stderr, TimeFormat: time.TimeOnly, NoColor: w.noColor()}
+	console := zerolog.ConsoleWriter{Out: sess.env.Stderr, TimeFormat: time.TimeOnly, NoColor: sess.noColor()}
 	return zerolog.New(console).Level(level).With().Timestamp().Logger()
 }
 
-// once calls the function once. Only the response goes to standard output.
-func (w *localFunction) once() error {
-	ctx := w.cmd.Context()
-	body, contentType, err := w.l.event.read(w.cmd)
-	if err != nil {
-		return err
+// start deploys the function and, unless it is called only once, watches its files.
+func (w *localFunction) start(ctx context.Context, watchers *errgroup.Group) error {
+	if w.once {
+		return w.update(ctx)
 	}
-	given, err := pairs("--attribute", w.l.event.attributes)
-	if err != nil {
-		return err
-	}
-	if _, err := w.update(ctx); err != nil {
-		return err
-	}
-	call := w.runner.NewCall("", cmp.Or(contentType, "application/json"), body)
-	call.SetAttributes(given)
-	resp, err := w.runner.Invoke(ctx, call)
-	defer resp.Release()
-	if err == nil {
-		err = runPrinter{&w.printer}.copyResponse(resp)
-	}
-	if err != nil {
-		if ctx.Err() != nil {
-			return err
-		}
-		return &client.Error{Problem: localrun.Problem(err, call.RequestID)}
-	}
-	return nil
-}
-
-// serve serves calls and watches the files until the command is interrupted.
-func (w *localFunction) serve() error {
-	ctx := w.cmd.Context()
 	watcher, err := localrun.NewWatcher(w.path)
 	if err != nil {
 		return err
 	}
-	defer watcher.Close()
 	before, err := watcher.Scan()
-	if err != nil {
-		return usagef("%w", err)
+	if err == nil {
+		err = w.update(ctx)
 	}
-	if _, err := w.update(ctx); err != nil {
-		return err
+	if errors.Is(err, errNoStart) {
+		w.say("%v; waiting for a change", err)
+		err = nil
 	}
 	// Scan before printing the address, so that any later save counts as an edit.
-	after, err := watcher.Scan()
+	after, scanErr := watcher.Scan()
+	if err := cmp.Or(err, scanErr); err != nil {
+		return errors.Join(err, watcher.Close())
+	}
+	watchers.Go(func() error {
+		defer watcher.Close()
+		return w.reload(ctx, watcher, before, after)
+	})
+	return nil
+}
+
+// update builds the function, and deploys it if anything changed.
+func (w *localFunction) update(ctx context.Context) error {
+	src, err := w.flags.load(w.path)
 	if err != nil {
 		return err
 	}
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(w.l.port))))
+	c, m := w.runner.Client, src.Manifest
+	w.builds = m.Build != ""
+	m.NodeSelector, m.Provisioned, m.Min, m.Reserved = nil, nil, 0, 0 // they describe the real cluster
+	for name, t := range m.Triggers {
+		if t.Domains, t.Function = nil, ""; t.Schedule == "" {
+			m.Triggers[name] = t
+		} else {
+			delete(m.Triggers, name)
+		}
+	}
+	spec, err := buildAndUpload(ctx, w.session, c, src, nil)
+	if err != nil {
+		return err
+	}
+	triggers, err := planTriggers(ctx, c, m, w.app, w.name)
+	if err != nil {
+		return err
+	}
+	if err := triggers.createSources(ctx, c); err != nil {
+		return err
+	}
+	if !reflect.DeepEqual(spec, w.spec) {
+		deployed, err := c.Deploy(ctx, w.app, w.name, wire.DeployRequest{FunctionSpec: spec, NoCheck: w.once})
+		if err != nil {
+			return withoutLog(err)
+		}
+		if w.version != 0 {
+			_ = c.DeleteVersion(ctx, w.app, w.name, w.version) // only to stop its instances sooner
+		}
+		w.spec, w.version = spec, deployed.Number
+	}
+	if w.once {
+		return nil
+	}
+	if err := triggers.apply(ctx, w.session, c, true); err != nil {
+		w.say("warning: %v", err) // a trigger may need something that only the real cluster has
+	}
+	return nil
+}
+
+// withoutLog removes from an error what the function's log already shows.
+func withoutLog(err error) error {
+	switch e, ok := errors.AsType[*client.Error](err); {
+	case !ok:
+	case e.Code == wire.CodeCheckFailed, e.Code == wire.CodeStartFailed:
+		return errNoStart
+	case e.Problem.Error != nil:
+		e.Problem.Error.Stack = nil
+	}
+	return err
+}
+
+// call calls the function once. Only the response goes to standard output.
+func (w *localFunction) call(ctx context.Context, cmd *cobra.Command, event *payloadFlags) (err error) {
+	call := &client.Call{App: w.app, Function: w.name}
+	if call.Body, call.ContentType, err = event.read(cmd); err != nil {
+		return err
+	}
+	if call.Attributes, err = pairs("--attribute", event.attributes); err != nil {
+		return err
+	}
+	_, err = w.runner.Client.InvokeTo(ctx, call, w.env.Stdout)
+	return withoutLog(err)
+}
+
+// serve serves calls until ctx is done.
+func (w *localFunction) serve(ctx context.Context, port uint16) error {
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(port))))
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	w.say("%s/%s is running on %s; press Ctrl-C to stop", w.app, w.name, w.runner.Runtime)
+	w.say("for other covey commands: export COVEY_ADDR=http://%s COVEY_TOKEN=%s", w.runner.Node.APIAddr(), w.runner.Token)
+	w.say("%s/%s is running; press Ctrl-C to stop", w.app, w.name)
 	fmt.Fprintf(w.env.Stdout, "http://%s\n", l.Addr())
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return localrun.NewServer(w.runner, runPrinter{&w.printer}.localCall).Serve(ctx, l) })
-	g.Go(func() error { return w.reload(ctx, watcher, before, after) })
-	if err := g.Wait(); err != nil && !errors.Is(err, context.Canceled) {
-		return err
-	}
-	return nil
+	return localrun.NewServer(w.runner, w.app, w.name, runPrinter{&w.printer}.localCall).Serve(ctx, l)
 }
 
 // reload rebuilds whenever files change. before and after are snapshots around the
@@ -254,14 +315,17 @@ func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, b
 // rebuild updates the function. On failure it prints the error and keeps serving the
 // previous version.
 func (w *localFunction) rebuild(ctx context.Context) {
-	begin := time.Now()
-	renewed, err := w.update(ctx)
-	switch {
+	w.say("rebuilding %s", w.name)
+	begin, previous := time.Now(), w.version
+	switch err := w.update(ctx); {
 	case ctx.Err() != nil:
-	case err != nil:
+	case err != nil && previous == 0:
 		w.say("%v", err)
-		w.say("still serving version %d", w.runner.Version())
-	case renewed:
-		w.say("version %d is ready after %s", w.runner.Version(), millis(time.Since(begin)))
+	case err != nil:
+		w.say("%v\nstill serving version %d", err, previous)
+	case w.version == previous:
+		w.say("version %d is up to date", previous)
+	default:
+		w.say("version %d is ready after %s", w.version, millis(time.Since(begin)))
 	}
 }

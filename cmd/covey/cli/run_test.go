@@ -148,6 +148,7 @@ func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 	s.save("f", "#!/bin/sh\necho two\n")
 	s.awaitResponse("two\n")
 	s.awaitVersion(2)
+	s.awaitStderr("rebuilding")
 	// After an error the previous version keeps serving, and the next save recovers.
 	s.save("covey.yaml", "nmae: f\n")
 	s.awaitStderr("covey.yaml:1: unknown key")

@@ -3,7 +3,6 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -11,6 +10,8 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -41,14 +42,7 @@ func (out runPrinter) localLog() func(executor.LogLine) {
 		e := json.NewEncoder(out.env.Stderr)
 		return func(line executor.LogLine) { _ = e.Encode(line) }
 	}
-	previous := ""
 	return func(line executor.LogLine) {
-		if line.Stream == executor.StreamPlatform {
-			if line.Message == previous {
-				return // suppress repeats, since a failed start is retried
-			}
-			previous = line.Message
-		}
 		level := strings.ToLower(line.Level)
 		shown := map[string]string{
 			"error": out.color(red, "error"), "warn": out.color(yellow, "warn "), "info": out.color(blue, "info "), "debug": out.color(gray, "debug"),
@@ -91,7 +85,7 @@ func (out runPrinter) localCall(c localrun.Call) {
 			"status": c.Status, "bytes": c.Bytes, "cold": c.Cold, "took_ns": c.Took,
 		}
 		if c.Err != nil {
-			response["problem"] = localrun.Problem(c.Err, c.RequestID)
+			response["problem"] = rest.FailureOf(c.Err).Problem(c.RequestID)
 		}
 		_ = json.NewEncoder(out.env.Stderr).Encode(response) // nowhere to report a failure
 		return
@@ -109,14 +103,9 @@ func (out runPrinter) localCall(c localrun.Call) {
 	if c.Err == nil {
 		return
 	}
-	p := localrun.Problem(c.Err, c.RequestID)
-	if p.Error == nil {
+	p := rest.FailureOf(c.Err).Problem(c.RequestID)
+	if p.Error == nil && p.Code != wire.CodeStartFailed { // the log shows those
 		out.say("%15s%s", "", p.Detail)
-		return
-	}
-	out.say("%15s%s: %s", "", p.Error.Type, p.Error.Message)
-	for _, line := range p.Error.Stack {
-		out.say("%17s%s", "", line)
 	}
 }
 
@@ -129,14 +118,4 @@ func stepSummary(steps []plugins.Step) string {
 		}
 	}
 	return strings.Join(parts, ", ")
-}
-
-// copyResponse writes a buffered or streamed response to standard output.
-func (out runPrinter) copyResponse(resp *plugins.Result) error {
-	if resp.Stream == nil {
-		_, err := out.env.Stdout.Write(resp.Body)
-		return err
-	}
-	_, err := io.Copy(out.env.Stdout, resp.Stream)
-	return err
 }

@@ -228,8 +228,8 @@ func refusalStatus(code clusterpb.RefusalCode) (int, wire.Code) {
 	}
 }
 
-// problem returns the failure as an RFC 9457 problem document.
-func (o Failure) problem(id string) wire.Problem {
+// Problem returns the failure as an RFC 9457 problem document.
+func (o Failure) Problem(id string) wire.Problem {
 	title := http.StatusText(o.Status)
 	if o.Status == StatusClientGone {
 		title = "Client Closed Request"
@@ -245,7 +245,7 @@ func (o Failure) Write(w http.ResponseWriter, id string) {
 	h := w.Header()
 	o.writeHeaders(h, id)
 	h.Set("Content-Type", "application/problem+json")
-	body, err := json.Marshal(o.problem(id))
+	body, err := json.Marshal(o.Problem(id))
 	if err != nil {
 		body = []byte(`{"code":"internal"}`)
 	}

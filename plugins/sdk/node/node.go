@@ -1,8 +1,5 @@
 // Package node embeds the Node.js SDK. The runtime provides it as the "covey" package,
-// so functions need not install it. To test a function outside a node, install it from
-// this directory:
-//
-//	npm install --save-dev PATH/plugins/sdk/node/covey
+// so functions need not install it. `covey sdk nodejs` writes a copy for their tests.
 package node
 
 import (

@@ -1,6 +1,7 @@
 package build
 
 import (
+	"bytes"
 	"debug/buildinfo"
 	"fmt"
 	"go/parser"
@@ -101,7 +102,11 @@ func (t *target) detectDir() []choice {
 		}
 		return ""
 	}
-	add(manifest.Go, t.goMain())
+	if main, _ := fs.ReadFile(t.files, t.goMain()); !bytes.Contains(main, []byte(`"github.com/aws/aws-lambda-go/lambda"`)) {
+		add(manifest.Go, t.goMain())
+	} else if !t.has(bootstrap) {
+		add(manifest.Lambda, t.goMain())
+	}
 	if stubs := "function_pb2_grpc.py"; t.has(stubs) {
 		add(manifest.Plugin, stubs)
 	} else {

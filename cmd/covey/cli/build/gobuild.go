@@ -3,13 +3,21 @@ package build
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // build runs the function's build command in its directory.
@@ -45,7 +53,7 @@ func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error)
 	var all []Artifact
 	for _, p := range opts.targets("") {
 		out := filepath.Join(opts.Dir, p.OS+"-"+p.Arch)
-		if err := compile(ctx, t.path, out, p.OS, p.Arch); err != nil {
+		if err := compile(ctx, t.path, out, p, opts.Output); err != nil {
 			return nil, err
 		}
 		a, err := inspect(out)
@@ -59,22 +67,58 @@ func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error)
 
 // compile builds a Go main package as a static, stripped and reproducible binary, which
 // starts quickly and runs on any node.
-func compile(ctx context.Context, path, out, goos, goarch string) error {
+func compile(ctx context.Context, path, out string, p wire.Platform, progress io.Writer) error {
 	dir, pkg := path, "."
 	if filepath.Ext(path) == ".go" {
 		dir, pkg = filepath.Dir(path), filepath.Base(path)
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags=-s -w", "-o", out, pkg)
-	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+goos, "GOARCH="+goarch)
 	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &output, &output
-	err := cmd.Run()
+	run := func(flags ...string) error {
+		output.Reset()
+		cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-trimpath", "-ldflags=-s -w", "-o", out}, flags, []string{pkg})...)
+		cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &output, &output
+		cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0", "GOOS="+p.OS, "GOARCH="+p.Arch)
+		return cmd.Run()
+	}
+	sayf(progress, "compiling for %s/%s", p.OS, p.Arch)
+	err := run()
 	if errors.Is(err, exec.ErrNotFound) {
 		return fmt.Errorf("build %s: Go is not installed; deploy a compiled binary instead: %w", path, err)
+	}
+	untidy := regexp.MustCompile(`no required module provides|missing go.sum entry|updates to go.mod needed|replaced but not required|\.covey/sdk`)
+	if err != nil && untidy.Match(output.Bytes()) && copyModule(ctx, dir, out) == nil {
+		err = run("-mod=mod", "-modfile="+out+".mod")
 	}
 	if err != nil {
 		return fmt.Errorf("build %s: %w\n%s", path, err, strings.TrimSpace(output.String()))
 	}
 	return nil
+}
+
+// copyModule copies dir's go.mod and go.sum to to.mod and to.sum, where Go may complete them.
+// The copy uses this binary's SDK.
+func copyModule(ctx context.Context, dir, to string) error {
+	var path strings.Builder
+	found := runTool(ctx, dir, &path, "go", "env", "GOMOD")
+	errs := []error{found}
+	for _, ext := range []string{".mod", ".sum"} {
+		text, err := readText(filepath.Dir(path.String()), "go"+ext)
+		errs = append(errs, err, os.WriteFile(to+ext, []byte(text), 0o600))
+	}
+	// The SDK's path is recorded in the binary, so it must be the same for each build.
+	source := sha256.New()
+	errs = append(errs, archive.Pack(source, plugins.GoSDK(), archive.Options{}))
+	sdk, err := cached([]string{string(source.Sum(nil))}, func(dir string) error { return WriteSDK(dir, manifest.Go) })
+	if err := errors.Join(append(errs, err)...); err != nil {
+		return err
+	}
+	return runTool(ctx, dir, io.Discard, "go", "mod", "edit", "-require="+coveyModule+"@v0.0.0", "-replace="+coveyModule+"="+sdk, to+".mod")
+}
+
+// needsGoBuild reports whether the program of a runtime that executes one is a Go package,
+// which is then packaged as "bootstrap".
+func (t *target) needsGoBuild(runtime string, m *manifest.Manifest) bool {
+	program, _, _ := strings.Cut(strings.TrimPrefix(m.Handler, "./"), " ")
+	return slices.Contains([]string{manifest.Lambda, manifest.HTTP, manifest.Exec, manifest.Plugin}, runtime) &&
+		t.kind == directory && m.Build == "" && !m.NoInstall && (program == "" || program == bootstrap) && !t.has(bootstrap) && t.goMain() != ""
 }

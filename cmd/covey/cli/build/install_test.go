@@ -164,3 +164,19 @@ func TestDevelopersFilesAreLeftOutAndSecretsAreNamed(t *testing.T) {
 		t.Errorf("output: %s", output)
 	}
 }
+
+func TestGoModuleNeedsNoCopyOfTheSDK(t *testing.T) {
+	cache, err := exec.CommandContext(t.Context(), "go", "env", "GOCACHE").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("GOCACHE", strings.TrimSpace(string(cache)))
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	t.Setenv("GOPROXY", "off")
+	const module = "module example.com/f\n\ngo 1.22\n"
+	dir := tree(t, map[string]string{"go.mod": module, "main.go": `package main; import covey "` + coveyModule + `/plugins/sdk/go"; func main() { covey.Serve(nil) }`})
+	code, _ := makeFor(t, dir)
+	if after, _ := readText(dir, "go.mod"); after != module || !linksModule(code.Artifacts[0].Path, coveyModule) {
+		t.Errorf("got %+v and go.mod %q", code, after)
+	}
+}

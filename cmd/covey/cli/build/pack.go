@@ -106,10 +106,17 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	return all, nil
 }
 
-// pack writes the archive for one platform, and reports whether its dependencies have
-// native code.
+// pack writes the archive for one platform, and reports whether it added native code.
 func (t *target) pack(ctx context.Context, out string, deps []dependencies, p wire.Platform, output io.Writer) (native bool, err error) {
 	own := slices.Clone(t.names)
+	if native = t.goBuild; native {
+		if err := compile(ctx, t.path, out+".bin", p, output); err != nil {
+			return false, err
+		}
+		if t.generated[bootstrap], err = os.ReadFile(out + ".bin"); err != nil {
+			return false, err
+		}
+	}
 	var installed []*zip.File
 	for _, d := range deps {
 		dir, err := Install(ctx, d.project, d.language, p, output)
@@ -141,7 +148,7 @@ func (t *target) pack(ctx context.Context, out string, deps []dependencies, p wi
 	}
 	w := archive.NewWriter(f)
 	for _, name := range slices.Sorted(maps.Keys(t.generated)) {
-		err = cmp.Or(err, w.AddContent(archive.File{Name: name}, bytes.NewReader(t.generated[name])))
+		err = cmp.Or(err, w.AddContent(archive.File{Name: name, Exec: name == bootstrap}, bytes.NewReader(t.generated[name])))
 	}
 	if err := errors.Join(err, w.Add(t.files, own), w.Copy(installed), w.Close(), f.Close()); err != nil {
 		return false, fmt.Errorf("pack %s: %w", t.path, err)

@@ -1,6 +1,7 @@
 package build
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,6 +109,9 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 			return nil, err
 		}
 	}
+	if t.goBuild = t.needsGoBuild(code.Runtime, s.Manifest); t.goBuild {
+		code.Handler = cmp.Or(code.Handler, bootstrap)
+	}
 	if code.Handler, err = t.handler(code.Runtime, code.Handler); err != nil {
 		return nil, err
 	}
@@ -119,7 +123,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	deps := s.dependencies(t, code.Runtime, opts.Output)
-	if len(opts.Platforms) > 0 && len(deps) == 0 {
+	if len(opts.Platforms) > 0 && len(deps) == 0 && !t.goBuild {
 		return nil, inputf("--platform applies only to Go and to installed dependencies, but this %s function has none", code.Runtime)
 	}
 	if code.Artifacts, err = t.archives(ctx, deps, opts); err != nil {

@@ -28,6 +28,8 @@ type target struct {
 	// names lists the files to package.
 	names []archive.File
 	kind  kind
+	// goBuild is the result of needsGoBuild.
+	goBuild bool
 	// packErr is why the directory cannot be packaged. It is deferred because Go builds
 	// do not package it.
 	packErr error

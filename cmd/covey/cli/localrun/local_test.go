@@ -3,10 +3,8 @@ package localrun
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
-	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -16,43 +14,9 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
-	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/plugins"
 )
-
-func TestProblemsMatchTheCluster(t *testing.T) {
-	t.Parallel()
-	initial := &plugins.InitError{Type: "SyntaxError", Message: "m", Stack: "a\nb\n"}
-	for _, tc := range []struct {
-		err    error
-		status int
-		code   wire.Code
-		stack  int
-	}{
-		{&plugins.FunctionError{Type: "T", Message: "m", Stack: "a\nb"}, 500, wire.CodeFunctionError, 2},
-		{&executor.StartError{Reason: "r", Log: "l", Err: initial}, 503, wire.CodeStartFailed, 2},
-		{&executor.StartError{Reason: "r", Log: "l", Err: errors.New("x")}, 503, wire.CodeStartFailed, -1},
-		{&executor.CrashLoopError{}, 503, wire.CodeStartFailed, -1},
-		{plugins.ErrTimeout, 504, wire.CodeTimeout, -1},
-		{fmt.Errorf("x: %w", executor.ErrQueueFull), 429, wire.CodeBusy, -1},
-		{executor.ErrDraining, 503, wire.CodeDraining, -1},
-		{context.Canceled, 499, wire.CodeCanceled, -1},
-		{&http.MaxBytesError{Limit: 1}, 413, wire.CodeTooLarge, -1},
-		{&plugins.ExitError{Cause: errors.New("exited")}, 500, wire.CodeFunctionError, 0},
-		{errors.New("x"), 500, wire.CodeInternal, -1},
-	} {
-		p := Problem(tc.err, "r1")
-		stack := -1
-		if p.Error != nil {
-			stack = len(p.Error.Stack)
-		}
-		if p.Status != tc.status || p.Code != tc.code || stack != tc.stack || p.RequestID != "r1" || p.Detail == "" {
-			t.Errorf("%v: %+v", tc.err, p)
-		}
-	}
-}
 
 func TestOnlyLocalRequestsAreAccepted(t *testing.T) {
 	t.Parallel()

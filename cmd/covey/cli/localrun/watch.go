@@ -72,7 +72,7 @@ func (w *Watcher) Close() error { return w.notify.Close() }
 // third-party packages.
 func ignored(name string) bool {
 	switch name {
-	case ".git", ".hg", ".svn", ".DS_Store", "__pycache__", ".venv", "node_modules", ".pytest_cache", ".mypy_cache", ".idea", "4913":
+	case ".git", ".hg", ".svn", ".DS_Store", "__pycache__", ".venv", "venv", "node_modules", ".pytest_cache", ".mypy_cache", ".idea", "4913":
 		return true
 	}
 	return strings.HasSuffix(name, "~") || strings.HasSuffix(name, ".pyc") || strings.HasPrefix(name, ".#") ||

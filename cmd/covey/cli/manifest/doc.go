@@ -1,5 +1,5 @@
 // Package manifest reads covey.yaml, which describes a function and its triggers.
-// docs/covey.schema.json and docs/reference/covey-yaml.md are generated from the settings
+// The JSON Schema and docs/reference/covey-yaml.md are generated from the settings
 // declared here and in package trigger.
 //
 // Parsing is strict, so that a misspelled key cannot silently select a default. All

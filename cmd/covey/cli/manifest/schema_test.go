@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/internal/setting"
 )
 
-const schemaFile = "../../../../docs/covey.schema.json"
+const schemaFile = "../scaffold/covey.schema.json"
 
 // document decodes YAML as a schema-aware editor would.
 func document(t interface{ Fatal(args ...any) }, text string) any {

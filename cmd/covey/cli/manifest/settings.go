@@ -155,14 +155,6 @@ func checkName(s string) error { return state.CheckFunctionName(state.FunctionNa
 
 func checkApp(s string) error { return state.CheckAppName(state.AppName(s)) }
 
-// CheckRuntime returns an error with a suggestion if s is not a runtime.
-func CheckRuntime(s string) error {
-	if slices.Contains(Runtimes(), s) {
-		return nil
-	}
-	return fmt.Errorf("there is no runtime %q%s", s, setting.Suggest(s, Runtimes()))
-}
-
 func checkPath(s string) error {
 	if path.IsAbs(s) || slices.Contains(strings.Split(s, "/"), "..") {
 		return fmt.Errorf("%q is outside the function's directory", s)

@@ -17,15 +17,36 @@ import (
 	"text/template"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/setting"
 )
 
 //go:embed all:templates
 var templates embed.FS
 
+//go:embed covey.schema.json
+var schema []byte
+
+// schemaFile is where a project keeps the schema of covey.yaml for editors.
+const schemaFile = ".covey/schema.json"
+
+// sdkOf returns the language of the SDK that a template's projects get a copy of, or "".
+func sdkOf(template string) string {
+	switch template {
+	case manifest.Go, manifest.Plugin:
+		return manifest.Go
+	case manifest.NodeJS, "typescript":
+		return manifest.NodeJS
+	case manifest.Python:
+		return manifest.Python
+	}
+	return ""
+}
+
 // Template is a starting point for a new function.
 type Template struct {
-	// Runtime also serves as the template's name.
+	// Runtime is the template's name: a runtime or a language.
 	Runtime string `json:"runtime"`
 	// Description is a one-line summary.
 	Description string `json:"description"`
@@ -35,18 +56,27 @@ type Template struct {
 	Test []string `json:"test"`
 }
 
-// Templates returns all templates, in the order of manifest.Runtimes.
+// Templates returns all templates.
 func Templates() []Template {
 	return []Template{
-		{manifest.Go, "Go with Covey's SDK: JSON in and out, a typed error", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}},
+		{manifest.Go, "Go with Covey's SDK: JSON in and out, a typed error", nil, []string{"go", "test", "./..."}},
 		{manifest.Python, "a handler in Python: handler(event, context)", nil, []string{"python3", "-m", "unittest"}},
 		{manifest.NodeJS, "an async handler for Node.js: exports.handler", nil, []string{"node", "--test"}},
+		{"typescript", "the same in TypeScript", []string{"npm", "install"}, []string{"npm", "test"}},
 		{manifest.Lambda, "an AWS Lambda handler in Python", nil, []string{"python3", "-m", "unittest"}},
 		{manifest.Exec, "a shell script that reads stdin and writes stdout", nil, []string{"sh", "test.sh"}},
 		{manifest.HTTP, "a web server that listens on $PORT, in Python", nil, []string{"python3", "-m", "unittest"}},
 		{manifest.Wasm, "a WebAssembly module (WASI), in Go", nil, []string{"go", "test", "./..."}},
 		{manifest.Plugin, "a go-plugin gRPC plugin, in Go", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}},
 	}
+}
+
+// Names returns the names of all templates.
+func Names() (names []string) {
+	for _, t := range Templates() {
+		names = append(names, t.Runtime)
+	}
+	return names
 }
 
 // Find returns a runtime's template, or an error that suggests valid names.
@@ -56,7 +86,7 @@ func Find(runtime string) (Template, error) {
 			return t, nil
 		}
 	}
-	return Template{}, manifest.CheckRuntime(runtime)
+	return Template{}, fmt.Errorf("there is no runtime %q%s", runtime, setting.Suggest(runtime, Names()))
 }
 
 // Function names the new function.
@@ -103,6 +133,15 @@ func (t Template) Make(dir string, f Function) (err error) {
 	if err != nil {
 		return fmt.Errorf("read template: %w", err)
 	}
+	to := filepath.Join(dir, schemaFile)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, schema, 0o644)); err != nil {
+		return err
+	}
+	if language := sdkOf(t.Runtime); language != "" {
+		if err := build.WriteSDK(filepath.Join(dir, build.SDKDir), language); err != nil {
+			return err
+		}
+	}
 	return fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 		to := filepath.Join(dir, filepath.FromSlash(name))
 		switch {
@@ -132,6 +171,9 @@ func write(files fs.FS, name, to string, f Function) error {
 			return fmt.Errorf("render template: %w", err)
 		}
 		content = []byte(b.String())
+	}
+	if filepath.Base(to) == manifest.FileName {
+		content = append([]byte("# yaml-language-server: $schema="+schemaFile+"\n"), content...)
 	}
 	mode := fs.FileMode(0o644)
 	if strings.HasPrefix(string(content), "#!") {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
@@ -17,80 +16,49 @@ import (
 
 func TestThereIsATemplateForEachRuntime(t *testing.T) {
 	t.Parallel()
-	var names []string
-	for _, tmpl := range Templates() {
-		names = append(names, tmpl.Runtime)
-	}
-	if !slices.Equal(names, manifest.Runtimes()) {
-		t.Errorf("templates for %v", names)
+	for _, runtime := range manifest.Runtimes() {
+		if _, err := Find(runtime); err != nil {
+			t.Error(err)
+		}
 	}
 }
 
-// workspace makes a new module use this repository's SDK instead of downloading it.
-func workspace(t *testing.T, dir string) string {
+// fetchOffline does what a template's Fetch does, without a registry.
+func fetchOffline(t *testing.T, template, dir string) (err error) {
 	t.Helper()
-	root, err := filepath.Abs("../../../..")
-	if err != nil {
-		t.Fatal(err)
+	switch template {
+	case "typescript":
+		return os.Symlink(testenv.Dependency(t, "typescript")+"/node_modules", dir+"/node_modules")
+	case manifest.Plugin: // use the modules that Covey is built with
+		return exec.CommandContext(t.Context(), "sh", "-ec", `cd ../../../..; cp go.sum $0; sed -i '/ v1[.]/d' $0/go.mod; sed -n '/^require (/,/^)/p' go.mod >> $0/go.mod`, dir).Run()
 	}
-	file := filepath.Join(t.TempDir(), "go.work")
-	content := "go 1.26.0\n\nuse (\n\t" + dir + "\n\t" + root + "\n)\n"
-	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return file
+	return nil
 }
 
 func TestIntegrationEachTemplatePassesItsOwnTestAndCanBeDeployed(t *testing.T) {
-	t.Parallel()
+	t.Setenv("GOPROXY", "off")
 	for _, tmpl := range Templates() {
 		t.Run(tmpl.Runtime, func(t *testing.T) {
 			t.Parallel()
 			testenv.Program(t, tmpl.Test[0])
 			dir := filepath.Join(t.TempDir(), "made")
-			if err := tmpl.Make(dir, Function{Name: "Try-it", App: "birds"}); err != nil {
+			if err := errors.Join(tmpl.Make(dir, Function{Name: "Try-it", App: "birds"}), fetchOffline(t, tmpl.Runtime, dir)); err != nil {
 				t.Fatal(err)
 			}
-			environment := append(os.Environ(), "GOWORK=off", "PYTHONDONTWRITEBYTECODE=1")
-			if tmpl.Fetch != nil {
-				environment = append(environment, "GOWORK="+workspace(t, dir))
-			}
 			cmd := exec.CommandContext(t.Context(), tmpl.Test[0], tmpl.Test[1:]...)
-			cmd.Dir, cmd.Env = dir, environment
+			cmd.Dir = dir
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Fatalf("%v: %v\n%s", tmpl.Test, err, out)
 			}
-			checkDeployable(t, tmpl, dir, environment)
+			src, err := build.Load(dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			code, err := src.Make(t.Context(), build.Options{Dir: t.TempDir(), Output: io.Discard})
+			if m := src.Manifest; err != nil || m.Name != "Try-it" || m.App != "birds" || code.Runtime != m.Runtime || len(code.Artifacts) != 1 {
+				t.Errorf("covey.yaml says %+v; got %+v, %v", m, code, err)
+			}
 		})
-	}
-}
-
-// checkDeployable builds a new function as a deploy would.
-func checkDeployable(t *testing.T, tmpl Template, dir string, environment []string) {
-	t.Helper()
-	src, err := build.Load(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if m := src.Manifest; m.Name != "Try-it" || m.App != "birds" || m.Runtime != tmpl.Runtime {
-		t.Errorf("covey.yaml says %+v", m)
-	}
-	if tmpl.Fetch != nil {
-		// Make inherits this process's environment, which other tests share, so it
-		// cannot use the workspace.
-		cmd := exec.CommandContext(t.Context(), "go", "vet", ".")
-		cmd.Dir, cmd.Env = dir, environment
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("vet: %v\n%s", err, out)
-		}
-		return
-	}
-	code, err := src.Make(t.Context(), build.Options{Dir: t.TempDir(), Output: io.Discard})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if code.Runtime != tmpl.Runtime || len(code.Artifacts) != 1 || code.Artifacts[0].OS != "" {
-		t.Errorf("code %+v", code)
 	}
 }
 

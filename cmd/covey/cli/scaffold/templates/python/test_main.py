@@ -1,4 +1,7 @@
+import sys
 import unittest
+
+sys.path.append(".covey/sdk")  # for `import covey`
 
 from main import handler
 
