@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -186,4 +187,16 @@ func TestMessagesBecomeCloudEvents(t *testing.T) {
 	t.Parallel()
 	body, err := format.CloudEvent(message()).Structured()
 	golden[map[string]any](t, "cloudevent", body, err)
+}
+
+func TestRESTFormat(t *testing.T) {
+	t.Parallel()
+	payload, err := format.REST(format.Request{
+		ID: "r1", API: "shop", Method: "PUT", Path: "/a/b", Query: "x=1&x=2", Protocol: "HTTP/1.1", Host: "shop.example",
+		SourceIP: "10.0.0.1", Header: http.Header{"Cookie": {"a=b"}}, Time: noon, Body: []byte{0xff},
+	})
+	e := golden[events.APIGatewayProxyRequest](t, "rest", payload, err)
+	if e.HTTPMethod != "PUT" || e.PathParameters["proxy"] != "a/b" || e.QueryStringParameters["x"] != "2" || e.Headers["Cookie"] != "a=b" || !e.IsBase64Encoded {
+		t.Errorf("got %+v", e)
+	}
 }

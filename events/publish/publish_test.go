@@ -149,6 +149,7 @@ func TestInvalidEventFailsTheWholeRequest(t *testing.T) {
 		want  error
 	}{
 		{name: "table", to: source(state.TableSource, "totals"), want: publish.ErrKind},
+		{name: "long delay", to: source(state.TopicSource, "news"), event: publish.Event{Delay: events.MaxDelay + 1}, want: events.ErrInvalid},
 		{name: "no source", to: source(state.TopicSource, "none"), want: publish.ErrNoSource},
 		{name: "non-UTF-8 key", to: source(state.TopicSource, "news"), event: publish.Event{Key: "\xff"}, want: events.ErrInvalid},
 		{name: "non-UTF-8 attribute", to: source(state.TopicSource, "news"), event: publish.Event{Attributes: map[string]string{"a": "\xff"}}, want: events.ErrInvalid},

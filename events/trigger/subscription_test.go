@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // cluster is a broker plus a control state with the function shop/f.
@@ -102,6 +103,8 @@ func TestALateSubscriptionBeginsWithItsTrigger(t *testing.T) {
 		}
 	}
 	publish("before", time.Now().Add(-time.Hour).UnixMilli())
+	accepted := time.Now().UnixMilli()
+	testenv.Until(t, "the next millisecond", func() bool { return time.Now().UnixMilli() > accepted })
 	bound := c.trigger("a", state.TopicSource, "sales").GetBoundUnixMs()
 	publish("after", bound+1) // before the subscription exists
 	c.sync()

@@ -36,7 +36,7 @@ func TestEveryRouteNeedsAToken(t *testing.T) {
 		}
 		for name, token := range map[string]string{"none": "", "unknown": auth.NewSecret(), "not one": "x"} {
 			w := do(s, method(rt), example(rt.Path, "default"), token, "{}")
-			if strings.HasPrefix(rt.Path, "/2015-03-31/") { // whose clients know 403 only
+			if strings.HasPrefix(rt.Path, "/20") { // whose clients know 403 only
 				if w.Code != http.StatusForbidden || w.Header().Get("X-Covey-Error") != string(wire.CodeUnauthenticated) {
 					t.Errorf("%s with token %q: status %d, %s", rt.Pattern(), name, w.Code, w.Header())
 				}

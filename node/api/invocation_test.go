@@ -82,9 +82,9 @@ func TestInvokeMapsErrors(t *testing.T) {
 	}{
 		{"unknown function", fmt.Errorf("x: %w", plugins.ErrNotFound), 404, wire.CodeNotFound, wire.ResendNo, "", "ResourceNotFoundException"},
 		{"busy", &plugins.BusyError{Function: "f", RetryAfter: 1200 * time.Millisecond}, 429, wire.CodeBusy, wire.ResendSafe, "2", "TooManyRequestsException"},
-		{"start failed", &plugins.StartError{Reason: "exit 1"}, 503, wire.CodeStartFailed, wire.ResendNo, "", "ServiceException"},
-		{"unknown outcome", &plugins.UnknownOutcomeError{Err: io.EOF}, 502, wire.CodeUnknownOutcome, wire.ResendIfIdempotent, "", "ServiceException"},
-		{"timeout", plugins.ErrTimeout, 504, wire.CodeTimeout, wire.ResendNo, "", "ServiceException"},
+		{"start failed", &plugins.StartError{Reason: "exit 1"}, 503, wire.CodeStartFailed, wire.ResendNo, "", "Runtime.Unknown"},
+		{"unknown outcome", &plugins.UnknownOutcomeError{Err: io.EOF}, 502, wire.CodeUnknownOutcome, wire.ResendIfIdempotent, "", "Sandbox.Failure"},
+		{"timeout", plugins.ErrTimeout, 504, wire.CodeTimeout, wire.ResendNo, "", "Sandbox.Timedout"},
 		{"draining", plugins.ErrDraining, 503, wire.CodeDraining, wire.ResendSafe, "1", "ServiceException"},
 		{"too deep", plugins.ErrTooDeep, 400, wire.CodeTooDeep, wire.ResendNo, "", "RecursiveInvocationException"},
 		{"not started", fmt.Errorf("x: %w", plugins.ErrNotStarted), 503, wire.CodeUnavailable, wire.ResendSafe, "1", "ServiceException"},
@@ -113,7 +113,11 @@ func TestInvokeMapsErrors(t *testing.T) {
 				t.Error("the cause of an internal error leaks")
 			}
 			w = do(s, "POST", "/2015-03-31/functions/echo/invocations", n.invoker, "x")
-			if w.Code != tc.status || w.Header().Get("X-Amzn-ErrorType") != tc.lambda {
+			if !strings.HasSuffix(tc.lambda, "Exception") { // clients must not retry
+				if w.Code != 200 || w.Header().Get("X-Amz-Function-Error") != "Unhandled" || !strings.Contains(w.Body.String(), tc.lambda) {
+					t.Errorf("lambda: status %d, %s", w.Code, w.Body)
+				}
+			} else if w.Code != tc.status || w.Header().Get("X-Amzn-ErrorType") != tc.lambda {
 				t.Errorf("lambda: status %d, %v", w.Code, w.Header())
 			}
 			if tc.code == wire.CodeBusy && !strings.Contains(w.Body.String(), "ConcurrentInvocationLimitExceeded") {

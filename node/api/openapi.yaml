@@ -143,6 +143,30 @@ paths:
         "202":
           description: The call is stored and runs later
         "default": {$ref: "#/components/responses/LambdaError"}
+  /2021-11-15/functions/{name}/response-streaming-invocations:
+    post:
+      operationId: invokeLambdaWithResponseStream
+      summary: Invoke through the AWS Lambda API, and stream the response
+      security:
+        - token: []
+        - signature: []
+      tags: [invocation]
+      parameters:
+        - $ref: "#/components/parameters/Name"
+        - $ref: "#/components/parameters/LambdaQualifier"
+        - $ref: "#/components/parameters/LambdaLogType"
+        - $ref: "#/components/parameters/LambdaClientContext"
+      requestBody:
+        content:
+          "*/*":
+            schema: {}
+      responses:
+        "200":
+          description: PayloadChunk events, then an InvokeComplete event with the function's error, if any
+          content:
+            application/vnd.amazon.eventstream:
+              schema: {}
+        "default": {$ref: "#/components/responses/LambdaError"}
   /function/{name}:
     get:
       operationId: openFaaSGet

@@ -142,7 +142,7 @@ func TestSignaturesAreRefusedInAWSsWords(t *testing.T) {
 		{"app", billing, "AccessDeniedException", "default/echo"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			refusedLambda(t, signed(s, tc.sig, lambda, "body"), http.StatusForbidden, tc.kind, tc.words)
+			refusedLambda(t, signed(s, tc.sig, "/2015-03-31/functions/default%2Fecho/invocations", "body"), http.StatusForbidden, tc.kind, tc.words)
 		})
 	}
 	t.Run("nothing", func(t *testing.T) {

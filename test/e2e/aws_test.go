@@ -140,7 +140,7 @@ func TestIntegrationBoto3Invokes(t *testing.T) {
 		right(invocation{Name: "too large", Repeat: 6<<20 + 1, Params: p("echo"), want: invoked{Status: 413, Code: "RequestTooLargeException", Class: "RequestTooLargeException"}}),
 		right(invocation{Name: "dry run", Params: p("hello", "InvocationType", "DryRun"), want: invoked{Status: 204}}),
 		right(invocation{Name: "log tail", Params: p("hello", "LogType", "Tail"), want: invoked{Status: 200, Payload: greeting, Log: "greeting"}}),
-		right(invocation{Name: "function error", Params: p("hello", "Payload", `{}`), want: invoked{Status: 200, FunctionError: "Handled", Payload: `"errorType":"MissingName"`}}),
+		right(invocation{Name: "function error", Params: p("hello", "Payload", `{}`), want: invoked{Status: 200, FunctionError: "Unhandled", Payload: `"errorType":"MissingName"`}}),
 		right(invocation{Name: "client context", Params: p("echo", "ClientContext", base64.StdEncoding.EncodeToString([]byte(`{"custom":{}}`))), want: invoked{Status: 200, Payload: "you"}}),
 		right(invocation{Name: "unknown function", Params: p("nobody"), want: invoked{Status: 404, Code: "ResourceNotFoundException", Class: "ResourceNotFoundException"}}),
 		right(invocation{Name: "session token", Session: "x", Params: p("hello"), want: invoked{Status: 403, Code: "UnrecognizedClientException", Message: "AWS_SESSION_TOKEN"}}),
@@ -233,7 +233,7 @@ func TestIntegrationAWSCommandInvokes(t *testing.T) {
 	if err != nil || !strings.Contains(string(log), "greeting") {
 		t.Errorf("log is %q, %v", log, err)
 	}
-	if answer, payload, failure = aws(secret, "--function-name", "hello", "--payload", `{}`); failure != "" || answer["FunctionError"] != "Handled" || !strings.Contains(payload, "MissingName") {
+	if answer, payload, failure = aws(secret, "--function-name", "hello", "--payload", `{}`); failure != "" || answer["FunctionError"] != "Unhandled" || !strings.Contains(payload, "MissingName") {
 		t.Errorf("function error: %v, %q, %s", answer, payload, failure)
 	}
 	if _, _, failure = aws(strings.Repeat("x", 40), "--function-name", "hello"); !strings.Contains(failure, "(InvalidSignatureException) when calling the Invoke operation: The request signature we calculated does not match") {

@@ -69,6 +69,7 @@ func (s *Handler) Routes() []rest.Route {
 		{Method: "POST", Path: "/v1/functions/{name}/invocations", Action: auth.Invoke, Invoke: s.invokeNative},
 		{Method: "POST", Path: function + "/invocations", Action: auth.Invoke, Invoke: s.invokeNative},
 		{Method: "POST", Path: "/2015-03-31/functions/{name}/invocations", Action: auth.Invoke, Invoke: s.invokeLambda},
+		{Method: "POST", Path: "/2021-11-15/functions/{name}" + streamingSuffix, Action: auth.Invoke, Invoke: s.invokeLambda},
 		{Path: "/function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
 		{Path: "/function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
 		{Method: "POST", Path: "/async-function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSAsync},

@@ -1,6 +1,7 @@
 package invocation
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -11,7 +12,9 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -73,7 +76,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 	switch kind {
 	case "", "RequestResponse", "Event":
 	case "DryRun":
-		_, err := in.s.Control.View().Resolve(app, name, qualifier, 0)
+		_, err := in.s.Control.View().Resolve(in.app, name, qualifier, 0)
 		return nil, err
 	default:
 		return nil, rest.BadRequest("X-Amz-Invocation-Type " + strconv.Quote(kind) + " is unknown")
@@ -95,38 +98,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 		in.id, err = in.enqueue(req)
 		return nil, err
 	}
-	return in.invoke(req)
-}
-
-// respondLambda sends a buffered response, because Lambda's Invoke does not stream.
-func (in *exchange) respondLambda(resp *plugins.Result) {
-	h := in.w.Header()
-	h["X-Amzn-Requestid"] = []string{in.id}
-	h["X-Amz-Executed-Version"] = []string{strconv.FormatUint(resp.Version, 10)}
-	body := resp.Body
-	switch {
-	case resp.FunctionError != nil:
-		h["X-Amz-Function-Error"] = []string{rest.ErrorKind(resp.FunctionError.Unhandled)}
-		body = lambdaErrorBody(resp.FunctionError)
-		h["Content-Type"] = []string{"application/json"}
-	case resp.Stream != nil:
-		whole, err := in.collect(resp.Stream)
-		if err != nil {
-			in.failLambda(err)
-			return
-		}
-		body = whole
-	}
-	if resp.ContentType == "" {
-		h["Content-Type"] = []string{"application/json"}
-	}
-	if resp.LogTail != nil {
-		h["X-Amz-Log-Result"] = []string{base64.StdEncoding.EncodeToString(resp.LogTail)}
-	}
-	in.describe(h, resp, len(body))
-	in.w.WriteHeader(http.StatusOK)
-	_, _ = in.w.Write(body) // fails only if the client disconnected
-	in.count(http.StatusOK)
+	return in.runLambda(req)
 }
 
 // collect buffers a streamed response, up to the body limit.
@@ -140,15 +112,6 @@ func (in *exchange) collect(stream io.Reader) ([]byte, error) {
 		return nil, &http.MaxBytesError{Limit: limit}
 	}
 	return body, nil
-}
-
-// lambdaErrorBody returns the body that accompanies X-Amz-Function-Error.
-func lambdaErrorBody(e *plugins.FunctionError) []byte {
-	body, err := json.Marshal(rest.FunctionError(e))
-	if err != nil {
-		return []byte(`{"errorType":"Unhandled","errorMessage":""}`)
-	}
-	return body
 }
 
 // failLambda sends an error in Lambda's format.
@@ -226,8 +189,8 @@ func decodeClientContext(text string) (string, error) {
 
 // lambdaName parses NAME, NAME:QUALIFIER, ACCOUNT:NAME,
 // ACCOUNT:function:NAME[:QUALIFIER], a full ARN, or APP/NAME with an escaped slash. A
-// missing or twelve-digit account means the default app. Any other account names an
-// app.
+// missing or twelve-digit account yields no app, which means the caller's. Any other account
+// names an app.
 func lambdaName(text string) (state.AppName, state.FunctionName, string, error) {
 	bad := func() (state.AppName, state.FunctionName, string, error) {
 		return "", "", "", rest.BadRequest("the function name must be NAME[:QUALIFIER], APP/NAME[:QUALIFIER] or an ARN")
@@ -249,14 +212,14 @@ func lambdaName(text string) (state.AppName, state.FunctionName, string, error) 
 		account, parts = parts[4], parts[6:]
 	case len(parts) >= 3 && parts[1] == "function":
 		account, parts = parts[0], parts[2:]
-	case len(parts) >= 2 && isAccount(parts[0]):
+	case len(parts) >= 2 && arn.IsAccount(parts[0]):
 		account, parts = parts[0], parts[1:]
 	}
 	if len(parts) > 2 || parts[0] == "" {
 		return bad()
 	}
-	app := state.DefaultApp
-	if account != "" && !isAccount(account) {
+	var app state.AppName
+	if account != "" && !arn.IsAccount(account) {
 		app = state.AppName(account)
 	}
 	qualifier := ""
@@ -264,19 +227,6 @@ func lambdaName(text string) (state.AppName, state.FunctionName, string, error) 
 		qualifier = parts[1]
 	}
 	return app, state.FunctionName(parts[0]), qualifier, nil
-}
-
-// isAccount reports whether s is an AWS account number.
-func isAccount(s string) bool {
-	if len(s) != 12 {
-		return false
-	}
-	for i := range len(s) {
-		if s[i] < '0' || s[i] > '9' {
-			return false
-		}
-	}
-	return true
 }
 
 // lambdaService is Lambda's service name in SigV4.
@@ -289,6 +239,7 @@ const lambdaService = "lambda"
 // node read a body, up to the usual limit.
 func (in *exchange) admitLambda() (auth.Principal, error) {
 	if !sigv4.Signed(in.r) {
+		in.app = cmp.Or(in.app, state.DefaultApp)
 		return in.admit()
 	}
 	anonymous, now := auth.Principal{}, in.s.Clock.Now()
@@ -320,6 +271,7 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 		return anonymous, err
 	}
 	caller := auth.PrincipalOf(key)
+	in.app = aws.App(caller, string(in.app))
 	if err := caller.Allows(auth.Invoke, in.app); err != nil {
 		return caller, err
 	}

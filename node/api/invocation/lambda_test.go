@@ -12,7 +12,7 @@ func FuzzLambdaName(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		app, name, _, err := lambdaName(text)
-		if err == nil && (app == "" || name == "" || strings.Contains(string(name), ":")) {
+		if err == nil && (name == "" || strings.Contains(string(name), ":")) {
 			t.Errorf("%q is %q/%q", text, app, name)
 		}
 	})
@@ -21,13 +21,13 @@ func FuzzLambdaName(f *testing.F) {
 func TestLambdaNameForms(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"fn":                       "default fn ",
-		"fn:live":                  "default fn live",
-		"fn:$LATEST":               "default fn $LATEST",
-		"123456789012:fn":          "default fn ",
-		"123456789012:function:fn": "default fn ",
-		"arn:aws:lambda:eu-central-1:123456789012:function:fn":   "default fn ",
-		"arn:aws:lambda:eu-central-1:123456789012:function:fn:3": "default fn 3",
+		"fn":                       " fn ",
+		"fn:live":                  " fn live",
+		"fn:$LATEST":               " fn $LATEST",
+		"123456789012:fn":          " fn ",
+		"123456789012:function:fn": " fn ",
+		"arn:aws:lambda:eu-central-1:123456789012:function:fn":   " fn ",
+		"arn:aws:lambda:eu-central-1:123456789012:function:fn:3": " fn 3",
 		"arn:aws:lambda:eu-central-1:shop:function:fn":           "shop fn ",
 		"shop:function:fn:live":                                  "shop fn live",
 		"shop/fn":                                                "shop fn ",

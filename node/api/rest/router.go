@@ -224,11 +224,16 @@ func (s *Router) fail(c *Request, err error) {
 	if o.Code == wire.CodeInternal {
 		s.Logger.Error().Err(err).Str("invocation", c.ID).Str("path", c.R.URL.Path).Msg("internal error")
 	}
-	if c.Caller.ID == "" && (sigv4.Signed(c.R) || Header(c.R, "X-Amz-Target") != "") {
+	if c.Caller.ID == "" && fromAWSClient(c.R) {
 		s.Unsupported(c.W, c.R)
 		return
 	}
 	o.Write(c.W, c.ID)
+}
+
+// fromAWSClient also recognizes the few operations that AWS's SDKs do not sign.
+func fromAWSClient(r *http.Request) bool {
+	return sigv4.Signed(r) || Header(r, "X-Amz-Target") != "" || r.Method == http.MethodPost && Header(r, "Amz-Sdk-Invocation-Id") != ""
 }
 
 // unknown handles unmatched requests. It returns 405 if the path supports another

@@ -63,7 +63,7 @@ func TestCallWithoutTraceAndPayload(t *testing.T) {
 	p := startAPIDriver(t, nil)
 	out := p.send(newCall("a", nil))
 	resp, body := p.next(t)
-	if _, traced := resp.Header["Lambda-Runtime-Trace-Id"]; traced || body != "{}" {
+	if !strings.HasSuffix(resp.Header.Get("Lambda-Runtime-Trace-Id"), ";Sampled=0") || body != "{}" {
 		t.Errorf("event %q with headers %v", body, resp.Header)
 	}
 	p.respond(t, "a", strings.NewReader("null"), http.Header{"Content-Type": {"text/csv"}}, 202)

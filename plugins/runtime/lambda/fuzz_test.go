@@ -88,3 +88,15 @@ func FuzzHeaders(f *testing.F) {
 		}
 	})
 }
+
+func TestJSONLinesKeepTheirLevelWithAnyTimestamp(t *testing.T) {
+	t.Parallel()
+	for _, line := range []string{
+		`{"level":"WARNING","message":"low","timestamp":"2026-12-18 12:00:00,123+0000"}`,
+		`{"levelname":"WARNING","message":"low"}`,
+	} {
+		if _, got := translate([]byte(line)); !bytes.HasPrefix(got, []byte(`{"@level":"warn","@message":"low"`)) {
+			t.Errorf("%s became %s", line, got)
+		}
+	}
+}

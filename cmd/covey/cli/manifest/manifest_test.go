@@ -276,7 +276,7 @@ func TestTriggersSurviveARoundTripThroughTheAPIType(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Triggers["static"] = wire.TriggerSpec{
-		Route: "/robots.txt", Auth: "public", Format: "raw", ResponseStatus: 200, ResponseHeaders: map[string]string{"X-A": "b"}, ResponseBody: "x",
+		Route: "/robots.txt", Auth: "public", Format: "auto", ResponseStatus: 200, ResponseHeaders: map[string]string{"X-A": "b"}, ResponseBody: "x",
 	}
 	for name, sent := range m.Triggers {
 		stored, err := trigger.Parse("shop", name, "", setting.StructOf(&sent))
