@@ -110,7 +110,7 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 		return fmt.Errorf("start a local node: %w", err)
 	}
 	defer func() { err = errors.Join(err, runner.Close()) }()
-	if self := runner.Node.Cluster(); self.View().Member(self.ID()).Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
+	if self := runner.Node.Cluster().View().Members(); len(self) > 0 && self[0].Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
 		sess.say("warning: this machine cannot enforce network rules; running as with --unrestricted-network")
 	}
 	watchers, ctx := errgroup.WithContext(ctx)

@@ -128,15 +128,15 @@ func TestIntegrationTypeScriptRunsWithItsPackages(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	t.Setenv("npm_config_offline", "true")
 	root := tree(t, map[string]string{
-		"bird/package.json":            `{"name": "bird", "version": "1.0.0"}`,
+		"bird/package.json":            `{"name": "bird", "version": "1.0.0", "type": "module", "exports": {"import": "./index.js"}}`,
 		"f/package.json":               `{"dependencies": {"bird": "file:../bird"}, "devDependencies": {"absent": "1"}, "scripts": {"prepare": "false"}}`,
 		"f/node_modules/bird/index.js": "stale",
 		"f/src/index.js":               "stale",
-		"f/src/index.ts":               "import {name} from 'bird'; import {loud} from './loud'; console.log(await loud(name), typeof __dirname)",
+		"f/src/index.ts":               "import {name} from 'bird'; import {loud} from './loud'; console.log(loud(name), typeof __dirname)",
 		"f/src/loud.ts":                "export const loud = (s: string) => s.toUpperCase()",
 	})
 	for _, name := range []string{"quail", "owl"} {
-		save(t, root, "bird/index.js", "exports.name = '"+name+"'")
+		save(t, root, "bird/index.js", "export const name = '"+name+"'")
 		code, _ := makeFor(t, filepath.Join(root, "f"))
 		dir := t.TempDir()
 		copied := os.CopyFS(dir, unzip(t, code.Artifacts[0]))

@@ -26,6 +26,7 @@ type packageJSON struct {
 	Optional     map[string]string `json:"optionalDependencies,omitempty"`
 	Dev          map[string]string `json:"devDependencies,omitempty"`
 	Overrides    json.RawMessage   `json:"overrides,omitempty"`
+	AllowScripts json.RawMessage   `json:"allowScripts,omitempty"`
 	Workspaces   json.RawMessage   `json:"workspaces,omitempty"`
 }
 

@@ -119,7 +119,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		code.Artifacts, err = t.programs(ctx, opts)
 		return code, err
 	}
-	if err := t.transpile(code, s.Manifest.Build != "", opts.Nodes); err != nil {
+	if err := t.transpile(ctx, s, code, opts); err != nil {
 		return nil, err
 	}
 	deps := s.dependencies(t, code.Runtime, opts.Output)

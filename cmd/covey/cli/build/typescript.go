@@ -1,6 +1,7 @@
 package build
 
 import (
+	"context"
 	"fmt"
 	"path"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	esbuild "github.com/evanw/esbuild/pkg/api"
+	"github.com/tidwall/gjson"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
@@ -24,12 +26,12 @@ const commonJSGlobals = `import {createRequire as __coveyRequire} from "node:mod
 
 // transpile compiles an entry point that Node.js cannot load as it is: TypeScript, or a
 // module that relies on a bundler, as those written for Cloudflare Workers do.
-func (t *target) transpile(code *Code, built bool, nodes []wire.Platform) error {
+func (t *target) transpile(ctx context.Context, s *Source, code *Code, opts Options) error {
 	if t.kind == zipped {
 		return nil
 	}
 	if m := regexp.MustCompile(`^(?:node|tsx|ts-node) +(\S+\.[mc]?tsx?)( .*|$)`).FindStringSubmatch(code.Handler); m != nil {
-		out, err := t.bundle(path.Clean(m[1]))
+		out, err := t.bundle(ctx, s, path.Clean(m[1]), opts)
 		code.Handler = "node --enable-source-maps " + out + m[2]
 		return err
 	}
@@ -38,11 +40,11 @@ func (t *target) transpile(code *Code, built bool, nodes []wire.Platform) error 
 		return nil
 	}
 	entry, script := t.withExtension(stem, typeScriptExtensions), t.withExtension(stem, nodeExtensions)
-	if entry == "" || built && script != "" {
+	if entry == "" || s.Manifest.Build != "" && script != "" {
 		entry = script
 		file, err := readPackageJSON(t.dir)
 		// Since 20.19, Node.js recognizes a module by its syntax unless the type says otherwise.
-		detected := file.Type == "" && !slices.ContainsFunc(nodes, func(p wire.Platform) bool { return strings.HasPrefix(p.Versions[manifest.NodeJS], "1") })
+		detected := file.Type == "" && !hasOldNode(opts.Nodes)
 		if err != nil || path.Ext(entry) != ".js" || file.Type == "module" || detected {
 			return err
 		}
@@ -50,8 +52,34 @@ func (t *target) transpile(code *Code, built bool, nodes []wire.Platform) error 
 			return err
 		}
 	}
-	_, err := t.bundle(entry)
+	_, err := t.bundle(ctx, s, entry, opts)
 	return err
+}
+
+// hasOldNode reports whether a node runs Node.js 18 or 19.
+func hasOldNode(nodes []wire.Platform) bool {
+	return slices.ContainsFunc(nodes, func(p wire.Platform) bool { return strings.HasPrefix(p.Versions[manifest.NodeJS], "1") })
+}
+
+// importOnly reports whether a project depends on a package that the nodes cannot require.
+func importOnly(ctx context.Context, project string, opts Options) (bool, error) {
+	if project == "" {
+		return false, nil
+	}
+	installed, err := Install(ctx, project, manifest.NodeJS, opts.targets("")[0], opts.Output)
+	if err != nil {
+		return false, err
+	}
+	file, err := readPackageJSON(project)
+	for name := range file.Dependencies {
+		text, _ := readText(installed, name+"/package.json") // the SDK is not installed
+		exports := gjson.Get(text, "exports").Raw
+		if gjson.Get(text, "type").Str == "module" && !strings.Contains(exports, `"require"`) &&
+			(hasOldNode(opts.Nodes) || strings.Contains(exports, `"import"`) && !strings.Contains(exports, `"default"`)) {
+			return true, nil
+		}
+	}
+	return false, err
 }
 
 // withExtension returns the first packaged file named stem plus one of the extensions, or "".
@@ -67,7 +95,11 @@ func (t *target) withExtension(stem string, extensions []string) string {
 // bundle compiles entry and the project's files that it imports into one module next to it,
 // and returns its name. Packages stay in node_modules, where their native code and data
 // files work. Types are not checked.
-func (t *target) bundle(entry string) (string, error) {
+func (t *target) bundle(ctx context.Context, s *Source, entry string, build Options) (string, error) {
+	module, err := importOnly(ctx, s.npmProject(t), build)
+	if err != nil {
+		return "", err
+	}
 	file, err := readPackageJSON(t.dir)
 	if err != nil {
 		return "", err
@@ -85,7 +117,7 @@ func (t *target) bundle(entry string) (string, error) {
 	}
 	result := esbuild.Build(opts)
 	// Top-level await and import.meta are errors in CommonJS.
-	if ext := path.Ext(entry); len(result.Errors) > 0 || ext == ".mts" || ext == ".js" || file.Type == "module" && ext != ".cts" {
+	if ext := path.Ext(entry); module || len(result.Errors) > 0 || ext == ".mts" || ext == ".js" || file.Type == "module" && ext != ".cts" {
 		opts.Outfile, opts.Format, opts.Banner = stem+".mjs", esbuild.FormatESModule, map[string]string{"js": commonJSGlobals}
 		opts.Define = map[string]string{"__dirname": "__coveyDir", "__filename": "__coveyFile"}
 		result = esbuild.Build(opts)
