@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -14,13 +15,28 @@ import (
 // It returns a *StartError if the instance fails to start. If the node's memory is in use,
 // Check waits its turn for about memoryWait.
 func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duration) error {
-	spec.check, spec.Min, spec.Max, spec.Queue = e.serial.Add(1), 0, 1, 1
+	var packages []string
 	if spec.Runtime != runtimeGo && e.hosts != nil {
 		// Keep unpacking out of the start timeout. The start reports any error.
-		if _, release, err := e.hosts.Unpack(ctx, spec.Digest); err == nil {
+		if dir, release, err := e.hosts.Unpack(ctx, spec.Digest); err == nil {
 			defer release()
+			for _, pattern := range []string{"*.dist-info", "vendor/*.dist-info"} {
+				found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is valid
+				packages = append(packages, found...)
+			}
 		}
 	}
+	err := e.checkOnce(ctx, spec, memoryWait)
+	// Large Python packages may start in time only from bytecode, which takes too long to
+	// compile before every check.
+	if errors.Is(err, errNotReady) && len(packages) > 0 && e.Prepare(ctx, &spec) == nil {
+		return e.checkOnce(ctx, spec, memoryWait)
+	}
+	return err
+}
+
+func (e *Executor) checkOnce(ctx context.Context, spec Spec, memoryWait time.Duration) error {
+	spec.check, spec.Min, spec.Max, spec.Queue = e.serial.Add(1), 0, 1, 1
 	for {
 		p, err := e.pool(&spec)
 		if err != nil {

@@ -24,6 +24,9 @@ const memoryBackoff = 50 * time.Millisecond
 // probeFor is how long after the backoff a pool starts only one instance at a time.
 const probeFor = time.Second
 
+// errNotReady means that an instance exceeded its start timeout.
+var errNotReady = errors.New("not ready")
+
 // start launches the instance and waits for READY. On error, no process is left
 // running.
 func (in *instance) start() error {
@@ -56,7 +59,7 @@ func (in *instance) start() error {
 	in.reserved = true
 
 	limit := p.startTimeout(in.spec)
-	ctx, cancel := context.WithTimeoutCause(in.ctx, limit, fmt.Errorf("not ready within %v (--start-timeout)", limit))
+	ctx, cancel := context.WithTimeoutCause(in.ctx, limit, fmt.Errorf("%w within %v (--start-timeout)", errNotReady, limit))
 	defer cancel()
 	in.began = time.Now()
 	var err error
