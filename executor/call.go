@@ -87,7 +87,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	}
 	// Arm the timer before sending, so that the call is always bounded.
 	s.fill(req, began, remaining)
-	in.log.begin(req.RequestID, req.Depth)
+	in.log.begin(req.RequestID, req.Trace, req.Depth)
 	s.begun = true
 	s.arm(remaining)
 	resp, err := in.plane.Invoke(ctx, &s.call)

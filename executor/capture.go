@@ -52,7 +52,7 @@ func (s *logStore) instance(key Key, id string) *instanceLog {
 }
 
 // begin marks the start of a call. Pending output belongs to earlier calls.
-func (l *instanceLog) begin(requestID string, depth uint8) {
+func (l *instanceLog) begin(requestID, trace string, depth uint8) {
 	l.turn.Lock()
 	defer l.turn.Unlock()
 	idle, ended, read := l.calls.pending()
@@ -61,7 +61,7 @@ func (l *instanceLog) begin(requestID string, depth uint8) {
 	} else {
 		ended = 0
 	}
-	l.calls.begin(requestID, depth, idle, ended)
+	l.calls.begin(requestID, trace, depth, idle, ended)
 }
 
 // sync logs everything that finished calls have printed.

@@ -35,7 +35,7 @@ func TestOutputBelongsToItsOwnCall(t *testing.T) {
 			for _, step := range c.steps {
 				switch step[0] {
 				case '+':
-					l.begin(step[1:], 0)
+					l.begin(step[1:], "", 0)
 				case '-':
 					l.calls.end(step[1:])
 				default:
@@ -83,9 +83,9 @@ func TestOutputHasARateLimitPerFunction(t *testing.T) {
 func TestInventedRequestIDDoesNotResetTheDepth(t *testing.T) {
 	t.Parallel()
 	l := testStore(t, nil).instance(testSpec().Key, "i")
-	l.begin("finished", 0)
-	l.begin("deep", 9)
-	l.begin("shallow", 2)
+	l.begin("finished", "", 0)
+	l.begin("deep", "", 9)
+	l.begin("shallow", "", 2)
 	l.calls.end("finished")
 	for id, want := range map[string]uint8{"deep": 9, "shallow": 2, "invented": 9, "finished": 9, "": 9} {
 		if got := l.calls.depth(id); got != want {

@@ -39,6 +39,8 @@ type Config struct {
 	Runtimes []runtimes.Runtime
 	// Host serves host calls from functions. If nil, they are all refused.
 	Host func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error)
+	// Attach is called before each instance starts. Optional.
+	Attach func(Guest) Attachment
 	// Scale decides whether the queued calls justify another instance. It is called
 	// often, so it must be fast, and it must not call the executor. It is bypassed for
 	// the first instance and when the queue is full. If nil, the executor always scales

@@ -83,7 +83,7 @@ func New(cfg Config) (*Executor, error) {
 		return nil, err
 	}
 	e, err := newExecutor(cfg, &processLauncher{
-		sandbox: cfg.Sandbox, code: cfg.Code, hosts: pool, host: cfg.Host, maxBody: cfg.MaxBody, budget: cfg.Budget,
+		sandbox: cfg.Sandbox, code: cfg.Code, hosts: pool, host: cfg.Host, attach: cfg.Attach, maxBody: cfg.MaxBody, budget: cfg.Budget,
 		health: defaultHealth(), log: cfg.Logger,
 	})
 	if err != nil {

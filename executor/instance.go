@@ -109,6 +109,7 @@ type instance struct {
 
 	*launched // set by the supervisor once the process is running
 	log       *instanceLog
+	attached  Attachment // supervisor only
 
 	// ctx is cancelled when a stop is requested or the instance exits.
 	ctx    context.Context

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"strconv"
@@ -31,6 +32,7 @@ type processLauncher struct {
 	code    func(ctx context.Context, digest string) (*os.File, error)
 	hosts   *runtimes.Pool
 	host    func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error)
+	attach  func(Guest) Attachment
 	maxBody int
 	budget  *budget.Budget
 	health  health
@@ -92,8 +94,12 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			return l.host(ctx, key, call)
 		}
 	}
+	if l.attach != nil {
+		in.attached = l.attach(Guest{Spec: in.spec, Policy: in.policy, Call: in.log.calls.anonymous})
+	}
 	client, err := plugins.Start(ctx, config)
 	if err != nil {
+		in.attached.release()
 		return nil, errors.Join(err, in.log.abort())
 	}
 	return &launched{
@@ -104,6 +110,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		fetch:   sp.fetch,
 		spawn:   sp.spawn,
 		close: func() {
+			in.attached.release()
 			stdout.finish()
 			stderr.finish()
 			in.log.close(&readers)
@@ -153,7 +160,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, filter plug
 		Instance: in.id,
 		Code:     code,
 		Args:     []string{in.spec.Function},
-		Env:      environment(in.spec),
+		Env:      environment(in.spec, in.attached.Env),
 		DirEnv:   plugins.SocketDirKey,
 		Files:    []*os.File{theirs},
 		Stdout:   stdout,
@@ -190,7 +197,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, filter 
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
 		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, maxAutoConcurrency)),
 	}
-	for _, pair := range functionEnvironment(spec) {
+	for _, pair := range functionEnvironment(spec, in.attached.Env) {
 		name, value, _ := strings.Cut(pair, "=")
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
 	}
@@ -203,13 +210,13 @@ func (l *processLauncher) limitsMemory() bool {
 }
 
 // environment returns the function's environment plus go-plugin's handshake variables.
-func environment(spec *Spec) []string {
-	return append(functionEnvironment(spec), plugins.Environment()...)
+func environment(spec *Spec, attached map[string]string) []string {
+	return append(functionEnvironment(spec, attached), plugins.Environment()...)
 }
 
 // functionEnvironment builds a function's environment. Platform variables override the
 // function's, which override the defaults.
-func functionEnvironment(spec *Spec) []string {
+func functionEnvironment(spec *Spec, attached map[string]string) []string {
 	ours := map[string]string{
 		"COVEY_APP":                   spec.App,
 		"COVEY_FUNCTION":              spec.Function,
@@ -217,6 +224,7 @@ func functionEnvironment(spec *Spec) []string {
 		"COVEY_FUNCTION_MEMORY_BYTES": strconv.FormatInt(spec.Memory, 10),
 	}
 	defaults := runtimes.DefaultEnvironment()
+	maps.Copy(defaults, attached)
 	if spec.Runtime == runtimeGo {
 		// Make the garbage collector work harder before the process is OOM-killed.
 		defaults["GOMEMLIMIT"] = strconv.FormatInt(spec.Memory/10*9, 10)

@@ -280,7 +280,7 @@ func TestFlushLogsPendingOutput(t *testing.T) {
 	l, w, readers := opened(t, s, nil)
 	for i := range 300 {
 		id := fmt.Sprint("r-", i)
-		l.begin(id, 0)
+		l.begin(id, "", 0)
 		if _, err := fmt.Fprintln(w, "said in", id); err != nil {
 			t.Fatal(err)
 		}

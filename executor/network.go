@@ -5,11 +5,38 @@ import (
 	"github.com/covey-dev/covey/internal/netpolicy"
 )
 
+// Guest describes a starting instance to Config.Attach.
+type Guest struct {
+	*Spec
+	// Policy returns the current network rules.
+	Policy func() *netpolicy.Policy
+	// Call returns the depth and trace for a request that does not name its call. The trace is
+	// empty if calls overlap.
+	Call func() (depth uint8, trace string)
+}
+
+// Attachment connects an instance to a service of the node. All fields are optional.
+type Attachment struct {
+	// Env holds defaults for the function's environment.
+	Env   map[string]string
+	Local network.Local
+	// Release is called after the instance has exited.
+	Release func()
+}
+
+func (a Attachment) release() {
+	if a.Release != nil {
+		a.Release()
+	}
+}
+
+func (in *instance) policy() *netpolicy.Policy { return &in.p.spec.Load().Network }
+
 // networkOwner ties the instance's network to its log and to its version's current policy.
 func (in *instance) networkOwner() network.Owner {
 	return network.Owner{
 		App: in.spec.App, Function: in.spec.Function,
-		Policy: func() *netpolicy.Policy { return &in.p.spec.Load().Network },
+		Policy: in.policy, Local: in.attached.Local,
 		Log: func(message string) {
 			if in.log.into.admit(len(message), 1) {
 				in.log.keepTail(message) // it may be why the start fails

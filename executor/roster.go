@@ -28,6 +28,7 @@ type roster struct {
 type rosterEntry struct {
 	calls int
 	depth uint8
+	trace string
 }
 
 // pending reports whether the instance is idle, how many calls have ended, and whether
@@ -40,14 +41,14 @@ func (r *roster) pending() (idle bool, ended int, read bool) {
 }
 
 // begin adds a call, and forgets the given number of ended calls.
-func (r *roster) begin(id string, depth uint8, alone bool, forget int) {
+func (r *roster) begin(id, trace string, depth uint8, alone bool, forget int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.running == nil {
 		r.running = map[string]rosterEntry{}
 	}
 	entry := r.running[id]
-	r.running[id] = rosterEntry{calls: entry.calls + 1, depth: max(entry.depth, depth)}
+	r.running[id] = rosterEntry{calls: entry.calls + 1, depth: max(entry.depth, depth), trace: trace}
 	r.ended = slices.Delete(r.ended, 0, forget)
 	r.latest, r.used, r.owner = depth, true, ""
 	if alone {
@@ -101,4 +102,12 @@ func (r *roster) depth(id string) uint8 {
 		deepest = max(deepest, entry.depth)
 	}
 	return deepest
+}
+
+// anonymous implements Guest.Call.
+func (r *roster) anonymous() (depth uint8, trace string) {
+	depth = r.depth("")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return depth, r.running[r.owner].trace
 }

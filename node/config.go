@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/certs"
 	"github.com/covey-dev/covey/plugins"
@@ -63,6 +64,10 @@ type Config struct {
 	// TLSCert and TLSKey are PEM files for the API. Set both or neither. Without them
 	// the API uses plain HTTP. The node reloads them when they change.
 	TLSCert, TLSKey string
+
+	// PublicURL is where browsers reach buckets, and so the start of the URLs that functions
+	// presign. It defaults to this node's API. All nodes need the same value.
+	PublicURL string
 
 	// HTTP and HTTPS are optional addresses, "host:port", that serve only the domains of
 	// apps. Unlike the API, they are meant to be public.
@@ -225,6 +230,9 @@ func (c *Config) Validate() error {
 	}
 	if _, err := egress.ParseProxy(c.EgressProxy); err != nil {
 		bad("egress-proxy", "%v", err)
+	}
+	if _, err := intercept.ParseURL(c.PublicURL); err != nil && c.PublicURL != "" {
+		bad("public-url", "%v", err)
 	}
 	if _, err := proxy.ParseTrusted(c.TrustedProxies); err != nil {
 		bad("trusted-proxies", "%v", err)

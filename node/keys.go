@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"crypto/hkdf"
+	"crypto/sha256"
 	"fmt"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv2"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/nodepb"
 )
@@ -122,4 +125,77 @@ func (s *keyServer) Day(_ context.Context, req *nodepb.DayRequest) (*nodepb.DayR
 		return &nodepb.DayReply{Outcome: nodepb.DayOutcome_DAY_OUTCOME_LOST}, nil
 	}
 	return &nodepb.DayReply{Outcome: nodepb.DayOutcome_DAY_OUTCOME_KEY, Key: key[:]}, nil
+}
+
+// matchesV2 checks a version 2 signature. A node that is not a voter asks one each time.
+func (a accessKeys) matchesV2(ctx context.Context, key *state.Token, claim sigv2.Claim) (matches bool, err error) {
+	if kek := a.node.cluster.KEK(); kek != nil {
+		secret, err := pki.Unseal(kek, auth.SealName(key.ID), key.Sealed)
+		if err != nil {
+			return false, fmt.Errorf("access key %s: %w: %w", key.ID, auth.ErrLostKey, err)
+		}
+		return claim.Matches(string(secret)), nil
+	}
+	req := &nodepb.MatchV2Request{Id: string(key.ID), Signature: []byte(claim.Signature)}
+	for _, text := range claim.Texts {
+		req.Texts = append(req.Texts, []byte(text))
+	}
+	err = vault(a).askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
+		reply, err := voter.MatchV2(ctx, req)
+		matches = reply.GetMatches()
+		return err == nil, err
+	})
+	if err != nil {
+		return false, fmt.Errorf("ask for access key %s: %w: %w", key.ID, auth.ErrNoVoter, err)
+	}
+	return matches, nil
+}
+
+// MatchV2 implements nodepb.KeysServer.
+func (s *keyServer) MatchV2(ctx context.Context, req *nodepb.MatchV2Request) (*nodepb.MatchV2Reply, error) {
+	key, err := auth.FindKey(s.node.cluster.View(), req.GetId(), s.node.cfg.Clock.Now())
+	if err != nil || s.node.cluster.KEK() == nil {
+		return nil, fmt.Errorf("check signature: %w", cluster.ErrTryAnother)
+	}
+	claim := sigv2.Claim{Signature: string(req.GetSignature())}
+	for _, text := range req.GetTexts() {
+		claim.Texts = append(claim.Texts, string(text))
+	}
+	matches, err := accessKeys{s.node}.matchesV2(ctx, key, claim)
+	return &nodepb.MatchV2Reply{Matches: matches}, err
+}
+
+// FunctionRoot implements nodepb.KeysServer.
+func (s *keyServer) FunctionRoot(context.Context, *nodepb.FunctionRootRequest) (*nodepb.FunctionRootReply, error) {
+	kek := s.node.cluster.KEK()
+	if kek == nil {
+		return nil, fmt.Errorf("derive key: %w", cluster.ErrTryAnother)
+	}
+	key, err := hkdf.Expand(sha256.New, kek, "access keys of functions", sha256.Size)
+	return &nodepb.FunctionRootReply{Key: key}, err
+}
+
+// fetchFunctionRoot gets the root of the functions' access keys, which stays in memory. It
+// retries until a voter responds.
+func (n *Node) fetchFunctionRoot(ctx context.Context) error {
+	for {
+		changed := n.cluster.Changed() // a new node learns of the voters
+		reply, err := (&keyServer{node: n}).FunctionRoot(ctx, nil)
+		if err != nil {
+			err = vault{n}.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (_ bool, err error) {
+				reply, err = voter.FunctionRoot(ctx, &nodepb.FunctionRootRequest{})
+				return err == nil, err
+			})
+		}
+		if err == nil {
+			n.services.functionKeys.SetRoot(reply.GetKey())
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-time.After(voterTimeout):
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"iter"
@@ -32,6 +33,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
@@ -145,7 +147,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
 		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
-		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates,
+		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
@@ -197,10 +199,13 @@ func (n *Node) openMetrics(context.Context) error {
 }
 
 // openSandbox runs first, because it kills the orphans of an earlier daemon.
-func (n *Node) openSandbox(context.Context) error {
+func (n *Node) openSandbox(context.Context) (err error) {
+	if n.services.authority, err = intercept.NewAuthority(); err != nil {
+		return err
+	}
 	cfg := sandbox.DefaultConfig()
 	cfg.DataDir, cfg.Links, cfg.Logger = n.cfg.DataDir, runtimes.Links(n.cfg.DataDir, runtimes.Sources()), n.cfg.Logger
-	cfg.Gateway = n.gateway
+	cfg.Gateway, cfg.Overrides = n.gateway, n.services.authority.TrustStores(runtimes.DefaultEnvironment()["SSL_CERT_FILE"])
 	sb, err := sandbox.New(cfg)
 	if err != nil {
 		return fmt.Errorf("prepare sandbox: %w", err)
@@ -345,7 +350,7 @@ func (n *Node) openExecutor(context.Context) error {
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
 	cfg.Code, cfg.Runtimes = codeStore{n.blobs}.open, n.runtimes.Runtimes
 	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, scheduler.ShouldStart, n.announceWarm, n.metered
-	cfg.Share, cfg.Budget = n.reservedShare, n.budget
+	cfg.Share, cfg.Budget, cfg.Attach = n.reservedShare, n.budget, n.services.interceptor.Attach
 	cfg.Memory, cfg.MaxBody = n.memory(), int(n.cfg.MaxBody)
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	e, err := executor.New(cfg)
@@ -425,7 +430,10 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.Tokens, cfg.Fresh = n.credentials, n.checkFresh
-	cfg.Services = n.services.forClients()
+	cfg.Services = n.services.handlers()
+	inside := n.services.interceptor
+	cfg.PublicHost, cfg.FunctionKeys = n.cfg.publicHost(), inside.Keys
+	cfg.Inside = map[net.Listener]*tls.Config{inside.Plain: nil, inside.Secure: n.services.authority.TLS()}
 	cfg.HTTP, cfg.HTTPS, cfg.Certificates, cfg.ACME = n.domains.http, n.domains.https, n.domains.certificates, n.domains.acme
 	cfg.Files = &static.Server{View: n.cluster.View, Buckets: n.services.buckets, Unpack: n.exec.Unpack}
 	if n.cfg.TLSCert != "" {

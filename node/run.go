@@ -77,6 +77,7 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("fleet", n.watchFleet)
 	work.run("code", n.prefetchLoop)
 	work.run("access keys", n.sweepKeys)
+	work.run("function keys", n.fetchFunctionRoot)
 	work.run("certificates", n.domains.certificates.Run)
 	front := newLayer(fail)
 	front.run("dispatch", n.whenReady(n.dispatch.Run))

@@ -1,9 +1,11 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	"net/http"
+	"fmt"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
@@ -11,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/aws/eventbridge"
+	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/aws/kinesis"
 	"github.com/covey-dev/covey/node/api/aws/s3"
 	"github.com/covey-dev/covey/node/api/aws/sns"
@@ -31,6 +34,39 @@ type services struct {
 	s3        *s3.Handler
 	aws       *aws.Server
 	signed    aws.Admit
+
+	functionKeys *auth.FunctionKeys
+	authority    *intercept.Authority
+	interceptor  *intercept.Interceptor
+}
+
+// openInterceptor prepares the AWS endpoint that functions see.
+func (n *Node) openInterceptor(context.Context) error {
+	address, err := cluster.Endpoint{Bind: n.listener.Addr().String(), Advertise: n.cfg.Advertise}.Advertised(n.listener.Addr())
+	if err != nil {
+		return fmt.Errorf("api address: %w", err)
+	}
+	switch {
+	case n.cfg.PublicURL != "" && n.sandbox.NetworkProblem() == "": // otherwise requests could reach another node
+		address = n.cfg.PublicURL
+	case n.cfg.TLSCert != "":
+		address = "https://" + address
+	default:
+		address = "http://" + address
+	}
+	s := &n.services
+	s.functionKeys = auth.NewFunctionKeys(n.cluster.View)
+	s.interceptor = &intercept.Interceptor{Keys: s.functionKeys, View: n.cluster.View, Plain: intercept.NewListener(), Secure: intercept.NewListener()}
+	s.interceptor.URL, err = intercept.ParseURL(address)
+	return err
+}
+
+// publicHost returns the host name of --public-url, or "".
+func (c *Config) publicHost() string {
+	if u, err := intercept.ParseURL(c.PublicURL); err == nil {
+		return u.Hostname()
+	}
+	return ""
 }
 
 func (n *Node) openServices(context.Context) (err error) {
@@ -40,9 +76,11 @@ func (n *Node) openServices(context.Context) (err error) {
 	s.tables = table.New(n.events)
 	requests := &auth.Verifier{
 		Credentials: func() auth.Credentials { return n.credentials }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,
+		MatchesV2: accessKeys{n}.matchesV2, Functions: s.functionKeys,
 	}
 	s.s3, err = s3.New(s3.Config{
-		Objects: s.buckets, Buckets: s3.Sources{Control: control{n.cluster}}, Admit: requests.Object,
+		Objects: s.buckets, Buckets: s3.Sources{Control: control{n.cluster}}, Verifier: requests,
+		PublicHost:  cmp.Or(n.cfg.publicHost(), s.interceptor.URL.Hostname()),
 		IdleTimeout: api.DefaultConfig().BodyTimeout, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
@@ -59,29 +97,20 @@ func (n *Node) openServices(context.Context) (err error) {
 	return err
 }
 
-// forClients returns the AWS services of the API port, which authenticate every request.
-func (s *services) forClients() aws.Mux {
-	return s.aws.Mount(aws.Mux{sigv4.ServiceS3: s.s3}, s.signed)
-}
-
-// forFunctions returns the AWS services for host calls. A function's connection identifies
-// it, so they ignore signatures.
-func (s *services) forFunctions() aws.Mux {
-	return s.aws.Mount(aws.Mux{
-		sigv4.ServiceS3: s.s3.WithAdmit(func(r *http.Request) (auth.Principal, *sigv4.Body, error) {
-			return hostcall.Principal(r.Context()), sigv4.UnsignedBody(r), nil
-		}),
-	}, func(r *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
-		body, err := read()
-		return hostcall.Principal(r.Context()), body, err
-	})
+// handlers returns the AWS services, which authenticate every request.
+func (s *services) handlers() aws.Mux {
+	mux := s.aws.Mount(aws.Mux{sigv4.ServiceS3: s.s3}, s.signed)
+	for name, service := range mux {
+		mux[name] = s.interceptor.WithCause(service)
+	}
+	return mux
 }
 
 func (n *Node) openHostCalls(context.Context) (err error) {
 	s := &n.services
 	n.hostCalls, err = hostcall.New(hostcall.Config{
 		Invoker: n.path, Calls: n.async, Publisher: s.publisher, Tables: s.tables, Buckets: s.buckets,
-		View: n.cluster.View, Services: s.forFunctions(), MaxBody: n.cfg.MaxBody, Budget: n.budget,
+		View: n.cluster.View, MaxBody: n.cfg.MaxBody, Budget: n.budget,
 	})
 	return err
 }

@@ -53,6 +53,8 @@ type Source struct {
 	// times it is delivered before it is dead-lettered.
 	VisibilityTimeoutMs uint64 `protobuf:"varint,9,opt,name=visibility_timeout_ms,json=visibilityTimeoutMs,proto3" json:"visibility_timeout_ms,omitempty"`
 	MaxReceives         uint32 `protobuf:"varint,10,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"`
+	// Buckets: S3's CORSConfiguration document, if one was set.
+	CorsXml string `protobuf:"bytes,110,opt,name=cors_xml,json=corsXml,proto3" json:"cors_xml,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,15,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
@@ -180,6 +182,13 @@ func (x *Source) GetMaxReceives() uint32 {
 		return x.MaxReceives
 	}
 	return 0
+}
+
+func (x *Source) GetCorsXml() string {
+	if x != nil {
+		return x.CorsXml
+	}
+	return ""
 }
 
 func (x *Source) GetRevision() uint64 {
@@ -1581,7 +1590,7 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xcd\x05\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xe8\x05\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -1596,7 +1605,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x13created_by_function\x18z \x01(\bR\x11createdByFunction\x122\n" +
 	"\x15visibility_timeout_ms\x18\t \x01(\x04R\x13visibilityTimeoutMs\x12!\n" +
 	"\fmax_receives\x18\n" +
-	" \x01(\rR\vmaxReceives\x12\x1a\n" +
+	" \x01(\rR\vmaxReceives\x12\x19\n" +
+	"\bcors_xml\x18n \x01(\tR\acorsXml\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x0f \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\x1a7\n" +

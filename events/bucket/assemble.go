@@ -25,7 +25,6 @@ func assemble(stored []*Object, wanted []Part) ([]*Object, *eventspb.Object, err
 	for _, part := range stored {
 		byNumber[part.Number()] = part
 	}
-	sum := md5.New() //nolint:gosec // see above
 	picked := make([]*Object, len(wanted))
 	o := &eventspb.Object{Origin: "CompleteMultipartUpload"}
 	for i, want := range wanted {
@@ -36,16 +35,21 @@ func assemble(stored []*Object, wanted []Part) ([]*Object, *eventspb.Object, err
 		case i < len(wanted)-1 && part.GetBytes() < MinPartSize:
 			return nil, nil, ErrSmallPart
 		}
-		raw, err := hex.DecodeString(part.GetEtag())
-		if err != nil {
-			return nil, nil, fmt.Errorf("read ETag of part %d: %w", want.Number, err)
-		}
-		sum.Write(raw)
 		picked[i] = part
 		o.Bytes += part.GetBytes()
 	}
-	o.Etag = fmt.Sprintf("%x-%d", sum.Sum(nil), len(wanted))
+	o.Etag = MultipartETag(wanted)
 	return picked, o, nil
+}
+
+// MultipartETag returns the ETag of an object that consists of the given parts.
+func MultipartETag(parts []Part) string {
+	sum := md5.New() //nolint:gosec // see above
+	for _, part := range parts {
+		raw, _ := hex.DecodeString(part.ETag) // a malformed one matches no stored part
+		sum.Write(raw)
+	}
+	return fmt.Sprintf("%x-%d", sum.Sum(nil), len(parts))
 }
 
 // link points an object at the data of its parts. It copies data only if a part is

@@ -16,8 +16,8 @@ import (
 
 // WriteOptions holds the metadata and preconditions for writing an object.
 type WriteOptions struct {
-	// Headers are returned to readers. Metadata is user-defined.
-	Headers, Metadata map[string]string
+	// Headers are returned to readers. Metadata and Tags are user-defined.
+	Headers, Metadata, Tags map[string]string
 	// If is an optional precondition on the object being replaced.
 	If Condition
 	// Check runs after the data is stored and before the object becomes visible. It can
@@ -46,7 +46,7 @@ func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, 
 	ctx, write := events.BeginWrite(ctx, in.App)
 	defer write.End()
 	sum := md5.New() //nolint:gosec // see above
-	o := &eventspb.Object{Origin: "Put", Headers: w.Headers, Metadata: w.Metadata}
+	o := &eventspb.Object{Origin: "Put", Headers: w.Headers, Metadata: w.Metadata, Tags: w.Tags}
 	if err := s.write(ctx, o, io.TeeReader(body, sum)); err != nil {
 		return nil, err
 	}
@@ -66,13 +66,13 @@ func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w
 	if !ok {
 		panic("bucket: proto.Clone returned an unexpected type")
 	}
-	o.Origin = "Copy"
+	o.Origin, o.UploadId, o.WrittenUnixMs = "Copy", "", 0
 	var condition Condition
 	if w != nil {
 		if err := w.check(); err != nil {
 			return nil, err
 		}
-		o.Headers, o.Metadata, condition = w.Headers, w.Metadata, w.If
+		o.Headers, o.Metadata, o.Tags, condition = w.Headers, w.Metadata, w.Tags, w.If
 	}
 	if err := checkKey(key); err != nil {
 		return nil, err
@@ -86,6 +86,22 @@ func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w
 		return nil, ErrConflict
 	}
 	return copied, err
+}
+
+// SetTags replaces an object's tags. It keeps the modification time and emits no event, so
+// a function can tag the object that triggered it.
+func (s *Store) SetTags(ctx context.Context, in Bucket, key string, tags map[string]string) error {
+	put := &eventspb.Put{Keyspace: in.keyspace(), Key: key}
+	_, err := s.commitIf(ctx, in, key, func(o *Object) (err error) {
+		if o == nil {
+			return ErrNotFound
+		}
+		o.Tags, o.WrittenUnixMs = tags, o.Modified.UnixMilli()
+		put.Blobs, put.BlobBytes = blobsOf(o.Object), blobBytes(o.Object)
+		put.Value, err = proto.Marshal(o.Object)
+		return err
+	}, &eventspb.Txn{Puts: []*eventspb.Put{put}})
+	return err
 }
 
 func (w *WriteOptions) check() error {

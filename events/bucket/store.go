@@ -66,6 +66,9 @@ type Object struct {
 	keyspace string // for Copy and Read
 }
 
+// In reports whether an object from [Store.Get] belongs to b.
+func (o *Object) In(b Bucket) bool { return o.keyspace == b.keyspace() }
+
 var (
 	// ErrNotFound means that the object does not exist.
 	ErrNotFound = errors.New("no such object")
@@ -117,6 +120,9 @@ func objectOf(item *eventspb.Item) (*Object, error) {
 	if err := proto.Unmarshal(item.GetValue(), o.Object); err != nil {
 		return nil, fmt.Errorf("read item of object %q: %w", item.GetKey(), err)
 	}
+	if ms := o.GetWrittenUnixMs(); ms != 0 {
+		o.Modified = time.UnixMilli(ms).UTC()
+	}
 	return o, nil
 }
 
@@ -144,16 +150,11 @@ func (s *Store) Delete(ctx context.Context, in Bucket, keys ...string) error {
 	return nil
 }
 
-// Empty reports whether a bucket has neither objects nor unfinished uploads.
+// Empty reports whether a bucket has no objects. Unfinished uploads do not count.
 func (s *Store) Empty(ctx context.Context, in Bucket) (bool, error) {
-	for _, keyspace := range []string{in.keyspace(), in.uploads()} {
-		page, err := s.items.Range(ctx, &eventspb.RangeRequest{Keyspace: keyspace, Max: 1, KeysOnly: true})
-		if err != nil {
-			return false, fmt.Errorf("check whether bucket is empty: %w", err)
-		}
-		if len(page.GetItems()) > 0 {
-			return false, nil
-		}
+	page, err := s.items.Range(ctx, &eventspb.RangeRequest{Keyspace: in.keyspace(), Max: 1, KeysOnly: true})
+	if err != nil {
+		return false, fmt.Errorf("check whether bucket is empty: %w", err)
 	}
-	return true, nil
+	return len(page.GetItems()) == 0, nil
 }

@@ -77,13 +77,12 @@ func (s *Store) Begin(ctx context.Context, in Bucket, upload *eventspb.Upload) (
 	if err != nil {
 		return nil, fmt.Errorf("encode upload: %w", err)
 	}
-	now := s.clock.Now()
-	u := &Upload{Upload: upload, ID: ulid.MustNew(ulid.Timestamp(now), ulid.DefaultEntropy()).String(), Started: now}
-	_, err = s.items.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: in.uploads(), Key: u.ID, Value: value, TtlMs: uploadTTL.Milliseconds()}}})
+	id := ulid.MustNew(ulid.Timestamp(s.clock.Now()), ulid.DefaultEntropy()).String()
+	_, err = s.items.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: in.uploads(), Key: id, Value: value, TtlMs: uploadTTL.Milliseconds()}}})
 	if err != nil {
 		return nil, fmt.Errorf("begin upload: %w", err)
 	}
-	return u, nil
+	return s.Upload(ctx, in, upload.GetKey(), id) // only the store knows when it expires
 }
 
 // Upload returns an object's upload, or [ErrNoUpload].
@@ -232,25 +231,43 @@ func (u *Upload) deleteTxn(in Bucket) *eventspb.Txn {
 	}
 }
 
+// Completion says how to finish an upload.
+type Completion struct {
+	// Parts lists the object's parts. Nil means all that were uploaded.
+	Parts []Part
+	// If is an optional precondition on the object being replaced.
+	If Condition
+	// Check, if set, can record a checksum or reject the object.
+	Check func(o *eventspb.Object, parts []*Object) error
+}
+
 // Complete atomically creates an object from the listed parts and deletes the upload.
 // Unlisted parts are discarded.
-func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, parts []Part, condition Condition) (*Object, error) {
+func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, c Completion) (*Object, error) {
 	stored, _, err := s.Parts(ctx, in, u, 0, MaxParts)
 	if err != nil {
 		return nil, err
 	}
-	picked, o, err := assemble(stored, parts)
+	if c.Parts == nil {
+		for _, part := range stored {
+			c.Parts = append(c.Parts, Part{part.Number(), part.GetEtag()})
+		}
+	}
+	picked, o, err := assemble(stored, c.Parts)
+	if err == nil && c.Check != nil {
+		err = c.Check(o, picked)
+	}
 	if err != nil {
 		return nil, err
 	}
-	o.Headers, o.Metadata = u.GetHeaders(), u.GetMetadata()
+	o.Headers, o.Metadata, o.Tags, o.UploadId = u.GetHeaders(), u.GetMetadata(), u.GetTags(), u.ID
 	// The parts have already been charged.
 	ctx, write := events.BeginWrite(events.WithoutQuota(ctx), in.App)
 	defer write.End()
 	if err := s.link(ctx, o, picked); err != nil {
 		return nil, err
 	}
-	done, err := s.commit(ctx, in, u.GetKey(), o, condition, u.deleteTxn(in))
+	done, err := s.commit(ctx, in, u.GetKey(), o, c.If, u.deleteTxn(in))
 	if _, ended := errors.AsType[*events.ConditionError](err); ended {
 		return nil, ErrNoUpload
 	}

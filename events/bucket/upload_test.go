@@ -44,7 +44,7 @@ func TestPartsBecomeOneObject(t *testing.T) {
 	if _, err := f.Get(t.Context(), pictures, "film"); !errors.Is(err, bucket.ErrNotFound) {
 		t.Errorf("before it is complete: %v", err)
 	}
-	done, err := f.Complete(t.Context(), pictures, u, parts, nil)
+	done, err := f.Complete(t.Context(), pictures, u, bucket.Completion{Parts: parts})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestPartsBecomeOneObject(t *testing.T) {
 	if len(f.items.Changes("bucket/default/pictures")) != 1 {
 		t.Error("want exactly one change record")
 	}
-	if _, err := f.Complete(t.Context(), pictures, u, parts, nil); !errors.Is(err, bucket.ErrBadPart) && !errors.Is(err, bucket.ErrNoUpload) {
+	if _, err := f.Complete(t.Context(), pictures, u, bucket.Completion{Parts: parts}); !errors.Is(err, bucket.ErrBadPart) && !errors.Is(err, bucket.ErrNoUpload) {
 		t.Errorf("again: %v", err)
 	}
 	if _, err := f.PutPart(t.Context(), pictures, u, 1, strings.NewReader("late"), nil); !errors.Is(err, bucket.ErrNoUpload) {
@@ -85,14 +85,14 @@ func TestInvalidUploadRequestsAreRejected(t *testing.T) {
 		parts []bucket.Part
 		want  error
 	}{
-		{"none", nil, bucket.ErrBadPart},
+		{"none", []bucket.Part{}, bucket.ErrBadPart},
 		{"order", []bucket.Part{other, small}, bucket.ErrPartOrder},
 		{"twice", []bucket.Part{small, small}, bucket.ErrSmallPart},
 		{"small", []bucket.Part{small, other}, bucket.ErrSmallPart},
 		{"absent", []bucket.Part{{Number: 3, ETag: small.ETag}}, bucket.ErrBadPart},
 		{"changed", []bucket.Part{{Number: 1, ETag: other.ETag}}, bucket.ErrBadPart},
 	} {
-		if _, err := f.Complete(t.Context(), pictures, u, tc.parts, nil); !errors.Is(err, tc.want) {
+		if _, err := f.Complete(t.Context(), pictures, u, bucket.Completion{Parts: tc.parts}); !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", tc.name, err, tc.want)
 		}
 	}
@@ -125,7 +125,7 @@ func TestManyPiecesAreJoined(t *testing.T) {
 	for i := range 4 {
 		parts = append(parts, f.part(u, i+1, content[i*bucket.MinPartSize:min((i+1)*bucket.MinPartSize, len(content))]))
 	}
-	done, err := f.Complete(t.Context(), pictures, u, parts, nil)
+	done, err := f.Complete(t.Context(), pictures, u, bucket.Completion{Parts: parts})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,10 +44,15 @@ type Object struct {
 	Pieces []*Piece `protobuf:"bytes,7,rep,name=pieces,proto3" json:"pieces,omitempty"`
 	// The verified checksum that the writer sent: the header name without
 	// "x-amz-checksum-", and the base64 value.
-	ChecksumAlgorithm string `protobuf:"bytes,8,opt,name=checksum_algorithm,json=checksumAlgorithm,proto3" json:"checksum_algorithm,omitempty"`
-	Checksum          string `protobuf:"bytes,9,opt,name=checksum,proto3" json:"checksum,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	ChecksumAlgorithm string            `protobuf:"bytes,8,opt,name=checksum_algorithm,json=checksumAlgorithm,proto3" json:"checksum_algorithm,omitempty"`
+	Checksum          string            `protobuf:"bytes,9,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	Tags              map[string]string `protobuf:"bytes,110,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// When the data was written, if the tags have changed since.
+	WrittenUnixMs int64 `protobuf:"varint,111,opt,name=written_unix_ms,json=writtenUnixMs,proto3" json:"written_unix_ms,omitempty"`
+	// The multipart upload that created the object, so that a client can repeat its completion.
+	UploadId      string `protobuf:"bytes,112,opt,name=upload_id,json=uploadId,proto3" json:"upload_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Object) Reset() {
@@ -143,6 +148,27 @@ func (x *Object) GetChecksum() string {
 	return ""
 }
 
+func (x *Object) GetTags() map[string]string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+func (x *Object) GetWrittenUnixMs() int64 {
+	if x != nil {
+		return x.WrittenUnixMs
+	}
+	return 0
+}
+
+func (x *Object) GetUploadId() string {
+	if x != nil {
+		return x.UploadId
+	}
+	return ""
+}
+
 // Piece is a segment of an object's data in the blob store.
 type Piece struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -215,8 +241,11 @@ type Upload struct {
 	Headers           map[string]string      `protobuf:"bytes,2,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Metadata          map[string]string      `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	ChecksumAlgorithm string                 `protobuf:"bytes,4,opt,name=checksum_algorithm,json=checksumAlgorithm,proto3" json:"checksum_algorithm,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	Tags              map[string]string      `protobuf:"bytes,110,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Whether the checksum covers the data, rather than the checksums of the parts.
+	FullChecksum  bool `protobuf:"varint,111,opt,name=full_checksum,json=fullChecksum,proto3" json:"full_checksum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Upload) Reset() {
@@ -277,11 +306,25 @@ func (x *Upload) GetChecksumAlgorithm() string {
 	return ""
 }
 
+func (x *Upload) GetTags() map[string]string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+func (x *Upload) GetFullChecksum() bool {
+	if x != nil {
+		return x.FullChecksum
+	}
+	return false
+}
+
 var File_events_eventspb_object_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_object_proto_rawDesc = "" +
 	"\n" +
-	"\x1cevents/eventspb/object.proto\x12\x0fcovey.events.v1\"\xd5\x03\n" +
+	"\x1cevents/eventspb/object.proto\x12\x0fcovey.events.v1\"\x8a\x05\n" +
 	"\x06Object\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x12\n" +
 	"\x04etag\x18\x02 \x01(\tR\x04etag\x12\x16\n" +
@@ -291,26 +334,37 @@ const file_events_eventspb_object_proto_rawDesc = "" +
 	"\x04body\x18\x06 \x01(\fR\x04body\x12.\n" +
 	"\x06pieces\x18\a \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\x12-\n" +
 	"\x12checksum_algorithm\x18\b \x01(\tR\x11checksumAlgorithm\x12\x1a\n" +
-	"\bchecksum\x18\t \x01(\tR\bchecksum\x1a:\n" +
+	"\bchecksum\x18\t \x01(\tR\bchecksum\x125\n" +
+	"\x04tags\x18n \x03(\v2!.covey.events.v1.Object.TagsEntryR\x04tags\x12&\n" +
+	"\x0fwritten_unix_ms\x18o \x01(\x03R\rwrittenUnixMs\x12\x1b\n" +
+	"\tupload_id\x18p \x01(\tR\buploadId\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
+	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"I\n" +
 	"\x05Piece\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04part\x18\x03 \x01(\bR\x04part\"\xc5\x02\n" +
+	"\x04part\x18\x03 \x01(\bR\x04part\"\xda\x03\n" +
 	"\x06Upload\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12>\n" +
 	"\aheaders\x18\x02 \x03(\v2$.covey.events.v1.Upload.HeadersEntryR\aheaders\x12A\n" +
 	"\bmetadata\x18\x03 \x03(\v2%.covey.events.v1.Upload.MetadataEntryR\bmetadata\x12-\n" +
-	"\x12checksum_algorithm\x18\x04 \x01(\tR\x11checksumAlgorithm\x1a:\n" +
+	"\x12checksum_algorithm\x18\x04 \x01(\tR\x11checksumAlgorithm\x125\n" +
+	"\x04tags\x18n \x03(\v2!.covey.events.v1.Upload.TagsEntryR\x04tags\x12#\n" +
+	"\rfull_checksum\x18o \x01(\bR\ffullChecksum\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
+	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B,Z*github.com/covey-dev/covey/events/eventspbb\x06proto3"
 
@@ -326,27 +380,31 @@ func file_events_eventspb_object_proto_rawDescGZIP() []byte {
 	return file_events_eventspb_object_proto_rawDescData
 }
 
-var file_events_eventspb_object_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_events_eventspb_object_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_events_eventspb_object_proto_goTypes = []any{
 	(*Object)(nil), // 0: covey.events.v1.Object
 	(*Piece)(nil),  // 1: covey.events.v1.Piece
 	(*Upload)(nil), // 2: covey.events.v1.Upload
 	nil,            // 3: covey.events.v1.Object.HeadersEntry
 	nil,            // 4: covey.events.v1.Object.MetadataEntry
-	nil,            // 5: covey.events.v1.Upload.HeadersEntry
-	nil,            // 6: covey.events.v1.Upload.MetadataEntry
+	nil,            // 5: covey.events.v1.Object.TagsEntry
+	nil,            // 6: covey.events.v1.Upload.HeadersEntry
+	nil,            // 7: covey.events.v1.Upload.MetadataEntry
+	nil,            // 8: covey.events.v1.Upload.TagsEntry
 }
 var file_events_eventspb_object_proto_depIdxs = []int32{
 	3, // 0: covey.events.v1.Object.headers:type_name -> covey.events.v1.Object.HeadersEntry
 	4, // 1: covey.events.v1.Object.metadata:type_name -> covey.events.v1.Object.MetadataEntry
 	1, // 2: covey.events.v1.Object.pieces:type_name -> covey.events.v1.Piece
-	5, // 3: covey.events.v1.Upload.headers:type_name -> covey.events.v1.Upload.HeadersEntry
-	6, // 4: covey.events.v1.Upload.metadata:type_name -> covey.events.v1.Upload.MetadataEntry
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	5, // 3: covey.events.v1.Object.tags:type_name -> covey.events.v1.Object.TagsEntry
+	6, // 4: covey.events.v1.Upload.headers:type_name -> covey.events.v1.Upload.HeadersEntry
+	7, // 5: covey.events.v1.Upload.metadata:type_name -> covey.events.v1.Upload.MetadataEntry
+	8, // 6: covey.events.v1.Upload.tags:type_name -> covey.events.v1.Upload.TagsEntry
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_object_proto_init() }
@@ -360,7 +418,7 @@ func file_events_eventspb_object_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_object_proto_rawDesc), len(file_events_eventspb_object_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -37,7 +37,8 @@ func bucketKind() Kind {
 func objectOf(t resolved, m *eventspb.Message, c *eventspb.Change) format.Object {
 	o := format.Object{
 		Bucket: t.sourceName(), Key: c.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Trigger: t.GetName(), RequestID: m.GetId(),
-		Event: "ObjectRemoved:Delete", Revision: c.GetOld().GetRevision(),
+		// A deletion uses up a revision, so this sorts before the key's next write too.
+		Event: "ObjectRemoved:Delete", Revision: c.GetOld().GetRevision() + 1,
 	}
 	if c.GetExpired() {
 		o.Event = "LifecycleExpiration:Delete"

@@ -1,6 +1,8 @@
 package network
 
 import (
+	"context"
+	"net"
 	"net/netip"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -31,4 +33,18 @@ type Owner struct {
 	Policy func() *netpolicy.Policy
 	// Log writes a line to the function's log.
 	Log func(message string)
+	// Local may be nil.
+	Local Local
+}
+
+// Local is a service of the node that takes the place of some destinations, whatever the
+// instance's policy says.
+type Local interface {
+	// HasName reports whether a host name belongs to the service and needs no lookup.
+	HasName(name string) bool
+	// Serves reports whether a TCP connection goes to the service.
+	Serves(d netpolicy.Destination) bool
+	// Serve blocks until it has closed conn or ctx is done. secure means that the client has
+	// begun a TLS handshake.
+	Serve(ctx context.Context, conn net.Conn, secure bool)
 }

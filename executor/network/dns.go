@@ -91,7 +91,7 @@ func (l *Link) answer(query *dns.Msg) *dns.Msg {
 	case q.Qtype == dns.TypeAXFR, q.Qtype == dns.TypeIXFR:
 		reply.Rcode = dns.RcodeRefused
 	case q.Qtype == dns.TypeA, q.Qtype == dns.TypeAAAA:
-		reply.Answer, reply.Rcode = l.resolve(ctx, q, name, refusal == nil)
+		reply.Answer, reply.Rcode = l.resolve(ctx, q, name, refusal == nil && (owner.Local == nil || !owner.Local.HasName(name)))
 	case refusal != nil:
 		l.report("DNS query for %s refused: %v", name, refusal)
 		reply.Rcode = dns.RcodeNameError

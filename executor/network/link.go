@@ -65,6 +65,7 @@ type Link struct {
 // flow is an admitted TCP connection or UDP exchange.
 type flow struct {
 	to     netpolicy.Destination
+	local  bool // for Owner.Local
 	ctx    context.Context
 	cancel context.CancelFunc
 }
@@ -114,7 +115,7 @@ func (l *Link) Recheck() {
 	flows := slices.Collect(maps.Keys(l.flows))
 	l.mu.Unlock()
 	for _, f := range flows {
-		if err := l.check(f.to); err != nil {
+		if err := l.check(f); err != nil {
 			l.report("connection to %v closed: %v", f.to, err)
 			f.cancel()
 		}
@@ -190,11 +191,11 @@ func (l *Link) refuse(p packet) {
 	}
 }
 
-func (l *Link) check(d netpolicy.Destination) error {
-	if isNameServer(netip.AddrPortFrom(d.Addr, d.Port)) {
+func (l *Link) check(f *flow) error {
+	if f.local || isNameServer(netip.AddrPortFrom(f.to.Addr, f.to.Port)) {
 		return nil
 	}
-	return l.owner.Load().Policy().Check(d)
+	return l.owner.Load().Policy().Check(f.to)
 }
 
 // admit opens a flow for its first packet, or refuses the packet and returns nil. The
@@ -204,6 +205,8 @@ func (l *Link) admit(p packet) *flow {
 	f := &flow{to: l.names.destination(p.to)}
 	f.to.UDP = p.protocol == unix.IPPROTO_UDP
 	f.to.Cluster = g.cfg.ClusterPort != nil && g.cfg.ClusterPort(p.to)
+	local := l.owner.Load().Local
+	f.local = local != nil && !f.to.UDP && local.Serves(f.to)
 	f.ctx, f.cancel = context.WithCancel(l.ctx)
 	// Register before the check, so that a concurrent Recheck cannot miss the flow.
 	if err := l.register(f); err != nil {
@@ -211,7 +214,7 @@ func (l *Link) admit(p packet) *flow {
 		l.fail(p, f, "limited", err)
 		return nil
 	}
-	if err := l.check(f.to); err != nil {
+	if err := l.check(f); err != nil {
 		l.release(f)
 		l.fail(p, f, "refused", err)
 		return nil

@@ -65,6 +65,12 @@ func (l *Link) serveTCP(f *flow, syn packet, accepted chan *net.TCPConn) {
 		}
 		return
 	}
+	if f.local {
+		if inner := l.handshake(f.ctx, syn, accepted); inner != nil {
+			l.serveLocal(f.ctx, inner)
+		}
+		return
+	}
 	outer, err := l.dial(f)
 	if err != nil {
 		l.abandon(syn.endpoints, accepted)
@@ -77,6 +83,23 @@ func (l *Link) serveTCP(f *flow, syn packet, accepted chan *net.TCPConn) {
 		defer inner.Close()
 		l.relay(f.ctx, inner, outer)
 	}
+}
+
+// serveLocal passes a connection to the node's own service once the client has spoken.
+func (l *Link) serveLocal(ctx context.Context, conn *net.TCPConn) {
+	const tlsHandshake = 0x16
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { reset(conn) })()
+	raw, err := conn.SyscallConn()
+	if n, _ := awaitBytes(conn); err != nil || n <= 0 {
+		return
+	}
+	var first [1]byte
+	_ = raw.Control(func(fd uintptr) { // the service notices a broken connection
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent)
+		_, _, _ = unix.Recvfrom(int(fd), first[:], unix.MSG_PEEK)
+	})
+	l.owner.Load().Local.Serve(ctx, conn, first[0] == tlsHandshake)
 }
 
 func (l *Link) dial(f *flow) (*net.TCPConn, error) {

@@ -40,6 +40,10 @@ type Config struct {
 	// ignored without a mount namespace.
 	Links [][2]string
 
+	// Overrides replaces the content of visible host files, by path without symlinks. It
+	// applies only to instances that have their own network.
+	Overrides map[string][]byte
+
 	// Gateway connects instances to the network. Without it they have only loopback.
 	Gateway *network.Gateway
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -15,12 +16,13 @@ import (
 // paths bound read-only. It is an allowlist, so the data directory, home directories
 // and other services' sockets are absent.
 type rootLayout struct {
-	dirs  []string    // empty directories to create, parents first
-	binds []string    // host directories, read-only at the same path
-	files []string    // host files, likewise
-	nodes []string    // host device nodes
-	keys  []string    // directories within binds that hold private keys
-	links [][2]string // symlinks: target, path
+	dirs      []string    // empty directories to create, parents first
+	binds     []string    // host directories, read-only at the same path
+	files     []string    // host files, likewise
+	nodes     []string    // host device nodes
+	keys      []string    // directories within binds that hold private keys
+	links     [][2]string // symlinks: target, path
+	overrides [][2]string // files that cover one within binds: source, path
 }
 
 // visibleDirs returns the host directories that instances see, if they exist.
@@ -96,6 +98,21 @@ func hostLayout(runDir string, links [][2]string) rootLayout {
 	return l
 }
 
+// override stores the files of Config.Overrides in dir.
+func (l *rootLayout) override(dir string, files map[string][]byte) error {
+	for path, content := range files {
+		if !l.visible(path) {
+			continue
+		}
+		source := filepath.Join(dir, "override-"+strconv.Itoa(len(l.overrides)))
+		if err := os.WriteFile(source, content, 0o644); err != nil {
+			return err
+		}
+		l.overrides = append(l.overrides, [2]string{source, path})
+	}
+	return nil
+}
+
 // mkdir adds directories with their parents.
 func (l *rootLayout) mkdir(paths ...string) {
 	for _, path := range paths {
@@ -117,6 +134,9 @@ func (l *rootLayout) build(s *script, root string) {
 	s.mkdirs(root, l.dirs)
 	for _, path := range l.binds {
 		s.bind(path, root+path, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	}
+	for _, file := range l.overrides {
+		s.bind(file[0], root+file[1], unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 	}
 	for _, link := range l.links {
 		s.sys("link "+link[1], unix.SYS_SYMLINKAT, s.str(link[0]), atCWD, s.str(root+link[1]))

@@ -123,6 +123,11 @@ func (s *Sandbox) tryMode(m mode, shim []byte) error {
 		return err
 	}
 	s.layout = hostLayout(s.runDir, s.cfg.Links)
+	if m.ownNetwork() {
+		if err := s.layout.override(s.runDir, s.cfg.Overrides); err != nil {
+			return err
+		}
+	}
 	scratch := filepath.Join(s.runDir, rootDir)
 	launch, err := startLauncher(func() error {
 		if m.template {

@@ -95,6 +95,11 @@ func (p *Policy) Check(d Destination) error {
 	return nil
 }
 
+// Lists reports whether Allow has an entry for a name. The entry "internet" does not count.
+func (p *Policy) Lists(name string) bool {
+	return p.Allow.has(func(e entry) bool { return e.matchesName(name) })
+}
+
 // CheckLookup returns nil if the node may look up a name. A query carries data to the
 // owner of the name, so it needs permission like a connection. A listed name includes its
 // service records, such as _mongodb._tcp.NAME.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -60,6 +61,14 @@ type Config struct {
 	// it. Each handler does its own authentication. "s3" also serves the paths under
 	// /s3/.
 	Services map[string]http.Handler
+
+	// PublicHost, if set, serves buckets on every port. So do its subdomains.
+	PublicHost string
+	// FunctionKeys holds the access keys of instances. It may be nil.
+	FunctionKeys *auth.FunctionKeys
+	// Inside maps the listeners for connections from instances to their TLS configuration,
+	// if any. They serve only the AWS APIs.
+	Inside map[net.Listener]*tls.Config
 
 	// Proxies lists the clients whose X-Forwarded headers reach functions.
 	Proxies proxy.Trusted

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/node/api/aws"
+	"github.com/covey-dev/covey/node/api/aws/s3"
 	"github.com/covey-dev/covey/node/api/eventing"
 	"github.com/covey-dev/covey/node/api/gateway"
 	"github.com/covey-dev/covey/node/api/httpserver"
@@ -50,10 +51,10 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, drain: httpserver.NewDrain()}
 	s.router = &rest.Router{
-		Tokens: cfg.Tokens, Fresh: cfg.Fresh, Unsupported: aws.Unsupported,
+		Tokens: cfg.Tokens, Fresh: cfg.Fresh, Unsupported: aws.Unsupported, ForBucket: s3.FromBrowser, FunctionKeys: cfg.FunctionKeys,
 		Control: cfg.Control, Services: cfg.Services, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,
 	}
-	s.port = &gateway.Port{API: s.router, Certificates: cfg.Certificates, ACME: cfg.ACME}
+	s.port = &gateway.Port{API: s.router, PublicHost: cfg.PublicHost, Certificates: cfg.Certificates, ACME: cfg.ACME}
 	metrics, err := invocation.NewMetrics(cfg.Registry)
 	routes := s.routes(metrics)
 	s.servers = s.newServers()
@@ -63,7 +64,7 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// newServers returns a server for the API port, and one for each port of the domains.
+// newServers returns a server for the API port, and one for each other listener.
 func (s *Server) newServers() []*httpserver.Server {
 	cfg, public := s.cfg.Config, *s.port
 	public.DomainsOnly = true
@@ -78,6 +79,12 @@ func (s *Server) newServers() []*httpserver.Server {
 	if l := s.cfg.HTTP; l != nil {
 		all = append(all, all[0].OnPort(l, nil, &public))
 	}
+	// A function may pause while it streams an object. Its connections end with its instance.
+	cfg.WriteTimeout, cfg.Linger = 15*time.Minute, 0
+	inside := httpserver.New(cfg, nil, s.drain, s.cfg.Logger) // functions cannot use up the clients' connections
+	for l, secure := range s.cfg.Inside {
+		all = append(all, inside.OnPort(l, secure, gateway.Inside{Router: s.router}))
+	}
 	return all
 }
 
@@ -86,7 +93,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	cfg, all := s.cfg, s.ownRoutes()
 	bodies := &rest.Bodies{Max: cfg.MaxBody, Timeout: cfg.BodyTimeout}
 	calls := &invocation.Handler{
-		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys,
+		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys, FunctionKeys: cfg.FunctionKeys,
 		Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
 		Files: cfg.Files, Proxies: cfg.Proxies, Logger: cfg.Logger,
 	}

@@ -56,6 +56,8 @@ type Principal struct {
 	ID state.TokenID
 	// App restricts the caller to one app. Empty means all apps.
 	App state.AppName
+	// Function is set if the caller is a function, or uses a URL that one has presigned.
+	Function *Caller
 
 	allowed uint8 // bit a is set when Action a is allowed
 }
@@ -122,12 +124,6 @@ func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error
 // newPrincipal returns the principal of a token or access key.
 func newPrincipal(token *state.Token) Principal {
 	return Principal{ID: token.ID, App: token.App, allowed: allowed(token.Scopes)}
-}
-
-// Function returns the principal of a function, which may read and invoke within its
-// own app.
-func Function(app state.AppName, name string) Principal {
-	return Principal{ID: state.TokenID(name), App: app, allowed: 1<<Read | 1<<Invoke}
 }
 
 // Allows returns an error that wraps [ErrDenied] unless the caller may perform action in

@@ -1,13 +1,16 @@
 package auth
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/auth/sigv2"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
@@ -23,12 +26,25 @@ type Verifier struct {
 	Credentials func() Credentials
 	// DayKey is [Keyring.DayKey].
 	DayKey func(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
-	Clock  clock.Clock
+	// MatchesV2 checks a version 2 signature, which takes the key's secret itself.
+	MatchesV2 func(ctx context.Context, key *state.Token, claim sigv2.Claim) (bool, error)
+	// Functions may be nil.
+	Functions *FunctionKeys
+	Clock     clock.Clock
 }
 
 // Object authenticates an S3 request from its headers, by signature or bearer token.
-// The returned body is verified only once it has been read to EOF.
-func (q *Verifier) Object(r *http.Request) (Principal, *sigv4.Body, error) {
+// hostBucket is the bucket in the host name, if any. The returned body is verified only once
+// it has been read to EOF.
+func (q *Verifier) Object(r *http.Request, hostBucket string) (Principal, *sigv4.Body, error) {
+	if sigv2.KeyID(r) != "" {
+		claim, err := sigv2.Parse(r, hostBucket, q.Clock.Now())
+		if err != nil {
+			return Principal{}, nil, err
+		}
+		principal, err := q.verifyV2(r.Context(), claim)
+		return principal, sigv4.UnsignedBody(r), err
+	}
 	if header := r.Header.Get("Authorization"); header != "" && !strings.HasPrefix(header, "AWS") {
 		principal, err := Authenticate(q.Credentials(), header, q.Clock.Now())
 		return principal, sigv4.UnsignedBody(r), err
@@ -73,16 +89,84 @@ func (q *Verifier) signer(r *http.Request, service string) (Principal, *sigv4.Cl
 	if err != nil {
 		return fail(err)
 	}
-	key, err := FindKey(q.Credentials(), claim.KeyID, now)
-	if err != nil {
-		return fail(err)
-	}
-	day, err := q.DayKey(r.Context(), key, claim.Day)
+	presigned := service == sigv4.ServiceS3 && len(r.Header["Authorization"]) == 0
+	principal, day, err := q.dayKey(r.Context(), claim.KeyID, claim.Day, presigned)
 	if err != nil {
 		return fail(err)
 	}
 	if err := claim.VerifyHead(day); err != nil {
 		return fail(err)
 	}
-	return PrincipalOf(key), claim, day, nil
+	return principal, claim, day, nil
+}
+
+// Form authenticates a browser's upload by the signature of its policy. The caller must
+// enforce the policy.
+func (q *Verifier) Form(ctx context.Context, fields http.Header) (principal Principal, err error) {
+	policy := fields.Get("Policy")
+	if policy == "" {
+		return Principal{}, ErrNoToken
+	}
+	if id := fields.Get("AWSAccessKeyId"); id != "" {
+		return q.verifyV2(ctx, sigv2.Claim{KeyID: id, Signature: fields.Get("Signature"), Texts: []string{policy}})
+	}
+	err = sigv4.VerifyPolicy(fields.Get("X-Amz-Credential"), policy, fields.Get("X-Amz-Signature"), func(id, day string) (key sigv4.Key, err error) {
+		principal, key, err = q.dayKey(ctx, id, day, true)
+		return key, err
+	})
+	if err != nil {
+		return Principal{}, err
+	}
+	return principal, nil
+}
+
+// AppOf returns the app that a request's access key is limited to, or "". It verifies nothing.
+func (q *Verifier) AppOf(r *http.Request) state.AppName {
+	id, _ := sigv4.Scope(r)
+	id = cmp.Or(sigv2.KeyID(r), id)
+	if key := q.Credentials().Token(state.TokenID(id)); key != nil {
+		return key.App
+	}
+	version, _ := versionOfKey(id)
+	return version.App
+}
+
+func (q *Verifier) ofFunction(id string) bool {
+	return q.Functions != nil && strings.HasPrefix(id, functionKeyPrefix)
+}
+
+// dayKey returns the principal of an access key, and its signing key for a day.
+func (q *Verifier) dayKey(ctx context.Context, id, day string, presigned bool) (Principal, sigv4.Key, error) {
+	if q.ofFunction(id) {
+		principal, secret, err := q.Functions.find(id, presigned)
+		return principal, sigv4.DayKey(secret, day), err
+	}
+	key, err := FindKey(q.Credentials(), id, q.Clock.Now())
+	if err != nil {
+		return Principal{}, sigv4.Key{}, err
+	}
+	signing, err := q.DayKey(ctx, key, day)
+	return PrincipalOf(key), signing, err
+}
+
+func (q *Verifier) verifyV2(ctx context.Context, claim sigv2.Claim) (Principal, error) {
+	var mismatch error = &sigv4.Error{
+		Code:    sigv4.InvalidSignature,
+		Message: fmt.Sprintf("The request signature we calculated does not match the signature you provided. The string to sign was %.1024q.", claim.Texts[0]),
+	}
+	if q.ofFunction(claim.KeyID) {
+		principal, secret, err := q.Functions.find(claim.KeyID, true)
+		if err != nil || !claim.Matches(secret) {
+			return Principal{}, cmp.Or(err, mismatch)
+		}
+		return principal, nil
+	}
+	key, err := FindKey(q.Credentials(), claim.KeyID, q.Clock.Now())
+	if err != nil {
+		return Principal{}, err
+	}
+	if ok, err := q.MatchesV2(ctx, key, claim); err != nil || !ok {
+		return Principal{}, cmp.Or(err, mismatch)
+	}
+	return PrincipalOf(key), nil
 }

@@ -79,6 +79,190 @@ func (DayOutcome) EnumDescriptor() ([]byte, []int) {
 	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{0}
 }
 
+type MatchV2Request struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Signature     []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	Texts         [][]byte               `protobuf:"bytes,3,rep,name=texts,proto3" json:"texts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MatchV2Request) Reset() {
+	*x = MatchV2Request{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MatchV2Request) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MatchV2Request) ProtoMessage() {}
+
+func (x *MatchV2Request) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MatchV2Request.ProtoReflect.Descriptor instead.
+func (*MatchV2Request) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *MatchV2Request) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *MatchV2Request) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+func (x *MatchV2Request) GetTexts() [][]byte {
+	if x != nil {
+		return x.Texts
+	}
+	return nil
+}
+
+type MatchV2Reply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Matches       bool                   `protobuf:"varint,1,opt,name=matches,proto3" json:"matches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MatchV2Reply) Reset() {
+	*x = MatchV2Reply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MatchV2Reply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MatchV2Reply) ProtoMessage() {}
+
+func (x *MatchV2Reply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MatchV2Reply.ProtoReflect.Descriptor instead.
+func (*MatchV2Reply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *MatchV2Reply) GetMatches() bool {
+	if x != nil {
+		return x.Matches
+	}
+	return false
+}
+
+type FunctionRootRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FunctionRootRequest) Reset() {
+	*x = FunctionRootRequest{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FunctionRootRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FunctionRootRequest) ProtoMessage() {}
+
+func (x *FunctionRootRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FunctionRootRequest.ProtoReflect.Descriptor instead.
+func (*FunctionRootRequest) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{2}
+}
+
+type FunctionRootReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FunctionRootReply) Reset() {
+	*x = FunctionRootReply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FunctionRootReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FunctionRootReply) ProtoMessage() {}
+
+func (x *FunctionRootReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FunctionRootReply.ProtoReflect.Descriptor instead.
+func (*FunctionRootReply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *FunctionRootReply) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
 type LogsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -93,7 +277,7 @@ type LogsRequest struct {
 
 func (x *LogsRequest) Reset() {
 	*x = LogsRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[0]
+	mi := &file_node_nodepb_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -105,7 +289,7 @@ func (x *LogsRequest) String() string {
 func (*LogsRequest) ProtoMessage() {}
 
 func (x *LogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[0]
+	mi := &file_node_nodepb_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -118,7 +302,7 @@ func (x *LogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsRequest.ProtoReflect.Descriptor instead.
 func (*LogsRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{0}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LogsRequest) GetApp() string {
@@ -180,7 +364,7 @@ type LogLine struct {
 
 func (x *LogLine) Reset() {
 	*x = LogLine{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[1]
+	mi := &file_node_nodepb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -192,7 +376,7 @@ func (x *LogLine) String() string {
 func (*LogLine) ProtoMessage() {}
 
 func (x *LogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[1]
+	mi := &file_node_nodepb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -205,7 +389,7 @@ func (x *LogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLine.ProtoReflect.Descriptor instead.
 func (*LogLine) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{1}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LogLine) GetTimeUnixNano() int64 {
@@ -280,7 +464,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[2]
+	mi := &file_node_nodepb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -292,7 +476,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[2]
+	mi := &file_node_nodepb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -305,7 +489,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{2}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *UsageRequest) GetApp() string {
@@ -324,7 +508,7 @@ type UsageReply struct {
 
 func (x *UsageReply) Reset() {
 	*x = UsageReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[3]
+	mi := &file_node_nodepb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -336,7 +520,7 @@ func (x *UsageReply) String() string {
 func (*UsageReply) ProtoMessage() {}
 
 func (x *UsageReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[3]
+	mi := &file_node_nodepb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -349,7 +533,7 @@ func (x *UsageReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageReply.ProtoReflect.Descriptor instead.
 func (*UsageReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{3}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *UsageReply) GetRows() []*UsageRow {
@@ -381,7 +565,7 @@ type UsageRow struct {
 
 func (x *UsageRow) Reset() {
 	*x = UsageRow{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[4]
+	mi := &file_node_nodepb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -393,7 +577,7 @@ func (x *UsageRow) String() string {
 func (*UsageRow) ProtoMessage() {}
 
 func (x *UsageRow) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[4]
+	mi := &file_node_nodepb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -406,7 +590,7 @@ func (x *UsageRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRow.ProtoReflect.Descriptor instead.
 func (*UsageRow) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{4}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UsageRow) GetApp() string {
@@ -516,7 +700,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[5]
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -528,7 +712,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[5]
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -541,7 +725,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{5}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExplainRequest) GetRequestId() string {
@@ -562,7 +746,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[6]
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -574,7 +758,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[6]
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -587,7 +771,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{6}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExplainReply) GetFound() bool {
@@ -618,7 +802,7 @@ type CheckStartRequest struct {
 
 func (x *CheckStartRequest) Reset() {
 	*x = CheckStartRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +814,7 @@ func (x *CheckStartRequest) String() string {
 func (*CheckStartRequest) ProtoMessage() {}
 
 func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +827,7 @@ func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartRequest.ProtoReflect.Descriptor instead.
 func (*CheckStartRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{7}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CheckStartRequest) GetApp() string {
@@ -691,7 +875,7 @@ type CheckStartReply struct {
 
 func (x *CheckStartReply) Reset() {
 	*x = CheckStartReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -703,7 +887,7 @@ func (x *CheckStartReply) String() string {
 func (*CheckStartReply) ProtoMessage() {}
 
 func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -716,7 +900,7 @@ func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartReply.ProtoReflect.Descriptor instead.
 func (*CheckStartReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{8}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CheckStartReply) GetFailure() string {
@@ -739,7 +923,7 @@ type WarmRequest struct {
 
 func (x *WarmRequest) Reset() {
 	*x = WarmRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -751,7 +935,7 @@ func (x *WarmRequest) String() string {
 func (*WarmRequest) ProtoMessage() {}
 
 func (x *WarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -764,7 +948,7 @@ func (x *WarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmRequest.ProtoReflect.Descriptor instead.
 func (*WarmRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WarmRequest) GetApp() string {
@@ -811,7 +995,7 @@ type WarmReply struct {
 
 func (x *WarmReply) Reset() {
 	*x = WarmReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -823,7 +1007,7 @@ func (x *WarmReply) String() string {
 func (*WarmReply) ProtoMessage() {}
 
 func (x *WarmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -836,7 +1020,7 @@ func (x *WarmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmReply.ProtoReflect.Descriptor instead.
 func (*WarmReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WarmReply) GetWanted() int64 {
@@ -882,7 +1066,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1078,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1091,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 type DiagnoseRequest struct {
@@ -918,7 +1102,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -930,7 +1114,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -943,7 +1127,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 type DiagnoseReply struct {
@@ -956,7 +1140,7 @@ type DiagnoseReply struct {
 
 func (x *DiagnoseReply) Reset() {
 	*x = DiagnoseReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1152,7 @@ func (x *DiagnoseReply) String() string {
 func (*DiagnoseReply) ProtoMessage() {}
 
 func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1165,7 @@ func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseReply.ProtoReflect.Descriptor instead.
 func (*DiagnoseReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DiagnoseReply) GetFindings() []byte {
@@ -999,7 +1183,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1011,7 +1195,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1024,7 +1208,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 type PingReply struct {
@@ -1037,7 +1221,7 @@ type PingReply struct {
 
 func (x *PingReply) Reset() {
 	*x = PingReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1233,7 @@ func (x *PingReply) String() string {
 func (*PingReply) ProtoMessage() {}
 
 func (x *PingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1246,7 @@ func (x *PingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingReply.ProtoReflect.Descriptor instead.
 func (*PingReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PingReply) GetSettled() []*SettledShare {
@@ -1084,7 +1268,7 @@ type SettledShare struct {
 
 func (x *SettledShare) Reset() {
 	*x = SettledShare{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1280,7 @@ func (x *SettledShare) String() string {
 func (*SettledShare) ProtoMessage() {}
 
 func (x *SettledShare) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1293,7 @@ func (x *SettledShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledShare.ProtoReflect.Descriptor instead.
 func (*SettledShare) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SettledShare) GetApp() string {
@@ -1152,7 +1336,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1348,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1361,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StatusReply) GetInstances() int64 {
@@ -1266,7 +1450,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1462,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1475,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *InstanceStatus) GetApp() string {
@@ -1362,7 +1546,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1558,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1571,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TrafficRequest) GetSince() uint64 {
@@ -1425,7 +1609,7 @@ type TrafficReply struct {
 
 func (x *TrafficReply) Reset() {
 	*x = TrafficReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1621,7 @@ func (x *TrafficReply) String() string {
 func (*TrafficReply) ProtoMessage() {}
 
 func (x *TrafficReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1634,7 @@ func (x *TrafficReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficReply.ProtoReflect.Descriptor instead.
 func (*TrafficReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TrafficReply) GetBoot() uint64 {
@@ -1540,7 +1724,7 @@ type VersionTraffic struct {
 
 func (x *VersionTraffic) Reset() {
 	*x = VersionTraffic{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1736,7 @@ func (x *VersionTraffic) String() string {
 func (*VersionTraffic) ProtoMessage() {}
 
 func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1749,7 @@ func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionTraffic.ProtoReflect.Descriptor instead.
 func (*VersionTraffic) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *VersionTraffic) GetApp() string {
@@ -1659,7 +1843,7 @@ type BlobPutRequest struct {
 
 func (x *BlobPutRequest) Reset() {
 	*x = BlobPutRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1855,7 @@ func (x *BlobPutRequest) String() string {
 func (*BlobPutRequest) ProtoMessage() {}
 
 func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1868,7 @@ func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutRequest.ProtoReflect.Descriptor instead.
 func (*BlobPutRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BlobPutRequest) GetDigest() []byte {
@@ -1725,7 +1909,7 @@ type BlobPutReply struct {
 
 func (x *BlobPutReply) Reset() {
 	*x = BlobPutReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1921,7 @@ func (x *BlobPutReply) String() string {
 func (*BlobPutReply) ProtoMessage() {}
 
 func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1934,7 @@ func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutReply.ProtoReflect.Descriptor instead.
 func (*BlobPutReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BlobPutReply) GetNext() int64 {
@@ -1771,7 +1955,7 @@ type BlobGetRequest struct {
 
 func (x *BlobGetRequest) Reset() {
 	*x = BlobGetRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1783,7 +1967,7 @@ func (x *BlobGetRequest) String() string {
 func (*BlobGetRequest) ProtoMessage() {}
 
 func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1796,7 +1980,7 @@ func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetRequest.ProtoReflect.Descriptor instead.
 func (*BlobGetRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BlobGetRequest) GetDigest() []byte {
@@ -1831,7 +2015,7 @@ type BlobGetReply struct {
 
 func (x *BlobGetReply) Reset() {
 	*x = BlobGetReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +2027,7 @@ func (x *BlobGetReply) String() string {
 func (*BlobGetReply) ProtoMessage() {}
 
 func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +2040,7 @@ func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetReply.ProtoReflect.Descriptor instead.
 func (*BlobGetReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BlobGetReply) GetData() []byte {
@@ -1882,7 +2066,7 @@ type BlobHasRequest struct {
 
 func (x *BlobHasRequest) Reset() {
 	*x = BlobHasRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1894,7 +2078,7 @@ func (x *BlobHasRequest) String() string {
 func (*BlobHasRequest) ProtoMessage() {}
 
 func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1907,7 +2091,7 @@ func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasRequest.ProtoReflect.Descriptor instead.
 func (*BlobHasRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BlobHasRequest) GetDigests() [][]byte {
@@ -1926,7 +2110,7 @@ type BlobHasReply struct {
 
 func (x *BlobHasReply) Reset() {
 	*x = BlobHasReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1938,7 +2122,7 @@ func (x *BlobHasReply) String() string {
 func (*BlobHasReply) ProtoMessage() {}
 
 func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1951,7 +2135,7 @@ func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasReply.ProtoReflect.Descriptor instead.
 func (*BlobHasReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BlobHasReply) GetHas() []bool {
@@ -1972,7 +2156,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1984,7 +2168,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1997,7 +2181,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SealRequest) GetName() string {
@@ -2023,7 +2207,7 @@ type SealReply struct {
 
 func (x *SealReply) Reset() {
 	*x = SealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2219,7 @@ func (x *SealReply) String() string {
 func (*SealReply) ProtoMessage() {}
 
 func (x *SealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2232,7 @@ func (x *SealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReply.ProtoReflect.Descriptor instead.
 func (*SealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SealReply) GetSealed() []byte {
@@ -2068,7 +2252,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2080,7 +2264,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2093,7 +2277,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UnsealRequest) GetName() string {
@@ -2119,7 +2303,7 @@ type UnsealReply struct {
 
 func (x *UnsealReply) Reset() {
 	*x = UnsealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +2315,7 @@ func (x *UnsealReply) String() string {
 func (*UnsealReply) ProtoMessage() {}
 
 func (x *UnsealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +2328,7 @@ func (x *UnsealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealReply.ProtoReflect.Descriptor instead.
 func (*UnsealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UnsealReply) GetSecret() []byte {
@@ -2166,7 +2350,7 @@ type DayRequest struct {
 
 func (x *DayRequest) Reset() {
 	*x = DayRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2362,7 @@ func (x *DayRequest) String() string {
 func (*DayRequest) ProtoMessage() {}
 
 func (x *DayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2375,7 @@ func (x *DayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayRequest.ProtoReflect.Descriptor instead.
 func (*DayRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DayRequest) GetId() string {
@@ -2218,7 +2402,7 @@ type DayReply struct {
 
 func (x *DayReply) Reset() {
 	*x = DayReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2230,7 +2414,7 @@ func (x *DayReply) String() string {
 func (*DayReply) ProtoMessage() {}
 
 func (x *DayReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2243,7 +2427,7 @@ func (x *DayReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayReply.ProtoReflect.Descriptor instead.
 func (*DayReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DayReply) GetOutcome() DayOutcome {
@@ -2264,7 +2448,16 @@ var File_node_nodepb_peer_proto protoreflect.FileDescriptor
 
 const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x16node/nodepb/peer.proto\x12\rcovey.node.v1\"\xae\x01\n" +
+	"\x16node/nodepb/peer.proto\x12\rcovey.node.v1\"T\n" +
+	"\x0eMatchV2Request\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\x12\x14\n" +
+	"\x05texts\x18\x03 \x03(\fR\x05texts\"(\n" +
+	"\fMatchV2Reply\x12\x18\n" +
+	"\amatches\x18\x01 \x01(\bR\amatches\"\x15\n" +
+	"\x13FunctionRootRequest\"%\n" +
+	"\x11FunctionRootReply\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\"\xae\x01\n" +
 	"\vLogsRequest\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1d\n" +
@@ -2445,11 +2638,13 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x05Blobs\x12A\n" +
 	"\x03Put\x12\x1d.covey.node.v1.BlobPutRequest\x1a\x1b.covey.node.v1.BlobPutReply\x12A\n" +
 	"\x03Get\x12\x1d.covey.node.v1.BlobGetRequest\x1a\x1b.covey.node.v1.BlobGetReply\x12A\n" +
-	"\x03Has\x12\x1d.covey.node.v1.BlobHasRequest\x1a\x1b.covey.node.v1.BlobHasReply2\xc3\x01\n" +
+	"\x03Has\x12\x1d.covey.node.v1.BlobHasRequest\x1a\x1b.covey.node.v1.BlobHasReply2\xe0\x02\n" +
 	"\x04Keys\x12<\n" +
 	"\x04Seal\x12\x1a.covey.node.v1.SealRequest\x1a\x18.covey.node.v1.SealReply\x12B\n" +
 	"\x06Unseal\x12\x1c.covey.node.v1.UnsealRequest\x1a\x1a.covey.node.v1.UnsealReply\x129\n" +
-	"\x03Day\x12\x19.covey.node.v1.DayRequest\x1a\x17.covey.node.v1.DayReplyB(Z&github.com/covey-dev/covey/node/nodepbb\x06proto3"
+	"\x03Day\x12\x19.covey.node.v1.DayRequest\x1a\x17.covey.node.v1.DayReply\x12E\n" +
+	"\aMatchV2\x12\x1d.covey.node.v1.MatchV2Request\x1a\x1b.covey.node.v1.MatchV2Reply\x12T\n" +
+	"\fFunctionRoot\x12\".covey.node.v1.FunctionRootRequest\x1a .covey.node.v1.FunctionRootReplyB(Z&github.com/covey-dev/covey/node/nodepbb\x06proto3"
 
 var (
 	file_node_nodepb_peer_proto_rawDescOnce sync.Once
@@ -2464,83 +2659,91 @@ func file_node_nodepb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_node_nodepb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_node_nodepb_peer_proto_goTypes = []any{
-	(DayOutcome)(0),           // 0: covey.node.v1.DayOutcome
-	(*LogsRequest)(nil),       // 1: covey.node.v1.LogsRequest
-	(*LogLine)(nil),           // 2: covey.node.v1.LogLine
-	(*UsageRequest)(nil),      // 3: covey.node.v1.UsageRequest
-	(*UsageReply)(nil),        // 4: covey.node.v1.UsageReply
-	(*UsageRow)(nil),          // 5: covey.node.v1.UsageRow
-	(*ExplainRequest)(nil),    // 6: covey.node.v1.ExplainRequest
-	(*ExplainReply)(nil),      // 7: covey.node.v1.ExplainReply
-	(*CheckStartRequest)(nil), // 8: covey.node.v1.CheckStartRequest
-	(*CheckStartReply)(nil),   // 9: covey.node.v1.CheckStartReply
-	(*WarmRequest)(nil),       // 10: covey.node.v1.WarmRequest
-	(*WarmReply)(nil),         // 11: covey.node.v1.WarmReply
-	(*StatusRequest)(nil),     // 12: covey.node.v1.StatusRequest
-	(*DiagnoseRequest)(nil),   // 13: covey.node.v1.DiagnoseRequest
-	(*DiagnoseReply)(nil),     // 14: covey.node.v1.DiagnoseReply
-	(*PingRequest)(nil),       // 15: covey.node.v1.PingRequest
-	(*PingReply)(nil),         // 16: covey.node.v1.PingReply
-	(*SettledShare)(nil),      // 17: covey.node.v1.SettledShare
-	(*StatusReply)(nil),       // 18: covey.node.v1.StatusReply
-	(*InstanceStatus)(nil),    // 19: covey.node.v1.InstanceStatus
-	(*TrafficRequest)(nil),    // 20: covey.node.v1.TrafficRequest
-	(*TrafficReply)(nil),      // 21: covey.node.v1.TrafficReply
-	(*VersionTraffic)(nil),    // 22: covey.node.v1.VersionTraffic
-	(*BlobPutRequest)(nil),    // 23: covey.node.v1.BlobPutRequest
-	(*BlobPutReply)(nil),      // 24: covey.node.v1.BlobPutReply
-	(*BlobGetRequest)(nil),    // 25: covey.node.v1.BlobGetRequest
-	(*BlobGetReply)(nil),      // 26: covey.node.v1.BlobGetReply
-	(*BlobHasRequest)(nil),    // 27: covey.node.v1.BlobHasRequest
-	(*BlobHasReply)(nil),      // 28: covey.node.v1.BlobHasReply
-	(*SealRequest)(nil),       // 29: covey.node.v1.SealRequest
-	(*SealReply)(nil),         // 30: covey.node.v1.SealReply
-	(*UnsealRequest)(nil),     // 31: covey.node.v1.UnsealRequest
-	(*UnsealReply)(nil),       // 32: covey.node.v1.UnsealReply
-	(*DayRequest)(nil),        // 33: covey.node.v1.DayRequest
-	(*DayReply)(nil),          // 34: covey.node.v1.DayReply
+	(DayOutcome)(0),             // 0: covey.node.v1.DayOutcome
+	(*MatchV2Request)(nil),      // 1: covey.node.v1.MatchV2Request
+	(*MatchV2Reply)(nil),        // 2: covey.node.v1.MatchV2Reply
+	(*FunctionRootRequest)(nil), // 3: covey.node.v1.FunctionRootRequest
+	(*FunctionRootReply)(nil),   // 4: covey.node.v1.FunctionRootReply
+	(*LogsRequest)(nil),         // 5: covey.node.v1.LogsRequest
+	(*LogLine)(nil),             // 6: covey.node.v1.LogLine
+	(*UsageRequest)(nil),        // 7: covey.node.v1.UsageRequest
+	(*UsageReply)(nil),          // 8: covey.node.v1.UsageReply
+	(*UsageRow)(nil),            // 9: covey.node.v1.UsageRow
+	(*ExplainRequest)(nil),      // 10: covey.node.v1.ExplainRequest
+	(*ExplainReply)(nil),        // 11: covey.node.v1.ExplainReply
+	(*CheckStartRequest)(nil),   // 12: covey.node.v1.CheckStartRequest
+	(*CheckStartReply)(nil),     // 13: covey.node.v1.CheckStartReply
+	(*WarmRequest)(nil),         // 14: covey.node.v1.WarmRequest
+	(*WarmReply)(nil),           // 15: covey.node.v1.WarmReply
+	(*StatusRequest)(nil),       // 16: covey.node.v1.StatusRequest
+	(*DiagnoseRequest)(nil),     // 17: covey.node.v1.DiagnoseRequest
+	(*DiagnoseReply)(nil),       // 18: covey.node.v1.DiagnoseReply
+	(*PingRequest)(nil),         // 19: covey.node.v1.PingRequest
+	(*PingReply)(nil),           // 20: covey.node.v1.PingReply
+	(*SettledShare)(nil),        // 21: covey.node.v1.SettledShare
+	(*StatusReply)(nil),         // 22: covey.node.v1.StatusReply
+	(*InstanceStatus)(nil),      // 23: covey.node.v1.InstanceStatus
+	(*TrafficRequest)(nil),      // 24: covey.node.v1.TrafficRequest
+	(*TrafficReply)(nil),        // 25: covey.node.v1.TrafficReply
+	(*VersionTraffic)(nil),      // 26: covey.node.v1.VersionTraffic
+	(*BlobPutRequest)(nil),      // 27: covey.node.v1.BlobPutRequest
+	(*BlobPutReply)(nil),        // 28: covey.node.v1.BlobPutReply
+	(*BlobGetRequest)(nil),      // 29: covey.node.v1.BlobGetRequest
+	(*BlobGetReply)(nil),        // 30: covey.node.v1.BlobGetReply
+	(*BlobHasRequest)(nil),      // 31: covey.node.v1.BlobHasRequest
+	(*BlobHasReply)(nil),        // 32: covey.node.v1.BlobHasReply
+	(*SealRequest)(nil),         // 33: covey.node.v1.SealRequest
+	(*SealReply)(nil),           // 34: covey.node.v1.SealReply
+	(*UnsealRequest)(nil),       // 35: covey.node.v1.UnsealRequest
+	(*UnsealReply)(nil),         // 36: covey.node.v1.UnsealReply
+	(*DayRequest)(nil),          // 37: covey.node.v1.DayRequest
+	(*DayReply)(nil),            // 38: covey.node.v1.DayReply
 }
 var file_node_nodepb_peer_proto_depIdxs = []int32{
-	5,  // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
-	17, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
-	19, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
-	18, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
-	22, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
+	9,  // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
+	21, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
+	23, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
+	22, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
+	26, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
 	0,  // 5: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
-	1,  // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
-	3,  // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
-	6,  // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
-	12, // 9: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
-	20, // 10: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
-	13, // 11: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
-	15, // 12: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
-	10, // 13: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
-	8,  // 14: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
-	23, // 15: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
-	25, // 16: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
-	27, // 17: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
-	29, // 18: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
-	31, // 19: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
-	33, // 20: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
-	2,  // 21: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
-	4,  // 22: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
-	7,  // 23: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
-	18, // 24: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
-	21, // 25: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
-	14, // 26: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
-	16, // 27: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
-	11, // 28: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
-	9,  // 29: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
-	24, // 30: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
-	26, // 31: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
-	28, // 32: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
-	30, // 33: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
-	32, // 34: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
-	34, // 35: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
-	21, // [21:36] is the sub-list for method output_type
-	6,  // [6:21] is the sub-list for method input_type
+	5,  // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
+	7,  // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
+	10, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
+	16, // 9: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
+	24, // 10: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
+	17, // 11: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
+	19, // 12: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
+	14, // 13: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
+	12, // 14: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
+	27, // 15: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
+	29, // 16: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
+	31, // 17: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
+	33, // 18: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
+	35, // 19: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
+	37, // 20: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
+	1,  // 21: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
+	3,  // 22: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
+	6,  // 23: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	8,  // 24: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	11, // 25: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	22, // 26: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	25, // 27: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	18, // 28: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
+	20, // 29: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
+	15, // 30: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
+	13, // 31: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
+	28, // 32: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
+	30, // 33: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
+	32, // 34: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
+	34, // 35: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
+	36, // 36: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
+	38, // 37: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
+	2,  // 38: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
+	4,  // 39: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
+	23, // [23:40] is the sub-list for method output_type
+	6,  // [6:23] is the sub-list for method input_type
 	6,  // [6:6] is the sub-list for extension type_name
 	6,  // [6:6] is the sub-list for extension extendee
 	0,  // [0:6] is the sub-list for field type_name
@@ -2557,7 +2760,7 @@ func file_node_nodepb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_nodepb_peer_proto_rawDesc), len(file_node_nodepb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   34,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

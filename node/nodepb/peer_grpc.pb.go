@@ -714,9 +714,11 @@ var Blobs_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Keys_Seal_FullMethodName   = "/covey.node.v1.Keys/Seal"
-	Keys_Unseal_FullMethodName = "/covey.node.v1.Keys/Unseal"
-	Keys_Day_FullMethodName    = "/covey.node.v1.Keys/Day"
+	Keys_Seal_FullMethodName         = "/covey.node.v1.Keys/Seal"
+	Keys_Unseal_FullMethodName       = "/covey.node.v1.Keys/Unseal"
+	Keys_Day_FullMethodName          = "/covey.node.v1.Keys/Day"
+	Keys_MatchV2_FullMethodName      = "/covey.node.v1.Keys/MatchV2"
+	Keys_FunctionRoot_FullMethodName = "/covey.node.v1.Keys/FunctionRoot"
 )
 
 // KeysClient is the client API for Keys service.
@@ -732,6 +734,10 @@ type KeysClient interface {
 	Unseal(ctx context.Context, in *UnsealRequest, opts ...grpc.CallOption) (*UnsealReply, error)
 	// Day derives an access key's signing key for one day, without revealing the secret.
 	Day(ctx context.Context, in *DayRequest, opts ...grpc.CallOption) (*DayReply, error)
+	// MatchV2 checks a signature of AWS's version 2, which has no derived keys.
+	MatchV2(ctx context.Context, in *MatchV2Request, opts ...grpc.CallOption) (*MatchV2Reply, error)
+	// FunctionRoot returns the key from which the access keys of instances derive.
+	FunctionRoot(ctx context.Context, in *FunctionRootRequest, opts ...grpc.CallOption) (*FunctionRootReply, error)
 }
 
 type keysClient struct {
@@ -772,6 +778,26 @@ func (c *keysClient) Day(ctx context.Context, in *DayRequest, opts ...grpc.CallO
 	return out, nil
 }
 
+func (c *keysClient) MatchV2(ctx context.Context, in *MatchV2Request, opts ...grpc.CallOption) (*MatchV2Reply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MatchV2Reply)
+	err := c.cc.Invoke(ctx, Keys_MatchV2_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) FunctionRoot(ctx context.Context, in *FunctionRootRequest, opts ...grpc.CallOption) (*FunctionRootReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FunctionRootReply)
+	err := c.cc.Invoke(ctx, Keys_FunctionRoot_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // KeysServer is the server API for Keys service.
 // All implementations must embed UnimplementedKeysServer
 // for forward compatibility.
@@ -785,6 +811,10 @@ type KeysServer interface {
 	Unseal(context.Context, *UnsealRequest) (*UnsealReply, error)
 	// Day derives an access key's signing key for one day, without revealing the secret.
 	Day(context.Context, *DayRequest) (*DayReply, error)
+	// MatchV2 checks a signature of AWS's version 2, which has no derived keys.
+	MatchV2(context.Context, *MatchV2Request) (*MatchV2Reply, error)
+	// FunctionRoot returns the key from which the access keys of instances derive.
+	FunctionRoot(context.Context, *FunctionRootRequest) (*FunctionRootReply, error)
 	mustEmbedUnimplementedKeysServer()
 }
 
@@ -803,6 +833,12 @@ func (UnimplementedKeysServer) Unseal(context.Context, *UnsealRequest) (*UnsealR
 }
 func (UnimplementedKeysServer) Day(context.Context, *DayRequest) (*DayReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Day not implemented")
+}
+func (UnimplementedKeysServer) MatchV2(context.Context, *MatchV2Request) (*MatchV2Reply, error) {
+	return nil, status.Error(codes.Unimplemented, "method MatchV2 not implemented")
+}
+func (UnimplementedKeysServer) FunctionRoot(context.Context, *FunctionRootRequest) (*FunctionRootReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method FunctionRoot not implemented")
 }
 func (UnimplementedKeysServer) mustEmbedUnimplementedKeysServer() {}
 func (UnimplementedKeysServer) testEmbeddedByValue()              {}
@@ -879,6 +915,42 @@ func _Keys_Day_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Keys_MatchV2_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MatchV2Request)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).MatchV2(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_MatchV2_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).MatchV2(ctx, req.(*MatchV2Request))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_FunctionRoot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FunctionRootRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).FunctionRoot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_FunctionRoot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).FunctionRoot(ctx, req.(*FunctionRootRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Keys_ServiceDesc is the grpc.ServiceDesc for Keys service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -897,6 +969,14 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Day",
 			Handler:    _Keys_Day_Handler,
+		},
+		{
+			MethodName: "MatchV2",
+			Handler:    _Keys_MatchV2_Handler,
+		},
+		{
+			MethodName: "FunctionRoot",
+			Handler:    _Keys_FunctionRoot_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

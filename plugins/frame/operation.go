@@ -29,11 +29,16 @@ const (
 	// OpList returns a JSON [ItemPage] for "table/NAME/PREFIX" or "bucket/NAME/PREFIX".
 	// It accepts OptionAfter and OptionMax.
 	OpList = "list"
-	// OpAWS serves an S3, SQS or Lambda Invoke request from an AWS client. Target is
-	// "METHOD URI". Attributes carry the headers in both directions, and the reply adds
-	// OptionStatus.
-	OpAWS = "aws"
+	// OpUpload stores part OptionPart of the object "bucket/NAME/KEY", and returns
+	// OptionUpload. The first part starts the upload and carries the metadata. All parts have
+	// [PartSize] bytes, except for the last, which an OpPut with both options sends.
+	OpUpload = "upload"
+	// OpAbort discards the parts of OptionUpload.
+	OpAbort = "abort"
 )
+
+// PartSize is how many bytes of a large object the SDKs transfer per host call.
+const PartSize = 5 << 20
 
 // OptionPrefix marks the attributes reserved for the operation. Other attributes belong
 // to the user and stay with the call, event or object.
@@ -71,8 +76,9 @@ const (
 	// items.
 	OptionAfter = "covey-after"
 	OptionMax   = "covey-max"
-	// OptionStatus is an HTTP status.
-	OptionStatus = "covey-status"
+	// OptionUpload identifies an upload. OptionPart numbers its parts from 1 to 10,000.
+	OptionUpload = "covey-upload"
+	OptionPart   = "covey-part"
 )
 
 // Host call error types that a function can handle. They have [KindPlatform].

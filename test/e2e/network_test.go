@@ -159,7 +159,8 @@ func testDefaultNetwork(o operator, python string) {
 		::ffff:a09:807 10.9.2055 db.internal 127.1 127.9.9.9 0 :: localhost covey`) {
 		o.expect(false, "ConnectionRefusedError", `invoke plain -d {"op":"connect","to":"%s:443"}`, host)
 	}
-	o.refused("plain", "connect", "api.example.com:7070", "the cluster's own ports")
+	o.do("deploy foreign %s --env AWS_ENDPOINT_URL=", python) // other functions find the AWS APIs there
+	o.refused("foreign", "connect", "api.example.com:7070", "the cluster's own ports")
 	var usage wire.UsageReport
 	if err := json.Unmarshal([]byte(o.do("usage -o json")), &usage); err != nil {
 		o.t.Fatal(err)

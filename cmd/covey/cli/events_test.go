@@ -136,7 +136,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 	cfg.Tables = tables.New(backend)
 	requests := &auth.Verifier{Credentials: func() auth.Credentials { return c.View() }, Clock: clock.System{}}
 	objects, err := s3.New(s3.Config{
-		Objects: bucket.New(backend, buckettest.NewBlobs(), clock.System{}), Buckets: s3.Sources{Control: c}, Admit: requests.Object, IdleTimeout: time.Minute,
+		Objects: bucket.New(backend, buckettest.NewBlobs(), clock.System{}), Buckets: s3.Sources{Control: c}, Verifier: requests, IdleTimeout: time.Minute,
 	})
 	if err != nil {
 		return "", "", nil, err

@@ -89,6 +89,8 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.BoolVar(&d.cfg.UnrestrictedNetwork, "unrestricted-network", false, "if this machine cannot enforce network rules, run functions with the default network anyway, without restrictions")
 	configurable(f, "unrestricted-network")
 	f.StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
+	f.StringVar(&d.cfg.PublicURL, "public-url", "", "URL at which browsers reach buckets, for the URLs that functions presign (default this node's API)")
+	configurable(f, "public-url")
 	f.StringVar(&d.cfg.TLSCert, "tls-cert", "", "PEM file with the API's certificate (default plain HTTP)")
 	f.StringVar(&d.cfg.TLSKey, "tls-key", "", "PEM file with the certificate's private key")
 	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", d.cfg.DrainTimeout, "how long to wait for running calls during shutdown")

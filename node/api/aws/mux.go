@@ -17,28 +17,8 @@ import (
 )
 
 // Mux maps the signing name of each AWS service to its handler, which authenticates the
-// request. It refuses all other services.
+// request.
 type Mux map[string]http.Handler
-
-// ServeHTTP implements [http.Handler].
-func (m Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if h := m[ServiceOf(r)]; h != nil {
-		h.ServeHTTP(w, r)
-		return
-	}
-	Unsupported(w, r)
-}
-
-// ServiceOf returns the signing name of the service that r is meant for, or "" if that is
-// unknown. A request without a version 4 signature is for S3, unless it uses a protocol
-// that S3 does not.
-func ServiceOf(r *http.Request) string {
-	service := sigv4.Service(r)
-	if p := protocolOf(r); service == "" && (p == restJSON || p == query && r.URL.Path != "/") {
-		return sigv4.ServiceS3
-	}
-	return service
-}
 
 // maxSniffed is how much of a refused request is searched for the operation's name.
 const maxSniffed = 256 << 10

@@ -39,10 +39,10 @@ func post(t *testing.T, service, contentType, target, body string) *httptest.Res
 		"Authorization": {"AWS4-HMAC-SHA256 Credential=K/20261218/us-east-1/" + service + "/aws4_request,"},
 		"Content-Type":  {contentType}, "X-Amz-Target": {target},
 	}
-	s.Mount(Mux{}, func(_ *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
+	s.Mount(Mux{service: http.HandlerFunc(Unsupported)}, func(_ *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
 		body, err := read()
 		return auth.Principal{}, body, err
-	}).ServeHTTP(w, r)
+	})[service].ServeHTTP(w, r)
 	return w
 }
 

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/certs"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -22,6 +24,8 @@ type Port struct {
 	// API serves requests for other hosts, unless DomainsOnly is set.
 	API         *rest.Router
 	DomainsOnly bool
+	// PublicHost is described in api.Config.
+	PublicHost string
 	// ServeDomain serves a request from the routes of a domain.
 	ServeDomain func(http.ResponseWriter, *http.Request, *clusterpb.Domain)
 	// Certificates is required for TLS. ACME may be nil.
@@ -48,6 +52,8 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	secure := r.TLS != nil || rest.Header(r, "X-Forwarded-Proto") == "https"
 	switch {
 	case p.ACME.ServeChallenge(w, r): // even if this node has yet to learn of the domain
+	case p.forBuckets(r, d):
+		p.API.Services[sigv4.ServiceS3].ServeHTTP(w, r)
 	case d == nil:
 		// Unlike 404, this status makes a browser retry on a connection of its own.
 		err := rest.Error(http.StatusMisdirectedRequest, wire.CodeNotFound, "no app has this domain")
@@ -62,6 +68,16 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		p.ServeDomain(w, r, d)
 	}
+}
+
+// forBuckets reports whether r is for the public URL. Its host may also be a domain, for the
+// sake of the certificate. A subdomain that has routes keeps them.
+func (p *Port) forBuckets(r *http.Request, d *clusterpb.Domain) bool {
+	if p.PublicHost == "" {
+		return false
+	}
+	host := (&url.URL{Host: r.Host}).Hostname()
+	return host == p.PublicHost || strings.HasSuffix(host, "."+p.PublicHost) && (d == nil || len(p.API.Control.View().DomainRoutes(d)) == 0)
 }
 
 // Fast implements [httpserver.Handler]. On a domain, a path that looks like an invocation
@@ -98,4 +114,27 @@ func (p *Port) TLS(base *tls.Config) *tls.Config {
 		return base.GetCertificate(hello)
 	}
 	return cfg
+}
+
+// Inside handles the connections that package intercept takes from instances. They reach
+// only the AWS APIs, whatever their credentials.
+type Inside struct{ *rest.Router }
+
+// Fast implements [httpserver.Handler].
+func (Inside) Fast(*http.Request) bool { return false }
+
+// ServeHTTP implements [http.Handler].
+func (in Inside) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	switch service := in.Service(r); {
+	case service != nil:
+		service.ServeHTTP(w, r)
+	case !sigv4.Signed(r):
+		err := rest.Error(http.StatusForbidden, wire.CodeDenied, "Covey serves this address inside functions, and only to AWS clients; "+
+			"to reach the real one, add it to the function's network list")
+		rest.FailureOf(err).Write(w, rest.RequestID(r))
+	case strings.HasPrefix(r.URL.Path, "/20"): // Lambda's paths start with the date of an API version
+		in.Router.ServeHTTP(w, r)
+	default:
+		in.Unsupported(w, r)
+	}
 }

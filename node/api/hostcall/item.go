@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// item serves get, put, delete and list.
+// item serves the operations on tables and buckets.
 func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, error) {
 	in, key, err := r.source(state.TableSource, state.BucketSource)
 	if err != nil {
@@ -29,7 +29,11 @@ func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, erro
 	} else {
 		serve = map[string]func(context.Context, *request, string, string) (*plugins.HostReply, error){
 			frame.OpGet: s.getObject, frame.OpPut: s.putObject, frame.OpDelete: s.deleteObject, frame.OpList: s.listObjects,
+			frame.OpUpload: s.uploadPart, frame.OpAbort: s.abortUpload,
 		}[r.Op]
+	}
+	if serve == nil {
+		return nil, problem(frame.ErrorInvalid, "%s applies only to buckets", r.Op)
 	}
 	return serve(ctx, r, in.Name, key)
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -80,15 +81,58 @@ func (s *Server) putObject(ctx context.Context, r *request, name, key string) (*
 	if err != nil {
 		return nil, err
 	}
-	w := bucket.WriteOptions{Metadata: r.attributes, If: condition}
-	if r.ContentType != "" {
-		w.Headers = map[string]string{headerType: r.ContentType}
+	var o *bucket.Object
+	var u *bucket.Upload
+	if r.options[frame.OptionUpload] == "" {
+		w := bucket.WriteOptions{Headers: r.headers(), Metadata: r.attributes, If: condition}
+		o, err = s.cfg.Buckets.Put(ctx, r.bucket(name), key, bytes.NewReader(r.Body), w)
+	} else if u, err = s.putPart(ctx, r, name, key); err == nil {
+		o, err = s.cfg.Buckets.Complete(ctx, r.bucket(name), u, bucket.Completion{If: condition})
 	}
-	o, err := s.cfg.Buckets.Put(ctx, r.bucket(name), key, bytes.NewReader(r.Body), w)
 	if err != nil {
 		return nil, err
 	}
 	return newReply(frame.OptionRevision, decimal(o.Revision), frame.OptionSize, decimal(uint64(o.GetBytes()))), nil
+}
+
+func (r *request) headers() map[string]string {
+	if r.ContentType == "" {
+		return nil
+	}
+	return map[string]string{headerType: r.ContentType}
+}
+
+func (s *Server) uploadPart(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+	u, err := s.putPart(ctx, r, name, key)
+	if err != nil {
+		return nil, err
+	}
+	return newReply(frame.OptionUpload, u.ID), nil
+}
+
+// putPart adds the body to the request's upload, or to a new one.
+func (s *Server) putPart(ctx context.Context, r *request, name, key string) (u *bucket.Upload, err error) {
+	number, err := r.number(frame.OptionPart, 1)
+	if err != nil {
+		return nil, err
+	}
+	if id := r.options[frame.OptionUpload]; id != "" {
+		u, err = s.cfg.Buckets.Upload(ctx, r.bucket(name), key, id)
+	} else {
+		u, err = s.cfg.Buckets.Begin(ctx, r.bucket(name), &eventspb.Upload{Key: key, Headers: r.headers(), Metadata: r.attributes})
+	}
+	if err == nil && len(r.Body) > 0 {
+		_, err = s.cfg.Buckets.PutPart(ctx, r.bucket(name), u, int(number), bytes.NewReader(r.Body), nil)
+	}
+	return u, err
+}
+
+func (s *Server) abortUpload(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+	u, err := s.cfg.Buckets.Upload(ctx, r.bucket(name), key, r.options[frame.OptionUpload])
+	if err != nil {
+		return nil, err
+	}
+	return newReply(), s.cfg.Buckets.Abort(ctx, r.bucket(name), u)
 }
 
 func (s *Server) deleteObject(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {

@@ -17,7 +17,6 @@ import (
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/budget"
-	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -37,7 +36,7 @@ type Publisher interface {
 	Publish(ctx context.Context, to state.SourceKey, all ...publish.Event) ([]*eventspb.Receipt, error)
 }
 
-// Config configures a Server. All fields except Services and Budget are required.
+// Config configures a Server. All fields except Budget are required.
 type Config struct {
 	Invoker   Invoker
 	Calls     Calls
@@ -46,9 +45,6 @@ type Config struct {
 	Buckets   *bucket.Store
 	// View returns the cluster state, which defines the tables and buckets.
 	View func() *state.View
-	// Services maps SigV4 service names, such as "s3", to handlers. Handlers identify
-	// the caller with [Principal].
-	Services aws.Mux
 	// MaxBody limits a response body, in bytes.
 	MaxBody int64
 	// Budget bounds the memory of replies. Nil means unlimited.
@@ -61,7 +57,7 @@ type Server struct{ cfg Config }
 // New returns a Server.
 func New(cfg Config) (*Server, error) {
 	if cfg.Invoker == nil || cfg.Calls == nil || cfg.Publisher == nil || cfg.Tables == nil || cfg.Buckets == nil || cfg.View == nil || cfg.MaxBody <= 0 {
-		return nil, errors.New("configure host calls: every field but Services is required")
+		return nil, errors.New("configure host calls: every field but Budget is required")
 	}
 	return &Server{cfg: cfg}, nil
 }
@@ -125,9 +121,7 @@ func (s *Server) route(ctx context.Context, r *request) (*plugins.HostReply, err
 		return s.submit(ctx, r)
 	case frame.OpSend:
 		return s.send(ctx, r)
-	case frame.OpAWS:
-		return s.aws(ctx, r)
-	case frame.OpGet, frame.OpPut, frame.OpDelete, frame.OpList:
+	case frame.OpGet, frame.OpPut, frame.OpDelete, frame.OpList, frame.OpUpload, frame.OpAbort:
 		return s.item(ctx, r)
 	}
 	return nil, problem(frame.ErrorUnknownOperation, "there is no host call %q here", r.Op)

@@ -82,7 +82,7 @@ func (m *headerMeter) charge() error {
 func (c *conn) chargeHeader() error {
 	for c.requests.Load() == 0 {
 		err := c.header.charge()
-		if err == nil || !c.owner.limits.tls {
+		if err == nil || !c.opaque() {
 			return err
 		}
 		select {

@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -183,10 +184,11 @@ func remoteIP(c net.Conn) netip.Addr {
 // conn is a counted connection whose writes time out.
 type conn struct {
 	net.Conn
-	owner  *listener
-	ip     netip.Addr
-	closed atomic.Bool
-	used   atomic.Bool // the client has sent data
+	owner          *listener
+	ip             netip.Addr
+	closed         atomic.Bool
+	used           atomic.Bool // the client has sent data
+	cleartextHTTP2 atomic.Bool
 	// deadline is the current write deadline, and active the time of the last write.
 	deadline, active atomic.Int64
 	requests         atomic.Int32 // running handlers
@@ -194,6 +196,10 @@ type conn struct {
 	header           headerMeter
 	unread           []byte // bytes that the fast path left for net/http
 }
+
+// opaque reports whether the connection's bytes are encrypted or framed, so that they do not
+// show where a header ends.
+func (c *conn) opaque() bool { return c.owner.limits.tls || c.cleartextHTTP2.Load() }
 
 // Read serves net/http, and charges large headers as they arrive.
 func (c *conn) Read(p []byte) (n int, err error) {
@@ -211,8 +217,10 @@ func (c *conn) Read(p []byte) (n int, err error) {
 	if n == 0 || c.requests.Load() > 0 {
 		return n, err
 	}
-	c.used.Store(true)
-	c.header.add(p[:n], c.owner.limits.tls)
+	if !c.used.Swap(true) && bytes.HasPrefix(p[:n], []byte("PRI ")) {
+		c.cleartextHTTP2.Store(true)
+	}
+	c.header.add(p[:n], c.opaque())
 	return n, err
 }
 

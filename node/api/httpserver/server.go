@@ -191,7 +191,12 @@ func (s *Server) linger(ctx context.Context, l *listener) {
 
 // httpServer sets every limit that net/http has; by default it has none.
 func (s *Server) httpServer() *http.Server {
+	protocols := new(http.Protocols)
+	protocols.SetHTTP1(true)
+	protocols.SetHTTP2(true)
+	protocols.SetUnencryptedHTTP2(true) // AWS's Kinesis clients assume it
 	return &http.Server{
+		Protocols:   protocols,
 		Handler:     http.HandlerFunc(s.serveBudgeted),
 		ConnContext: withConn,
 		HTTP2: &http.HTTP2Config{

@@ -45,18 +45,19 @@ type AccessKeys interface {
 // Handler serves invocations through the native, Lambda and OpenFaaS APIs.
 // It is safe for concurrent use. api.Config documents its fields.
 type Handler struct {
-	Control    rest.Control
-	Tokens     auth.Tokens
-	Invoker    Invoker
-	Async      Async
-	AccessKeys AccessKeys
-	Bodies     *rest.Bodies
-	Proxies    proxy.Trusted
-	Files      *static.Server
-	Drain      *httpserver.Drain
-	Metrics    *Metrics
-	Clock      clock.Clock
-	Logger     zerolog.Logger
+	Control      rest.Control
+	Tokens       auth.Tokens
+	Invoker      Invoker
+	Async        Async
+	AccessKeys   AccessKeys
+	FunctionKeys *auth.FunctionKeys // may be nil
+	Bodies       *rest.Bodies
+	Proxies      proxy.Trusted
+	Files        *static.Server
+	Drain        *httpserver.Drain
+	Metrics      *Metrics
+	Clock        clock.Clock
+	Logger       zerolog.Logger
 
 	scratch sync.Pool // of *scratch
 	routes  trigger.Router

@@ -85,6 +85,9 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	if f := caller.Function; f != nil {
+		req.Depth, req.Trace = f.Depth, cmp.Or(f.Trace, req.Trace)
+	}
 	req.Qualifier = qualifier
 	req.WantLogs = rest.Header(in.r, "X-Amz-Log-Type") == "Tail"
 	if text := rest.Header(in.r, "X-Amz-Client-Context"); text != "" {
@@ -242,35 +245,20 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 		in.app = cmp.Or(in.app, state.DefaultApp)
 		return in.admit()
 	}
-	anonymous, now := auth.Principal{}, in.s.Clock.Now()
-	claim, err := sigv4.Parse(in.r, lambdaService, now)
-	if err != nil {
-		return anonymous, err
+	verifier := auth.Verifier{
+		Credentials: func() auth.Credentials { return in.s.Control.View() },
+		DayKey:      in.s.AccessKeys.DayKey, Functions: in.s.FunctionKeys, Clock: in.s.Clock,
 	}
-	key, err := auth.FindKey(in.s.Control.View(), claim.KeyID, now)
-	if err != nil {
-		return anonymous, err
+	caller, _, err := verifier.Signed(in.r, lambdaService, func() ([]byte, error) {
+		err := in.readBody()
+		return in.body, err
+	})
+	switch {
+	case err != nil:
+		return caller, err
+	case caller.Function == nil && in.s.Drain.Started(): // a running call may need others to finish
+		return caller, plugins.ErrDraining
 	}
-	day, err := in.s.AccessKeys.DayKey(in.r.Context(), key, claim.Day)
-	if err != nil {
-		return anonymous, err
-	}
-	if err := claim.VerifyHead(day); err != nil {
-		return anonymous, err
-	}
-	if in.s.Drain.Started() {
-		return anonymous, plugins.ErrDraining
-	}
-	if err := in.hold().Assign(budget.Key, string(key.ID)); err != nil {
-		return anonymous, err
-	}
-	if err := in.readBody(); err != nil {
-		return anonymous, err
-	}
-	if err := claim.VerifyBody(day, in.body); err != nil {
-		return anonymous, err
-	}
-	caller := auth.PrincipalOf(key)
 	in.app = aws.App(caller, string(in.app))
 	if err := caller.Allows(auth.Invoke, in.app); err != nil {
 		return caller, err

@@ -78,7 +78,7 @@ func (s *Triggers) putSource(c *rest.Request) error {
 		return rest.BadRequest(err.Error())
 	}
 	if old := s.Control.View().Source(key); old != nil { // only AWS's APIs set these
-		source.Tags, source.SqsAttributes = old.GetTags(), old.GetSqsAttributes()
+		source.Tags, source.SqsAttributes, source.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml()
 	}
 	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{
 		Source: source, ExpectedRevision: expected,

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv2"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -68,9 +69,13 @@ type Router struct {
 	Services map[string]http.Handler
 	// Unsupported refuses the other requests of AWS's clients.
 	Unsupported http.HandlerFunc
-	Drain       *httpserver.Drain
-	Clock       clock.Clock
-	Logger      zerolog.Logger
+	// ForBucket recognizes the requests to S3 that name no service.
+	ForBucket func(*http.Request) bool
+	// FunctionKeys may be nil.
+	FunctionKeys *auth.FunctionKeys
+	Drain        *httpserver.Drain
+	Clock        clock.Clock
+	Logger       zerolog.Logger
 
 	mux      http.ServeMux
 	routes   []Route
@@ -107,7 +112,7 @@ func (s *Router) Direct(pattern string) http.HandlerFunc { return s.direct[patte
 
 // ServeHTTP implements [http.Handler].
 func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if h := s.service(r); h != nil {
+	if h := s.Service(r); h != nil {
 		if s.Drain.Announced() || len(r.TransferEncoding) > 0 { // see below
 			w.Header().Set("Connection", "close")
 		}
@@ -139,6 +144,9 @@ func (s *Router) Share(r *http.Request) budget.Share {
 		return budget.Share{}
 	}
 	if claim, err := sigv4.Parse(r, sigv4.Service(r), now); err == nil {
+		if caller, ok := s.FunctionKeys.Running(claim.KeyID); ok {
+			return budget.Share{Kind: budget.Key, Name: string(auth.Function(caller).ID)}
+		}
 		if key, err := auth.FindKey(s.Control.View(), claim.KeyID, now); err == nil {
 			return budget.Share{Kind: budget.Key, Name: string(key.ID)}
 		}
@@ -149,19 +157,25 @@ func (s *Router) Share(r *http.Request) budget.Share {
 // objectsPrefix starts the object paths that include an app.
 const objectsPrefix = "/s3/"
 
-// service returns the handler for a request to an AWS service other than Lambda, or
+// Service returns the handler for a request to an AWS service other than Lambda, or
 // nil. It goes by the signature, because an object can have any path.
-func (s *Router) service(r *http.Request) http.Handler {
+func (s *Router) Service(r *http.Request) http.Handler {
 	if len(s.Services) == 0 {
 		return nil
 	}
 	if strings.HasPrefix(r.URL.Path, objectsPrefix) {
 		return s.Services[sigv4.ServiceS3]
 	}
-	if !sigv4.Signed(r) {
-		return nil
+	if sigv4.Signed(r) {
+		return s.Services[sigv4.Service(r)]
 	}
-	return s.Services[sigv4.Service(r)]
+	if s.ForBucket(r) {
+		// Only S3 has version 2 signatures, but a function may get forms and preflights too.
+		if _, pattern := s.mux.Handler(r); pattern == "/" || sigv2.KeyID(r) != "" {
+			return s.Services[sigv4.ServiceS3]
+		}
+	}
+	return nil
 }
 
 // manage serves a route that has a Handle function.

@@ -117,7 +117,7 @@ func errQuery() error {
 // A missing header counts as empty.
 func appendHeader(dst []byte, r *http.Request, name string) []byte {
 	switch name {
-	case "host": // net/http removes it from Header
+	case "host", ":authority": // net/http removes it from Header
 		return appendTrimmed(dst, r.Host)
 	case "transfer-encoding": // likewise
 		return appendTrimmed(dst, strings.Join(r.TransferEncoding, ","))

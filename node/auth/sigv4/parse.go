@@ -19,7 +19,7 @@ const (
 	basicTime = "20060102T150405Z"
 	dayLayout = "20060102"
 	// maxScope limits the length of a credential.
-	maxScope = 128
+	maxScope = 256
 )
 
 // Window is the maximum clock skew between a client and the node.
@@ -225,11 +225,11 @@ func (c *Claim) credential(p parts) error {
 func (c *Claim) headers(p parts) error {
 	c.list, c.names = p.signedHeaders, strings.Split(p.signedHeaders, ";")
 	for i, name := range c.names {
-		if !isHeaderName(name) || i > 0 && c.names[i-1] >= name {
+		if !isHeaderName(name) && name != ":authority" || i > 0 && c.names[i-1] >= name {
 			return incomplete("SignedHeaders must be lower-case names of headers in alphabetical order, separated by ';'.")
 		}
 	}
-	if !c.covers("host") {
+	if !c.covers("host") && !c.covers(":authority") { // its name in HTTP/2
 		return invalid("'Host' must be a 'SignedHeader' in the AWS Authorization.")
 	}
 	if p.httpDate && !c.covers("date") {

@@ -1,6 +1,7 @@
 package sigv4
 
 import (
+	"crypto/hmac"
 	"encoding/hex"
 	"net/http"
 	"net/url"
@@ -22,10 +23,16 @@ const (
 // Service returns the service named in the request's credential scope, or "". The
 // result is unverified and suitable only for routing.
 func Service(r *http.Request) string {
+	_, service := Scope(r)
+	return service
+}
+
+// Scope returns the access key and the service that a request names, without verifying them.
+func Scope(r *http.Request) (keyID, service string) {
 	credential := ""
 	if auth := r.Header["Authorization"]; len(auth) > 0 {
 		if !strings.HasPrefix(auth[0], algorithm) {
-			return ""
+			return "", ""
 		}
 		_, credential, _ = strings.Cut(auth[0], "Credential=")
 		credential, _, _ = strings.Cut(credential, ",")
@@ -36,9 +43,9 @@ func Service(r *http.Request) string {
 	}
 	parts := strings.Split(credential, "/")
 	if len(parts) != 5 {
-		return ""
+		return "", ""
 	}
-	return parts[3]
+	return parts[0], parts[3]
 }
 
 // payloadS3 parses X-Amz-Content-Sha256, which S3 requires except in presigned URLs.
@@ -59,6 +66,24 @@ func (c *Claim) payloadS3() error {
 	if sum, err := hex.DecodeString(c.declared); err != nil || len(sum) != 32 {
 		return &Error{Code: InvalidRequest, Message: "x-amz-content-sha256 must be " + unsignedPayload + ", " + signedChunks + ", " +
 			signedTrailers + ", " + unsignedTrailers + " or a valid sha256 value."}
+	}
+	return nil
+}
+
+// VerifyPolicy verifies the signature of a browser form's policy. dayKey looks up the key
+// that the credential names.
+func VerifyPolicy(credential, policy, signature string, dayKey func(keyID, day string) (Key, error)) error {
+	scope := strings.Split(credential, "/")
+	if len(scope) != 5 || scope[3] != ServiceS3 || scope[4] != terminator {
+		return incomplete("x-amz-credential must be KEY/YYYYMMDD/REGION/s3/" + terminator + ", got " + quote(credential) + ".")
+	}
+	day, err := dayKey(scope[0], scope[1])
+	if err != nil {
+		return err
+	}
+	key := (&Claim{region: scope[2], service: ServiceS3}).signingKey(day)
+	if want := mac(key[:], policy); !hmac.Equal([]byte(hex.EncodeToString(want[:])), []byte(signature)) {
+		return invalid("The signature does not match the policy.")
 	}
 	return nil
 }

@@ -247,7 +247,7 @@ func TestMalformedSignaturesAreRefused(t *testing.T) {
 		{"credential of four", "/us-east-1/", "/", incomplete, "5 slash-delimited elements"},
 		{"credential of six", "/us-east-1/", "/us/east-1/", incomplete, "5 slash-delimited elements"},
 		{"no region", "/us-east-1/", "//", incomplete, "5 slash-delimited elements"},
-		{"long region", "us-east-1", strings.Repeat("x", 200), incomplete, "…"},
+		{"long region", "us-east-1", strings.Repeat("x", 300), incomplete, "…"},
 		{"terminator", "aws4_request", "aws3_request", invalid, "valid terminator: 'aws4_request', not 'aws3_request'"},
 		{"service", "/iam/", "/lambda/", invalid, "correct service: 'iam', not 'lambda'"},
 		{"scope of another day", "AKIDEXAMPLE/20150830", "AKIDEXAMPLE/20150831", invalid, "'20150831' != '20150830'"},

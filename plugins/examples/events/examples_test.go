@@ -224,8 +224,8 @@ func TestIntegrationPhotoBecomesAThumbnail(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../thumbnail").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	thumbnail := plugintest.ProcessTarget(plugintest.Process{Command: []string{program}}).Start(t, plugintest.Options{})
 	p := &plugintest.Platform{}
+	thumbnail := plugintest.ProcessTarget(plugintest.Process{Command: []string{program}}).Start(t, plugintest.Options{Host: p.Host})
 	p.Put("bucket/photos/trip/photo.jpg", read(t, "../thumbnail/testdata/photo.jpg"))
 	f := start(t, "photo-thumbnail", func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 		if call.Op != plugins.OpInvoke {

@@ -4,6 +4,7 @@
 //
 //	{"image": "<base64>", "width": 320, "height": 320, "quality": 85}
 //
+// For an image that is too large for a payload, name its "bucket" and "key" instead.
 // The result fits within width × height, keeps the aspect ratio and is never enlarged.
 // Exif orientation is applied.
 package main
@@ -23,6 +24,8 @@ func main() { covey.Serve(handle) }
 // request is the function's input.
 type request struct {
 	Image   []byte `json:"image"`
+	Bucket  string `json:"bucket"`
+	Key     string `json:"key"`
 	Width   int    `json:"width"`
 	Height  int    `json:"height"`
 	Quality int    `json:"quality"`
@@ -33,6 +36,13 @@ func handle(ctx context.Context, payload []byte) ([]byte, error) {
 	r, err := parse(payload, covey.FromContext(ctx).Attributes)
 	if err != nil {
 		return nil, err
+	}
+	if r.Bucket != "" {
+		object, err := covey.Bucket(r.Bucket).Get(ctx, r.Key)
+		if err != nil {
+			return nil, err
+		}
+		r.Image = object.Value
 	}
 	out, err := thumbnail(r)
 	if err != nil {

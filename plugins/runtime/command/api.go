@@ -2,6 +2,8 @@ package command
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/subtle"
 	"errors"
 	"fmt"
 	"io"
@@ -9,10 +11,9 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"strings"
 	"sync"
 
-	"github.com/covey-dev/covey/plugins/runtime/aws"
+	"github.com/covey-dev/covey/plugins/runtime/loopback"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -40,13 +41,10 @@ const (
 //   - 503 with the same fields if the function did not start, so a retry is safe
 //   - 400 if the request does not belong to a running call
 //
-// $COVEY_API/aws is the endpoint for AWS clients, exported as AWS_ENDPOINT_URL. See
-// package aws.
-//
-// Both URLs contain a secret. Requests without it, or from another instance, get 403.
+// The URL contains a secret. Requests without it, or from another instance, get 403.
 type api struct {
 	listener net.Listener
-	secret   aws.Secret
+	secret   string // the first element of every path
 
 	mu    sync.Mutex
 	calls map[string]*apiCall // by request id
@@ -59,7 +57,7 @@ type apiCall struct{ ctx context.Context }
 type peerKey struct{}
 
 func startAPI() *api {
-	a := &api{secret: aws.NewSecret(), calls: make(map[string]*apiCall)}
+	a := &api{secret: "/" + rand.Text(), calls: make(map[string]*apiCall)}
 	if err := a.listen(); err != nil {
 		// Most functions make no host calls, so continue without COVEY_API.
 		fmt.Fprintln(os.Stderr, "covey: listen for host calls:", err)
@@ -77,11 +75,8 @@ func (a *api) listen() error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /invoke/{name}", a.invoke)
 	mux.HandleFunc("POST /calls/{id}/invoke/{name}", a.invoke)
-	mux.HandleFunc("/aws/", a.aws)
-	mux.HandleFunc("/calls/{id}/aws/", a.aws)
-	mux.HandleFunc("/", a.aws) // queue URLs have no /aws prefix
 	server := &http.Server{MaxHeaderBytes: 64 << 10, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !a.secret.Admit(r) {
+		if path := []byte(r.URL.Path); subtle.ConstantTimeCompare(path[:min(len(path), len(a.secret))], []byte(a.secret)) != 1 {
 			writeError(w, http.StatusForbidden, &covey.Error{Type: "AccessDenied", Message: "use the whole URL in $" + envAPI})
 			return
 		}
@@ -89,10 +84,10 @@ func (a *api) listen() error {
 			writeError(w, http.StatusForbidden, &covey.Error{Type: "AccessDenied", Message: "only processes in the instance's session may connect"})
 			return
 		}
-		mux.ServeHTTP(w, r)
+		http.StripPrefix(a.secret, mux).ServeHTTP(w, r)
 	})}
 	server.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
-		return context.WithValue(ctx, peerKey{}, sync.OnceValue(func() bool { return aws.FromInstance(c) }))
+		return context.WithValue(ctx, peerKey{}, sync.OnceValue(func() bool { return loopback.FromInstance(c) }))
 	}
 	// The server runs until the process exits.
 	go func() { _ = server.Serve(listener) }()
@@ -106,9 +101,9 @@ func (a *api) address(requestID string) string {
 	case a.listener == nil:
 		return ""
 	case requestID == "":
-		return "http://" + a.listener.Addr().String() + a.secret.Path()
+		return "http://" + a.listener.Addr().String() + a.secret
 	}
-	return "http://" + a.listener.Addr().String() + a.secret.Path() + "/calls/" + url.PathEscape(requestID)
+	return "http://" + a.listener.Addr().String() + a.secret + "/calls/" + url.PathEscape(requestID)
 }
 
 // register adds a running call and returns a function that removes it.
@@ -174,37 +169,6 @@ func (a *api) invoke(w http.ResponseWriter, r *http.Request) {
 		status = http.StatusServiceUnavailable
 	}
 	writeError(w, status, err)
-}
-
-// aws handles a request from an AWS client. A queue URL does not identify
-// its call, so the request is attributed to the most deeply nested one. That keeps the
-// recursion limit effective.
-func (a *api) aws(w http.ResponseWriter, r *http.Request) {
-	call := a.call(r)
-	if call == nil && r.PathValue("id") == "" {
-		call = a.deepest()
-	}
-	if call == nil {
-		writeError(w, http.StatusBadRequest, &covey.Error{Type: "NoCall", Message: "no call is running"})
-		return
-	}
-	prefix := ""
-	if r.Pattern != "/" {
-		before, _, _ := strings.Cut(r.URL.EscapedPath(), "/aws/")
-		prefix = before + "/aws"
-	}
-	aws.Forward(call, r, prefix).WriteTo(w)
-}
-
-func (a *api) deepest() (found context.Context) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, c := range a.calls {
-		if found == nil || covey.FromContext(c.ctx).Depth > covey.FromContext(found).Depth {
-			found = c.ctx
-		}
-	}
-	return found
 }
 
 // writeError writes err in a format that the program can report as its own error.

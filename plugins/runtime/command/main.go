@@ -6,7 +6,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/covey-dev/covey/plugins/runtime/aws"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -69,15 +68,12 @@ func (h *host) initialise(ctx context.Context) error {
 // maxInitOutput is a generous limit on the output of the init run, which is discarded.
 const maxInitOutput = 1 << 20
 
-// apiEnv returns a copy of the shared environment plus the host call URLs for one call.
+// apiEnv returns a copy of the shared environment plus the host call URL for one call.
 func (h *host) apiEnv(requestID string) []string {
 	env := make([]string, len(h.env), len(h.env)+8)
 	copy(env, h.env)
 	if address := h.api.address(requestID); address != "" {
 		env = append(env, envAPI+"="+address)
-		for name, value := range aws.Environment(address+"/aws", h.api.secret, h.setup.Env.Get) {
-			env = append(env, name+"="+value)
-		}
 	}
 	return env
 }

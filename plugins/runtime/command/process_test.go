@@ -199,24 +199,21 @@ func TestInitialisationOfPrograms(t *testing.T) {
 
 func TestHostCallsRequireTheSecret(t *testing.T) {
 	t.Parallel()
-	out, err := invoke(t.Context(), shell(t, `printf '%s %s' "$COVEY_API" "$AWS_ACCESS_KEY_ID"`), "")
+	api, err := invoke(t.Context(), shell(t, `printf %s "$COVEY_API"`), "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	api, key, _ := strings.Cut(out, " ")
-	base, _, _ := strings.Cut(api, "/"+key)
+	base := strings.Join(strings.Split(api, "/")[:3], "/")
 	for _, c := range []struct {
-		url, key string
-		denied   bool
+		url    string
+		denied bool
 	}{
-		{base + "/aws/bucket/key", "", true},
-		{base + "/calls/request-1/invoke/f", "guess", true},
-		{api + "/invoke/f", "", false},
-		{base + "/000000000000/queue", key, false},
+		{base + "/calls/request-1/invoke/f", true},
+		{base + "/guess/invoke/f", true},
+		{api + "/invoke/f", false},
 	} {
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, c.url, nil)
 		req.Close = true
-		req.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential="+c.key+"/20260101")
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)

@@ -2,17 +2,14 @@ package lambda
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
-	"github.com/covey-dev/covey/plugins/runtime/aws"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -62,13 +59,9 @@ func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
 		c.refuse(&apiError{403, "AccessDenied", "only processes in the instance's session may connect"})
 		return false
 	}
-	admitted := c.server.secret.Admit(r)
 	path, ok := strings.CutPrefix(r.URL.Path, "/"+apiVersion+"/")
-	if !admitted && !ok {
-		return c.refuse(&apiError{403, "AccessDenied", "use the whole value of AWS_ENDPOINT_URL, including its path"})
-	}
 	if !ok {
-		return h.serveAWS(c, r)
+		return c.refuse(&apiError{404, "NotFound", "no such route: " + path})
 	}
 	want := http.MethodPost
 	var serve func() bool
@@ -288,36 +281,4 @@ func stack(raw json.RawMessage) string {
 		}
 	}
 	return strings.Join(lines, "\n")
-}
-
-// serveAWS forwards a request from an AWS client to the node; AWS_ENDPOINT_URL shares
-// the Runtime API's address. It reports whether the connection is still usable.
-func (h *host) serveAWS(c *conn, r *http.Request) bool {
-	call := h.deepest()
-	if call == nil {
-		return c.refuse(&apiError{503, "ServiceUnavailable", "AWS requests are allowed only while an invocation is running"})
-	}
-	a := aws.Forward(call.ctx, r, "")
-	response := http.Response{
-		StatusCode: a.Status, ProtoMajor: 1, ProtoMinor: 1, Header: a.Header, Request: r,
-		Body: io.NopCloser(bytes.NewReader(a.Body)), ContentLength: int64(len(a.Body)),
-	}
-	if r.Method == http.MethodHead { // Report the length of the omitted body.
-		response.ContentLength, _ = strconv.ParseInt(a.Header.Get("Content-Length"), 10, 64)
-	}
-	out := bufio.NewWriter(c)
-	return response.Write(out) == nil && out.Flush() == nil
-}
-
-// deepest returns the most deeply nested running call. AWS requests are attributed to
-// it because clients do not identify their call.
-func (h *host) deepest() (found *call) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, c := range h.running {
-		if found == nil || c.Depth > found.Depth {
-			found = c
-		}
-	}
-	return found
 }

@@ -435,14 +435,13 @@ func TestEnvironmentIsLambdas(t *testing.T) {
 func TestSharedNetworkRefusesOtherSessions(t *testing.T) {
 	t.Parallel()
 	p := startAPIDriver(t, nil, "COVEY_SANDBOX=1", ownSession)
-	for _, url := range []string{"http://" + p.env["AWS_LAMBDA_RUNTIME_API"] + "/2018-06-01/ping", p.env["AWS_ENDPOINT_URL"] + "/bucket/key"} {
-		resp, err := p.client.Get(url)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _ = resp.Body.Close(); resp.StatusCode != http.StatusForbidden {
-			t.Errorf("%s: status %d, want 403", url, resp.StatusCode)
-		}
+	url := "http://" + p.env["AWS_LAMBDA_RUNTIME_API"] + "/2018-06-01/ping"
+	resp, err := p.client.Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _ = resp.Body.Close(); resp.StatusCode != http.StatusForbidden {
+		t.Errorf("%s: status %d, want 403", url, resp.StatusCode)
 	}
 }
 
@@ -454,9 +453,8 @@ func TestSharedNetworkServesItsOwnSession(t *testing.T) {
 		t.Errorf("the address is %s, but AWS's clients accept only a host and port", address)
 	}
 	for url, want := range map[string]int{
-		"http://" + address + "/bucket/key":       http.StatusForbidden,
-		"http://" + address + "/2018-06-01/ping":  http.StatusOK,
-		p.env["AWS_ENDPOINT_URL"] + "/bucket/key": http.StatusServiceUnavailable, // no call is running
+		"http://" + address + "/bucket/key":      http.StatusNotFound,
+		"http://" + address + "/2018-06-01/ping": http.StatusOK,
 	} {
 		resp, err := p.client.Get(url)
 		if err != nil {

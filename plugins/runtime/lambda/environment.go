@@ -18,7 +18,6 @@ import (
 
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/plugins/frame"
-	"github.com/covey-dev/covey/plugins/runtime/aws"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -147,9 +146,6 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 	delete(v, envExecution)
 	if p.execution != "" {
 		v[envExecution] = executionPrefix + p.execution
-	}
-	for name, value := range aws.Environment("http://"+api.address()+api.secret.Path(), api.secret, func(name string) string { return v[name] }) {
-		v[name] = value
 	}
 	v["AWS_LAMBDA_RUNTIME_API"] = api.address()
 	v["AWS_LAMBDA_INITIALIZATION_TYPE"] = "on-demand"

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/covey-dev/covey/plugins/runtime/aws"
+	"github.com/covey-dev/covey/plugins/runtime/loopback"
 )
 
 const (
@@ -30,7 +30,6 @@ const (
 type server struct {
 	host     *host
 	listener net.Listener
-	secret   aws.Secret
 
 	mu    sync.Mutex
 	conns map[*conn]struct{} // guarded by mu
@@ -43,7 +42,7 @@ func newServer(h *host) (*server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open runtime API: %w", err)
 	}
-	s := &server{host: h, listener: listener, conns: make(map[*conn]struct{}), secret: aws.NewSecret()}
+	s := &server{host: h, listener: listener, conns: make(map[*conn]struct{})}
 	// This goroutine runs until the process exits.
 	go s.accept()
 	return s, nil
@@ -125,7 +124,7 @@ type conn struct {
 // serve handles requests sequentially.
 func (c *conn) serve() {
 	defer c.server.leave(c)
-	c.foreign = !aws.FromInstance(c.Conn)
+	c.foreign = !loopback.FromInstance(c.Conn)
 	in := bufio.NewReaderSize(c, readSize)
 	for {
 		r, err := http.ReadRequest(in)

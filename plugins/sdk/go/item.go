@@ -1,9 +1,11 @@
 package covey
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"iter"
 	"strconv"
 	"strings"
@@ -20,8 +22,8 @@ type Store struct{ name string }
 // conditional writes.
 func Table(name string) Store { return Store{"table/" + name} }
 
-// Bucket returns an object bucket. One call transfers up to 6 MiB; use [WithRange] to
-// read larger objects.
+// Bucket returns an object bucket. To stream a large object, use [Store.Open], or pass an
+// [io.Reader] to [Store.Put].
 func Bucket(name string) Store { return Store{"bucket/" + name} }
 
 // Item is a table entry or an object.
@@ -95,6 +97,21 @@ func (s Store) callHost(ctx context.Context, op, key string, request frame.HostR
 
 // Get returns an item, or an error that matches [ErrNotFound].
 func (s Store) Get(ctx context.Context, key string, options ...ItemOption) (*Item, error) {
+	r, err := s.Open(ctx, key, options...)
+	if err != nil {
+		return nil, err
+	}
+	if r.Value = r.part; r.offset < r.end {
+		r.Value = make([]byte, int64(len(r.part))+r.end-r.offset)
+		if _, err := io.ReadFull(r, r.Value); err != nil {
+			return nil, err
+		}
+	}
+	return r.Item, nil
+}
+
+// get reads as much as fits one host call.
+func (s Store) get(ctx context.Context, key string, options ...ItemOption) (*Item, error) {
 	reply, err := s.callHost(ctx, frame.OpGet, key, frame.HostRequest{}, nil, options)
 	if err != nil {
 		return nil, err
@@ -115,12 +132,18 @@ func (s Store) Get(ctx context.Context, key string, options ...ItemOption) (*Ite
 	return item, nil
 }
 
-// Put writes an item and returns its revision. A []byte or string is stored unchanged;
-// other values are encoded as JSON.
+// Put writes an item and returns its revision. A []byte, string or [io.Reader] is stored
+// unchanged; other values are encoded as JSON.
 func (s Store) Put(ctx context.Context, key string, value any, options ...ItemOption) (revision uint64, err error) {
+	if r, ok := value.(io.Reader); ok {
+		return s.upload(ctx, key, r, "", options)
+	}
 	body, contentType, err := encode(value)
 	if err != nil {
 		return 0, err
+	}
+	if len(body) > frame.PartSize {
+		return s.upload(ctx, key, bytes.NewReader(body), contentType, options)
 	}
 	reply, err := s.callHost(ctx, frame.OpPut, key, frame.HostRequest{ContentType: contentType}, body, options)
 	if err != nil {

@@ -46,6 +46,12 @@ func TestIntegrationBoto3KeepsObjects(t *testing.T) {
 	t.Log(run(t, []string{awsPython, "-c", "import boto3"}, awsPython, "-I", filepath.Join("testdata", "objects.py"), s.url, adminKey))
 }
 
+func TestIntegrationBoto3UsesFeatures(t *testing.T) {
+	t.Parallel()
+	run(t, []string{awsPython, "-V"}, "env", "PYTHONPATH="+testenv.Dependency(t, "objects-python"),
+		"AWS_DEFAULT_REGION=us-east-1", "AWS_ENDPOINT_URL="+newServer(t).url, awsPython, "-S", "testdata/features.py")
+}
+
 func TestIntegrationAWSCommandSyncsAFolder(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
@@ -78,5 +84,6 @@ func TestIntegrationAWSCommandSyncsAFolder(t *testing.T) {
 	if out := aws("ls", "s3://files/x/"); !strings.Contains(out, "PRE sub/") || !strings.Contains(out, "a.txt") {
 		t.Errorf("ls: %s", out)
 	}
+	aws("mv", "s3://files/x/sub/b.bin", "s3://files/moved") // asks for the tags
 	aws("rb", "--force", "s3://files")
 }

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/auth"
 )
@@ -16,6 +18,9 @@ const region = "us-east-1"
 
 // maxDocument limits XML request bodies. It fits a thousand long keys.
 const maxDocument = 4 << 20
+
+// maxSetting limits the documents that hold tags or CORS rules.
+const maxSetting = 64 << 10
 
 type bucketsBody struct {
 	XMLName xml.Name      `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListAllMyBucketsResult"`
@@ -33,7 +38,7 @@ type bucketEntry struct {
 	CreationDate string `xml:"CreationDate"`
 }
 
-func (c *call) owner() owner { return owner{ID: c.at.App, DisplayName: c.at.App} }
+func (c *call) owner() owner { return owner{ID: arn.Account, DisplayName: c.at.App} }
 
 func (c *call) listBuckets() error {
 	out := bucketsBody{Owner: c.owner()}
@@ -69,38 +74,33 @@ func (c *call) deleteBucket() error {
 	if !empty {
 		return errNotEmpty
 	}
+	uploads, err := c.cfg.Objects.Uploads(c.ctx(), c.at, "")
+	if err != nil {
+		return err
+	}
 	if err := c.cfg.Buckets.Delete(c.ctx(), c.at.App, c.at.Name); err != nil {
 		return err
+	}
+	for _, u := range uploads {
+		if err := c.cfg.Objects.Abort(c.ctx(), c.at, u); err != nil && !errors.Is(err, bucket.ErrNoUpload) {
+			c.log.Warn().Err(err).Msg("the bucket's unfinished uploads stay until they expire")
+			break
+		}
 	}
 	return c.empty(http.StatusNoContent)
 }
 
-func (c *call) location() error {
-	c.reply(http.StatusOK, struct {
-		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ LocationConstraint"`
-	}{})
-	return nil
-}
-
-// versioning reports that versioning was never enabled.
-func (c *call) versioning() error {
-	c.reply(http.StatusOK, struct {
-		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ VersioningConfiguration"`
-	}{})
-	return nil
-}
-
 // document reads, verifies and then decodes an XML request body.
-func (c *call) document(into any) error {
+func (c *call) document(into any, limit int64) error {
 	check, err := c.checksums(c.body)
 	if err != nil {
 		return err
 	}
-	raw, err := budget.ReadAll(c.ctx(), io.LimitReader(check, maxDocument+1))
+	raw, err := budget.ReadAll(c.ctx(), io.LimitReader(check, limit+1))
 	if err != nil {
 		return err
 	}
-	if len(raw) > maxDocument {
+	if int64(len(raw)) > limit {
 		return errXML
 	}
 	if err := check.verify(nil); err != nil {
@@ -141,7 +141,7 @@ const maxDeletes = 1000
 
 func (c *call) deleteObjects() error {
 	var in deleteBody
-	if err := c.document(&in); err != nil {
+	if err := c.document(&in, maxDocument); err != nil {
 		return err
 	}
 	if len(in.Objects) == 0 || len(in.Objects) > maxDeletes {

@@ -5,13 +5,19 @@ import (
 	"crypto/sha1" //nolint:gosec // likewise
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/binary"
+	"encoding/xml"
 	"hash"
 	"hash/crc32"
 	"hash/crc64"
 	"io"
+	"math/big"
+	"math/bits"
 	"net/http"
+	"strconv"
 	"strings"
 
+	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
@@ -104,4 +110,74 @@ func (k *checksumReader) verify(o *eventspb.Object) error {
 		o.ChecksumAlgorithm, o.Checksum = k.name, got
 	}
 	return nil
+}
+
+// checksumElement is an XML element such as ChecksumCRC32.
+type checksumElement struct {
+	XMLName xml.Name
+	Value   string `xml:",chardata"`
+}
+
+// checksumOf returns the element for an object's checksum, or nil.
+func checksumOf(o *bucket.Object) *checksumElement {
+	if o.GetChecksum() == "" {
+		return nil
+	}
+	return &checksumElement{xml.Name{Local: "Checksum" + strings.ToUpper(o.GetChecksumAlgorithm())}, o.GetChecksum()}
+}
+
+func checksumType(o *bucket.Object) string {
+	switch {
+	case o.GetChecksum() == "":
+		return ""
+	case strings.Contains(o.GetChecksum(), "-"):
+		return "COMPOSITE"
+	}
+	return "FULL_OBJECT"
+}
+
+// polynomial returns the reversed polynomial of a CRC, or 0 for another algorithm.
+func polynomial(algorithm string) uint64 {
+	return map[string]uint64{"crc32": crc32.IEEE, "crc32c": crc32.Castagnoli, "crc64nvme": nvme}[algorithm]
+}
+
+// combineChecksums derives an object's checksum from those of its parts: the CRC of all data
+// if full is set, or else a checksum of checksums. It returns "" if a part lacks one.
+func combineChecksums(algorithm string, full bool, parts []*bucket.Object) string {
+	composite, crc := newChecksum(algorithm), uint64(0)
+	for _, part := range parts {
+		if composite == nil || part.GetChecksumAlgorithm() != algorithm {
+			return ""
+		}
+		sum, _ := base64.StdEncoding.DecodeString(part.GetChecksum()) // we encoded it
+		composite.Write(sum)
+		if full {
+			crc = shiftCRC(crc, polynomial(algorithm), part.GetBytes()) ^ new(big.Int).SetBytes(sum).Uint64()
+		}
+	}
+	if full {
+		return base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint64(nil, crc)[8-composite.Size():])
+	}
+	return base64.StdEncoding.EncodeToString(composite.Sum(nil)) + "-" + strconv.Itoa(len(parts))
+}
+
+// shiftCRC multiplies crc by x^(8n) modulo poly. The result is what some data contributes to
+// a CRC when n more bytes follow it.
+func shiftCRC(crc, poly uint64, n int64) uint64 {
+	one := uint64(1) << (bits.Len64(poly) - 1) // the bits are reversed
+	multiply := func(a, b uint64) (product uint64) {
+		for bit := one; bit != 0; bit >>= 1 {
+			if a&bit != 0 {
+				product ^= b
+			}
+			b = b>>1 ^ poly*(b&1)
+		}
+		return product
+	}
+	for power := one >> 8; n > 0; n, power = n>>1, multiply(power, power) {
+		if n&1 != 0 {
+			crc = multiply(crc, power)
+		}
+	}
+	return crc
 }

@@ -1,6 +1,6 @@
 // Package s3 serves buckets through the Amazon S3 API, so that S3 clients work
 // unmodified. It supports range and conditional requests, listings, copies, multipart
-// uploads and presigned URLs.
+// uploads, tags, presigned URLs, browser forms and CORS.
 //
 // A request names its bucket in one of three ways: by the path /BUCKET/KEY, as most
 // clients do with a custom endpoint; by the host BUCKET.s3.DOMAIN or BUCKET.localhost;
@@ -10,6 +10,6 @@
 // Reading needs the read scope. Writing objects needs invoke, because writes can
 // trigger functions. Creating and deleting buckets needs deploy.
 //
-// Other S3 features (versions, ACLs, server-side encryption, tags, policies, lifecycles
+// Other S3 features (versions, ACLs, server-side encryption, policies, lifecycles
 // and locks) are rejected with an error that names them.
 package s3

@@ -46,7 +46,7 @@ func invalidArgument(message string) error {
 }
 
 func notImplemented(what string) error {
-	return refuse(http.StatusNotImplemented, "NotImplemented", "A header or parameter you provided implies functionality that is not implemented: "+what)
+	return refuse(http.StatusNotImplemented, "NotImplemented", "Covey does not support "+what+".")
 }
 
 var (

@@ -113,8 +113,7 @@ func (c *call) getObject() error {
 		status = http.StatusPartialContent
 		h.Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", part.offset, part.offset+part.length-1, o.GetBytes()))
 	} else if o.GetChecksum() != "" && strings.EqualFold(c.r.Header.Get("X-Amz-Checksum-Mode"), "ENABLED") {
-		h.Set(checksumPrefix+o.GetChecksumAlgorithm(), o.GetChecksum())
-		h.Set("X-Amz-Checksum-Type", "FULL_OBJECT")
+		c.setChecksumHeaders(o)
 	}
 	h.Set("Content-Length", strconv.FormatInt(part.length, 10))
 	if c.r.Method == http.MethodHead {
@@ -173,6 +172,9 @@ func (c *call) describe(o *bucket.Object) {
 	h.Set("ETag", `"`+o.GetEtag()+`"`)
 	h.Set("Last-Modified", o.Modified.UTC().Format(http.TimeFormat))
 	h.Set("Accept-Ranges", "bytes")
+	if n := len(o.GetTags()); n > 0 {
+		h.Set("X-Amz-Tagging-Count", strconv.Itoa(n))
+	}
 	// Objects share the API's origin, so browsers must not run them with its
 	// privileges.
 	h.Set("Content-Security-Policy", "sandbox")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv2"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
@@ -33,6 +35,10 @@ type Buckets interface {
 	Create(ctx context.Context, app, name string) error
 	// Delete deletes an empty bucket.
 	Delete(ctx context.Context, app, name string) error
+	// CORS returns a bucket's CORS document, or "". It must not block.
+	CORS(app, name string) string
+	// SetCORS replaces that document.
+	SetCORS(ctx context.Context, app, name, document string) error
 }
 
 // BucketInfo describes a bucket in a listing.
@@ -41,15 +47,13 @@ type BucketInfo struct {
 	Created time.Time
 }
 
-// Admit authenticates a request from its headers. The returned body is verified once it
-// has been read to EOF. [auth.Verifier.Object] implements it.
-type Admit func(r *http.Request) (auth.Principal, *sigv4.Body, error)
-
-// Config configures a Handler. All fields except Logger and Registerer are required.
+// Config configures a Handler. All fields except PublicHost, Logger and Registerer are required.
 type Config struct {
-	Objects *bucket.Store
-	Buckets Buckets
-	Admit   Admit
+	Objects  *bucket.Store
+	Buckets  Buckets
+	Verifier *auth.Verifier
+	// PublicHost is a host name whose subdomains name buckets.
+	PublicHost string
 	// IdleTimeout is how long a client may stall while sending a body. A low value cuts
 	// off poor networks; a high one lets slow clients hold connections.
 	IdleTimeout time.Duration
@@ -68,8 +72,8 @@ var _ http.Handler = (*Handler)(nil)
 
 // New returns a handler, or an error if cfg is incomplete.
 func New(cfg Config) (*Handler, error) {
-	if cfg.Objects == nil || cfg.Buckets == nil || cfg.Admit == nil || cfg.IdleTimeout <= 0 {
-		return nil, errors.New("configure s3: Objects, Buckets, Admit and IdleTimeout are required")
+	if cfg.Objects == nil || cfg.Buckets == nil || cfg.Verifier == nil || cfg.IdleTimeout <= 0 {
+		return nil, errors.New("configure s3: Objects, Buckets, Verifier and IdleTimeout are required")
 	}
 	h := &Handler{cfg: cfg, log: cfg.Logger.With().Str("component", "s3").Logger()}
 	h.metrics = prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -91,6 +95,7 @@ type call struct {
 	r         *http.Request
 	query     map[string][]string
 	body      *sigv4.Body
+	form      *form // nil unless the request is a browser form
 	principal auth.Principal
 	id        string
 	at        bucket.Bucket // Name is empty in ListBuckets
@@ -100,13 +105,6 @@ type call struct {
 }
 
 func (c *call) ctx() context.Context { return c.r.Context() }
-
-// WithAdmit returns a copy of h that authenticates callers with admit.
-func (h *Handler) WithAdmit(admit Admit) *Handler {
-	other := *h
-	other.cfg.Admit = admit
-	return &other
-}
 
 // ServeHTTP implements [http.Handler].
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -127,13 +125,16 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // serve authenticates, routes, authorizes and runs the request.
 func (c *call) serve() (name string, err error) {
 	name = "unknown"
-	if c.principal, c.body, err = c.cfg.Admit(c.r); err != nil {
+	c.locate(c.cfg.Verifier.AppOf(c.r))
+	if c.r.Method == http.MethodOptions {
+		return "Preflight", c.preflight()
+	}
+	err = c.authenticate()
+	c.allowOrigin() // a page needs to read errors too
+	if err != nil {
 		return name, err
 	}
 	c.r = c.r.WithContext(events.WithCause(c.ctx(), map[string]string{events.AttrCaller: string(c.principal.ID)}))
-	if err := c.locate(); err != nil {
-		return name, err
-	}
 	op, err := c.operation()
 	if err != nil {
 		return name, err
@@ -163,4 +164,33 @@ func (c *call) serve() (name string, err error) {
 		c.w.WriteHeader(http.StatusContinue)
 	}
 	return op.name, op.run(c)
+}
+
+// authenticate identifies the caller. It then turns the parameters of a presigned URL, or the
+// fields of a form, into the headers that they stand for.
+func (c *call) authenticate() (err error) {
+	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
+		return invalidArgument("the query string is malformed")
+	}
+	if isForm(c.r) && c.at.Name != "" && c.key == "" && len(c.query) == 0 {
+		return c.readForm()
+	}
+	if c.principal, c.body, err = c.cfg.Verifier.Object(c.r, HostBucket(c.r.Host, c.cfg.PublicHost)); err != nil {
+		return err
+	}
+	c.locate(c.principal.App)
+	if c.r.Header.Get("Authorization") == "" {
+		c.r.Header = sigv2.Headers(c.r)
+		// The JavaScript SDK presigns the checksum of an empty body when it has none.
+		if c.param("x-amz-checksum-crc32") == "AAAAAA==" {
+			c.r.Header.Del(checksumPrefix + "Crc32")
+		}
+	}
+	return nil
+}
+
+// FromBrowser reports whether r looks like an S3 request although it has no version 4
+// signature: a preflight, a form or an older kind of presigned URL.
+func FromBrowser(r *http.Request) bool {
+	return sigv2.KeyID(r) != "" || isForm(r) || r.Method == http.MethodOptions && r.Header.Get("Origin") != ""
 }

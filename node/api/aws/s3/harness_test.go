@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/aws/s3"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv2"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
@@ -30,6 +31,17 @@ import (
 type buckets struct {
 	mu    sync.Mutex
 	names []string // APP/NAME
+	cors  sync.Map
+}
+
+func (b *buckets) CORS(app, name string) string {
+	document, _ := b.cors.LoadOrStore(app+"/"+name, "")
+	return document.(string)
+}
+
+func (b *buckets) SetCORS(_ context.Context, app, name, document string) error {
+	b.cors.Store(app+"/"+name, document)
+	return nil
 }
 
 func (b *buckets) Has(_ context.Context, app, name string) (bool, error) {
@@ -112,13 +124,16 @@ func newServer(t testing.TB) *server {
 	}
 	requests := &auth.Verifier{
 		Credentials: func() auth.Credentials { return known }, Clock: clock.System{},
+		MatchesV2: func(_ context.Context, k *state.Token, claim sigv2.Claim) (bool, error) {
+			return claim.Matches(string(k.ID)), nil
+		},
 		DayKey: func(_ context.Context, k *state.Token, day string) (sigv4.Key, error) {
 			return sigv4.DayKey(string(k.ID), day), nil
 		},
 	}
 	s := &server{t: t, items: buckettest.NewItems(), blobs: buckettest.NewBlobs()}
 	h, err := s3.New(s3.Config{
-		Objects: bucket.New(s.items, s.blobs, clock.System{}), Buckets: &buckets{}, Admit: requests.Object,
+		Objects: bucket.New(s.items, s.blobs, clock.System{}), Buckets: &buckets{}, Verifier: requests,
 		IdleTimeout: time.Minute, Logger: zerolog.New(zerolog.NewTestWriter(t)),
 	})
 	if err != nil {

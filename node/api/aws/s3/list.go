@@ -73,13 +73,21 @@ func (c *call) count(name string, limit int) (int, error) {
 }
 
 func (c *call) listObjects() error {
+	out, err := c.list()
+	if err == nil {
+		c.reply(http.StatusOK, out)
+	}
+	return err
+}
+
+func (c *call) list() (*listBody, error) {
 	encode, kind, err := c.encoder()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	limit, err := c.count("max-keys", bucket.MaxList)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	req := bucket.ListRequest{Prefix: c.param("prefix"), Delimiter: c.param("delimiter"), Max: limit}
 	out := listBody{
@@ -92,7 +100,7 @@ func (c *call) listObjects() error {
 		if out.Token != "" {
 			after, err := base64.RawURLEncoding.DecodeString(out.Token)
 			if err != nil {
-				return invalidArgument("The continuation token provided is incorrect")
+				return nil, invalidArgument("The continuation token provided is incorrect")
 			}
 			req.After = string(after)
 		}
@@ -102,18 +110,18 @@ func (c *call) listObjects() error {
 		out.Marker = &marker
 	}
 	if !utf8.ValidString(req.Prefix + req.Delimiter + req.After) {
-		return invalidArgument("prefix, delimiter and marker must be UTF-8")
+		return nil, invalidArgument("prefix, delimiter and marker must be UTF-8")
 	}
 	l, err := c.cfg.Objects.List(c.ctx(), c.at, req)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	out.IsTruncated = l.Next != ""
 	if second {
 		count := len(l.Objects) + len(l.Prefixes)
 		out.KeyCount = &count
 		out.NextToken = base64.RawURLEncoding.EncodeToString([]byte(l.Next))
-	} else if req.Delimiter != "" {
+	} else if req.Delimiter != "" || c.has("versions") {
 		out.NextMarker = encode(l.Next) // without a delimiter the last key is the marker
 	}
 	var who *owner
@@ -129,6 +137,43 @@ func (c *call) listObjects() error {
 	}
 	for _, p := range l.Prefixes {
 		out.Prefixes = append(out.Prefixes, prefixBody{encode(p)})
+	}
+	return &out, nil
+}
+
+type versionsBody struct {
+	XMLName                                xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListVersionsResult"`
+	Name, Prefix, KeyMarker                string
+	Delimiter, EncodingType, NextKeyMarker string `xml:",omitempty"`
+	NextVersion                            string `xml:"NextVersionIdMarker,omitempty"`
+	MaxKeys                                int
+	IsTruncated                            bool
+	Version                                []versionEntry
+	CommonPrefixes                         []prefixBody
+}
+
+type versionEntry struct {
+	entry
+	VersionID string `xml:"VersionId"`
+	IsLatest  bool
+}
+
+// listVersions lists each object as its only version. Tools use it to empty a bucket.
+func (c *call) listVersions() error {
+	c.query["marker"] = c.query["key-marker"]
+	l, err := c.list()
+	if err != nil {
+		return err
+	}
+	out := versionsBody{
+		Name: l.Name, Prefix: l.Prefix, KeyMarker: *l.Marker, Delimiter: l.Delimiter, EncodingType: l.EncodingType,
+		NextKeyMarker: l.NextMarker, MaxKeys: l.MaxKeys, IsTruncated: l.IsTruncated, CommonPrefixes: l.Prefixes,
+	}
+	if l.IsTruncated {
+		out.NextVersion = "null"
+	}
+	for _, e := range l.Contents {
+		out.Version = append(out.Version, versionEntry{e, "null", true})
 	}
 	c.reply(http.StatusOK, out)
 	return nil

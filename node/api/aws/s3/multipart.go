@@ -1,8 +1,11 @@
 package s3
 
 import (
+	"cmp"
+	"encoding/base64"
 	"encoding/xml"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strconv"
@@ -20,9 +23,16 @@ type uploadBody struct {
 	UploadID string   `xml:"UploadId"`
 }
 
-func (c *call) createUpload() error {
+func (c *call) createUpload() (err error) {
 	upload := &eventspb.Upload{Key: c.key, ChecksumAlgorithm: strings.ToLower(c.r.Header.Get("X-Amz-Checksum-Algorithm"))}
 	upload.Headers, upload.Metadata = objectMetadata(c.r.Header)
+	upload.FullChecksum = c.r.Header.Get("X-Amz-Checksum-Type") == "FULL_OBJECT"
+	if name := upload.GetChecksumAlgorithm(); name != "" && newChecksum(name) == nil {
+		return notImplemented("the checksum algorithm " + name)
+	}
+	if upload.Tags, err = c.headerTags(); err != nil {
+		return err
+	}
 	u, err := c.cfg.Objects.Begin(c.ctx(), c.at, upload)
 	if err != nil {
 		return err
@@ -60,7 +70,7 @@ func (c *call) uploadPart() error {
 	if err != nil {
 		return err
 	}
-	o, err := c.cfg.Objects.PutPart(c.ctx(), c.at, u, number, body, body.verify)
+	o, err := c.putPart(u, number, body, body.verify)
 	if err != nil {
 		return err
 	}
@@ -68,10 +78,23 @@ func (c *call) uploadPart() error {
 	return c.empty(http.StatusOK)
 }
 
+// putPart stores a part with the upload's kind of checksum, unless verify records another.
+func (c *call) putPart(u *bucket.Upload, number int, body io.Reader, verify func(*eventspb.Object) error) (*bucket.Object, error) {
+	sum := newChecksum(u.GetChecksumAlgorithm())
+	if sum == nil {
+		return c.cfg.Objects.PutPart(c.ctx(), c.at, u, number, body, verify)
+	}
+	return c.cfg.Objects.PutPart(c.ctx(), c.at, u, number, io.TeeReader(body, sum), func(o *eventspb.Object) error {
+		o.ChecksumAlgorithm, o.Checksum = u.GetChecksumAlgorithm(), base64.StdEncoding.EncodeToString(sum.Sum(nil))
+		return verify(o)
+	})
+}
+
 type partCopyBody struct {
 	XMLName      xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CopyPartResult"`
 	LastModified string   `xml:"LastModified"`
 	ETag         string   `xml:"ETag"`
+	Checksum     *checksumElement
 }
 
 // copyPart creates a part from an existing object. It has to read the data to compute
@@ -96,11 +119,11 @@ func (c *call) copyPart() error {
 	}
 	content := c.cfg.Objects.Read(c.ctx(), from, part.offset, part.length)
 	defer func() { _ = content.Close() }()
-	o, err := c.cfg.Objects.PutPart(c.ctx(), c.at, u, number, content, nil)
+	o, err := c.putPart(u, number, content, func(*eventspb.Object) error { return nil })
 	if err != nil {
 		return err
 	}
-	c.reply(http.StatusOK, partCopyBody{LastModified: formatTime(o.Modified), ETag: `"` + o.GetEtag() + `"`})
+	c.reply(http.StatusOK, partCopyBody{Checksum: checksumOf(o), LastModified: formatTime(o.Modified), ETag: `"` + o.GetEtag() + `"`})
 	return nil
 }
 
@@ -117,21 +140,23 @@ func (c *call) abortUpload() error {
 
 type completeBody struct {
 	Parts []struct {
-		PartNumber int    `xml:"PartNumber"`
-		ETag       string `xml:"ETag"`
+		PartNumber int             `xml:"PartNumber"`
+		ETag       string          `xml:"ETag"`
+		Checksum   checksumElement `xml:",any"`
 	} `xml:"Part"`
 }
 
 type completedBody struct {
-	XMLName  xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CompleteMultipartUploadResult"`
-	Location string   `xml:"Location"`
-	Bucket   string   `xml:"Bucket"`
-	Key      string   `xml:"Key"`
-	ETag     string   `xml:"ETag"`
+	XMLName      xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CompleteMultipartUploadResult"`
+	Location     string   `xml:"Location"`
+	Bucket       string   `xml:"Bucket"`
+	Key          string   `xml:"Key"`
+	ETag         string   `xml:"ETag"`
+	Checksum     *checksumElement
+	ChecksumType string `xml:",omitempty"`
 }
 
-// completeUpload assembles the object. It ignores checksum headers, which describe the
-// whole object; each part was verified on upload.
+// completeUpload assembles the object. Its checksum headers describe the object, not the body.
 func (c *call) completeUpload() error {
 	raw, err := budget.ReadAll(c.ctx(), io.LimitReader(c.body, maxDocument+1))
 	if err != nil {
@@ -141,10 +166,6 @@ func (c *call) completeUpload() error {
 	if len(raw) > maxDocument || xml.Unmarshal(raw, &in) != nil || len(in.Parts) == 0 || len(in.Parts) > bucket.MaxParts {
 		return errXML
 	}
-	u, err := c.upload()
-	if err != nil {
-		return err
-	}
 	condition, err := c.condition()
 	if err != nil {
 		return err
@@ -153,11 +174,49 @@ func (c *call) completeUpload() error {
 	for i, part := range in.Parts {
 		parts[i] = bucket.Part{Number: part.PartNumber, ETag: strings.Trim(part.ETag, `"`)}
 	}
-	o, err := c.cfg.Objects.Complete(c.ctx(), c.at, u, parts, condition)
+	var o *bucket.Object
+	u, err := c.upload()
+	if err == nil {
+		check := func(o *eventspb.Object, parts []*bucket.Object) error { return c.checkUpload(u, in, o, parts) }
+		o, err = c.cfg.Objects.Complete(c.ctx(), c.at, u, bucket.Completion{Parts: parts, If: condition, Check: check})
+	}
+	if err != nil {
+		// A client that lost the response repeats its request, maybe while the first still runs.
+		var lookup error
+		if o, lookup = c.cfg.Objects.Get(c.ctx(), c.at, c.key); lookup != nil && !errors.Is(lookup, bucket.ErrNotFound) {
+			return lookup
+		}
+		if o == nil || o.GetUploadId() != c.param("uploadId") || o.GetEtag() != bucket.MultipartETag(parts) {
+			return err
+		}
+	}
+	c.reply(http.StatusOK, completedBody{
+		Location: c.location(c.r.URL.Path), Bucket: c.at.Name, Key: c.key, ETag: `"` + o.GetEtag() + `"`,
+		Checksum: checksumOf(o), ChecksumType: checksumType(o),
+	})
+	return nil
+}
+
+// checkUpload compares an assembled object with what the client expects, and records its checksum.
+func (c *call) checkUpload(u *bucket.Upload, in completeBody, o *eventspb.Object, parts []*bucket.Object) error {
+	for i, part := range parts {
+		if want := in.Parts[i].Checksum; strings.HasPrefix(want.XMLName.Local, "Checksum") && want.Value != "" && want.Value != part.GetChecksum() {
+			return refuse(http.StatusBadRequest, "InvalidPart", fmt.Sprintf("Part %d has a different checksum.", part.Number()))
+		}
+	}
+	if size := c.r.Header.Get("X-Amz-Mp-Object-Size"); size != "" && size != strconv.FormatInt(o.GetBytes(), 10) {
+		return refuse(http.StatusBadRequest, "InvalidRequest", fmt.Sprintf("The parts have %d bytes, not %s.", o.GetBytes(), size))
+	}
+	given, err := c.checksums(c.body)
 	if err != nil {
 		return err
 	}
-	c.reply(http.StatusOK, completedBody{Location: "/" + c.at.Name + "/" + c.key, Bucket: c.at.Name, Key: c.key, ETag: `"` + o.GetEtag() + `"`})
+	algorithm := cmp.Or(given.name, u.GetChecksumAlgorithm())
+	full := u.GetFullChecksum() || algorithm == "crc64nvme" || c.r.Header.Get("X-Amz-Checksum-Type") == "FULL_OBJECT"
+	o.ChecksumAlgorithm, o.Checksum = algorithm, combineChecksums(algorithm, full && polynomial(algorithm) != 0, parts)
+	if bare, _, _ := strings.Cut(o.GetChecksum(), "-"); given.want != "" && given.want != o.GetChecksum() && given.want != bare {
+		return errDigest
+	}
 	return nil
 }
 
@@ -179,6 +238,7 @@ type partEntry struct {
 	LastModified string `xml:"LastModified"`
 	ETag         string `xml:"ETag"`
 	Size         int64  `xml:"Size"`
+	Checksum     *checksumElement
 }
 
 func (c *call) listParts() error {
@@ -205,7 +265,7 @@ func (c *call) listParts() error {
 		Bucket: c.at.Name, Key: c.key, UploadID: u.ID, PartNumberMarker: after, MaxParts: limit, IsTruncated: more, StorageClass: "STANDARD",
 	}
 	for _, part := range parts {
-		out.Parts = append(out.Parts, partEntry{part.Number(), formatTime(part.Modified), `"` + part.GetEtag() + `"`, part.GetBytes()})
+		out.Parts = append(out.Parts, partEntry{part.Number(), formatTime(part.Modified), `"` + part.GetEtag() + `"`, part.GetBytes(), checksumOf(part)})
 		out.NextMarker = part.Number()
 	}
 	c.reply(http.StatusOK, out)

@@ -1,6 +1,8 @@
 package s3
 
 import (
+	"cmp"
+	"encoding/xml"
 	"net"
 	"net/http"
 	"net/url"
@@ -8,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -34,41 +37,35 @@ const Prefix = "/s3/"
 
 func appName(app string) state.AppName { return state.AppName(app) }
 
-// locate determines the request's app, bucket and key.
-func (c *call) locate() error {
-	query, err := url.ParseQuery(c.r.URL.RawQuery)
-	if err != nil {
-		return invalidArgument("the query string is malformed")
-	}
-	c.query = query
-	c.at.App = string(c.principal.App)
-	if c.at.App == "" {
-		c.at.App = string(state.DefaultApp)
-	}
+// locate determines the request's app, bucket and key. app is the caller's own, if any.
+func (c *call) locate(app state.AppName) {
+	c.at.App = string(cmp.Or(app, state.DefaultApp))
 	path := strings.TrimPrefix(c.r.URL.Path, "/")
+	if name := HostBucket(c.r.Host, c.cfg.PublicHost); name != "" && !auth.CarriesToken(c.r.Header.Get("Authorization")) {
+		c.at.Name, c.key = name, path
+		return
+	}
 	if rest, ok := strings.CutPrefix(c.r.URL.Path, Prefix); ok { // "s3" is too short for a bucket name
 		c.at.App, path, _ = strings.Cut(rest, "/")
-	} else if name := hostBucket(c.r.Host); name != "" {
-		c.at.Name, c.key = name, path
-		return nil
 	}
 	c.at.Name, c.key, _ = strings.Cut(path, "/")
-	return nil
 }
 
-// hostBucket extracts the bucket from a host of the form BUCKET.s3.DOMAIN or
-// BUCKET.localhost.
-func hostBucket(host string) string {
+// HostBucket extracts the bucket from a host of the form BUCKET.PUBLIC, BUCKET.s3.DOMAIN or
+// BUCKET.localhost. It returns "" for other hosts.
+func HostBucket(host, public string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
-	if name, ok := strings.CutSuffix(host, ".localhost"); ok && name != "s3" {
-		return strings.TrimSuffix(name, ".s3")
+	if host == public {
+		return ""
 	}
-	if i := strings.LastIndex(host, ".s3."); i > 0 {
-		return host[:i]
+	for _, parent := range []string{public, "localhost"} {
+		if name, ok := strings.CutSuffix(host, "."+parent); ok && parent != "" && name != "s3" {
+			return strings.TrimSuffix(name, ".s3")
+		}
 	}
-	return ""
+	return host[:max(strings.LastIndex(host, ".s3."), 0)]
 }
 
 // has reports whether the query has a parameter, with or without a value.
@@ -76,121 +73,175 @@ func (c *call) has(name string) bool { return c.query[name] != nil }
 
 func (c *call) param(name string) string { return url.Values(c.query).Get(name) }
 
-// operation routes a request by its method, its subresources and whether it names an
-// object.
+// operations maps routes to the supported operations. A route is a method, a target and
+// the subresource, if any.
+var operations = map[string]operation{
+	"GET service": {"ListBuckets", auth.Read, (*call).listBuckets},
+
+	"PUT bucket":           {"CreateBucket", auth.Deploy, (*call).createBucket},
+	"DELETE bucket":        {"DeleteBucket", auth.Deploy, (*call).deleteBucket},
+	"HEAD bucket":          {"HeadBucket", auth.Read, (*call).headBucket},
+	"GET bucket":           {"ListObjects", auth.Read, (*call).listObjects},
+	"GET bucket?list-type": {"ListObjectsV2", auth.Read, (*call).listObjects},
+	"GET bucket?versions":  {"ListObjectVersions", auth.Read, (*call).listVersions},
+	"GET bucket?uploads":   {"ListMultipartUploads", auth.Read, (*call).listUploads},
+	"POST bucket?delete":   {"DeleteObjects", auth.Invoke, (*call).deleteObjects},
+	"GET bucket?cors":      {"GetBucketCors", auth.Read, (*call).getCORS},
+	"PUT bucket?cors":      {"PutBucketCors", auth.Deploy, (*call).putCORS},
+	"DELETE bucket?cors":   {"DeleteBucketCors", auth.Deploy, (*call).deleteCORS},
+
+	"GET object":             {"GetObject", auth.Read, (*call).getObject},
+	"HEAD object":            {"HeadObject", auth.Read, (*call).getObject},
+	"PUT object":             {"PutObject", auth.Invoke, (*call).putObject},
+	"POST form":              {"PostObject", auth.Invoke, (*call).postObject},
+	"PUT copy":               {"CopyObject", auth.Invoke, (*call).copyObject},
+	"DELETE object":          {"DeleteObject", auth.Invoke, (*call).deleteObject},
+	"GET object?tagging":     {"GetObjectTagging", auth.Read, (*call).getTags},
+	"PUT object?tagging":     {"PutObjectTagging", auth.Invoke, (*call).putTags},
+	"DELETE object?tagging":  {"DeleteObjectTagging", auth.Invoke, (*call).deleteTags},
+	"POST object?uploads":    {"CreateMultipartUpload", auth.Invoke, (*call).createUpload},
+	"PUT object?uploadId":    {"UploadPart", auth.Invoke, (*call).uploadPart},
+	"PUT copy?uploadId":      {"UploadPartCopy", auth.Invoke, (*call).copyPart},
+	"GET object?uploadId":    {"ListParts", auth.Read, (*call).listParts},
+	"POST object?uploadId":   {"CompleteMultipartUpload", auth.Invoke, (*call).completeUpload},
+	"DELETE object?uploadId": {"AbortMultipartUpload", auth.Invoke, (*call).abortUpload},
+
+	// Clients ask about these features on their own, and get S3's answer for "not in use".
+	"GET bucket?acl":               constant("GetBucketAcl", "AccessControlPolicy", ownerOnly),
+	"GET object?acl":               constant("GetObjectAcl", "AccessControlPolicy", ownerOnly),
+	"GET bucket?accelerate":        constant("GetBucketAccelerateConfiguration", "AccelerateConfiguration", ""),
+	"GET bucket?location":          constant("GetBucketLocation", "LocationConstraint", ""),
+	"GET bucket?logging":           constant("GetBucketLogging", "BucketLoggingStatus", ""),
+	"GET bucket?ownershipControls": constant("GetBucketOwnershipControls", "OwnershipControls", "<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>"),
+	"GET bucket?requestPayment":    constant("GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
+	"GET bucket?versioning":        constant("GetBucketVersioning", "VersioningConfiguration", ""),
+	"GET bucket?encryption":        absent("GetBucketEncryption", "ServerSideEncryptionConfigurationNotFoundError"),
+	"GET bucket?lifecycle":         absent("GetBucketLifecycleConfiguration", "NoSuchLifecycleConfiguration"),
+	"GET bucket?object-lock":       absent("GetObjectLockConfiguration", "ObjectLockConfigurationNotFoundError"),
+	"GET bucket?policy":            absent("GetBucketPolicy", "NoSuchBucketPolicy"),
+	"GET bucket?publicAccessBlock": absent("GetPublicAccessBlock", "NoSuchPublicAccessBlockConfiguration"),
+	"GET bucket?replication":       absent("GetBucketReplication", "ReplicationConfigurationNotFoundError"),
+	"GET bucket?tagging":           absent("GetBucketTagging", "NoSuchTagSet"),
+	"GET bucket?website":           absent("GetBucketWebsite", "NoSuchWebsiteConfiguration"),
+	"GET object?legal-hold":        absent("GetObjectLegalHold", "NoSuchObjectLockConfiguration"),
+	"GET object?retention":         absent("GetObjectRetention", "NoSuchObjectLockConfiguration"),
+}
+
+// subresources maps the parameters that select an operation to the name of the unsupported
+// ones. $V stands for the verb, and $T for Bucket or Object.
+var subresources = map[string]string{
+	"cors": "", "delete": "", "list-type": "", "location": "", "uploadId": "", "uploads": "", "versions": "",
+
+	"abac": "$V$TAbac", "accelerate": "$V$TAccelerateConfiguration", "acl": "$V$TAcl", "analytics": "$V$TAnalyticsConfiguration",
+	"attributes": "$V$TAttributes", "encryption": "$V$TEncryption", "intelligent-tiering": "$V$TIntelligentTieringConfiguration",
+	"inventory": "$V$TInventoryConfiguration", "legal-hold": "$V$TLegalHold", "lifecycle": "$V$TLifecycleConfiguration",
+	"logging": "$V$TLogging", "metadataConfiguration": "$V$TMetadataConfiguration", "metadataTable": "$V$TMetadataTableConfiguration",
+	"metadataInventoryTable": "Update$TMetadataInventoryTableConfiguration", "metadataJournalTable": "Update$TMetadataJournalTableConfiguration",
+	"metrics": "$V$TMetricsConfiguration", "notification": "$V$TNotificationConfiguration", "object-lock": "$VObjectLockConfiguration",
+	"ownershipControls": "$V$TOwnershipControls", "policy": "$V$TPolicy", "policyStatus": "$V$TPolicyStatus",
+	"publicAccessBlock": "$VPublicAccessBlock", "renameObject": "RenameObject", "replication": "$V$TReplication",
+	"requestPayment": "$V$TRequestPayment", "restore": "RestoreObject", "retention": "$V$TRetention", "select": "SelectObjectContent",
+	"session": "CreateSession", "tagging": "$V$TTagging", "torrent": "$V$TTorrent", "versioning": "$V$TVersioning", "website": "$V$TWebsite",
+}
+
+// operation routes a request.
 func (c *call) operation() (operation, error) {
+	if id := c.param("versionId"); id != "" && id != "null" {
+		return operation{}, notImplemented("object versions")
+	}
+	subresource := c.subresource()
+	op, ok := operations[strings.TrimSuffix(c.r.Method+" "+c.target()+"?"+subresource, "?")]
+	switch {
+	case ok:
+		return op, nil
+	case c.at.Name == "WriteGetObjectResponse":
+		return op, notImplemented(c.at.Name)
+	case subresource == "":
+		return op, errMethod
+	}
+	return op, notImplemented(c.nameOf(subresource))
+}
+
+func (c *call) target() string {
+	switch {
+	case c.form != nil:
+		return "form"
+	case c.at.Name == "":
+		return "service"
+	case c.key == "":
+		return "bucket"
+	case c.r.Method == http.MethodPut && c.r.Header.Get("X-Amz-Copy-Source") != "":
+		return "copy"
+	}
+	return "object"
+}
+
+// subresource returns the parameters that select the operation. It includes unknown ones that
+// could, so that a future operation is not mistaken for one that writes or deletes.
+func (c *call) subresource() string {
+	const mayBeEmpty = " prefix delimiter marker start-after continuation-token encoding-type key-marker upload-id-marker version-id-marker versionId "
+	writes := c.r.Method == http.MethodPut || c.r.Method == http.MethodDelete
+	var found []string
 	for name := range c.query {
-		if slices.Contains(unsupportedParameters(), name) {
-			return operation{}, notImplemented("?" + name)
+		_, known := subresources[name]
+		switch {
+		case strings.HasPrefix(strings.ToLower(name), "x-"), strings.HasPrefix(name, "response-"):
+		case name == "AWSAccessKeyId", name == "Expires", name == "Signature":
+		case known, c.param(name) == "" && !strings.Contains(mayBeEmpty, " "+name+" "),
+			writes && (c.key == "" && name != "id" || name == "partNumber" && !c.has("uploadId")):
+			found = append(found, name)
 		}
 	}
-	if err := c.refuseSubresource(); err != nil {
-		return operation{}, err
+	slices.Sort(found)
+	return strings.Join(found, "&")
+}
+
+// nameOf returns S3's name for an unsupported operation.
+func (c *call) nameOf(subresource string) string {
+	name := subresources[subresource]
+	verb, target := map[string]string{"GET": "Get", "PUT": "Put", "POST": "Create", "DELETE": "Delete"}[c.r.Method], "Bucket"
+	if c.key != "" {
+		target = "Object"
 	}
 	switch {
-	case c.at.Name == "":
-		if c.r.Method == http.MethodGet {
-			return operation{"ListBuckets", auth.Read, (*call).listBuckets}, nil
-		}
-	case c.key == "":
-		return c.bucketOperation()
-	default:
-		return c.objectOperation()
+	case name == "":
+		return c.r.Method + " ?" + subresource
+	case verb == "Get" && !c.has("id") && slices.Contains([]string{"analytics", "intelligent-tiering", "inventory", "metrics"}, subresource):
+		verb, name = "List", name+"s"
+	case verb == "Delete" && subresource == "lifecycle":
+		return "DeleteBucketLifecycle"
+	case target == "Object" && subresource == "encryption":
+		verb = "Update"
 	}
-	return operation{}, errMethod
+	return strings.NewReplacer("$V", verb, "$T", target).Replace(name)
 }
 
-// refuseSubresource rejects a PUT or DELETE with an unknown parameter. It addresses a
-// setting, and must not create or delete the bucket or object itself.
-func (c *call) refuseSubresource() error {
-	if c.r.Method != http.MethodPut && c.r.Method != http.MethodDelete {
+// ownerOnly is the ACL of everything.
+const ownerOnly = `<Owner><ID>` + arn.Account + `</ID></Owner><AccessControlList><Grant>` +
+	`<Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser"><ID>` + arn.Account + `</ID></Grantee>` +
+	`<Permission>FULL_CONTROL</Permission></Grant></AccessControlList>`
+
+// constant returns an operation that always responds with the same XML element.
+func constant(name, element, content string) operation {
+	return operation{name, auth.Read, func(c *call) error {
+		if c.key != "" {
+			if _, err := c.cfg.Objects.Get(c.ctx(), c.at, c.key); err != nil {
+				return err
+			}
+		}
+		c.reply(http.StatusOK, struct {
+			XMLName xml.Name
+			Content string `xml:",innerxml"`
+		}{xml.Name{Space: "http://s3.amazonaws.com/doc/2006-03-01/", Local: element}, content})
 		return nil
-	}
-	for name := range c.query {
-		switch {
-		case strings.HasPrefix(strings.ToLower(name), "x-"): // signatures and client annotations
-		case c.key != "" && c.has("uploadId") && (name == "uploadId" || name == "partNumber"):
-		case c.key != "" && c.param(name) != "" && name != "partNumber": // presigned URLs can carry headers
-		default:
-			return notImplemented("?" + name)
-		}
-	}
-	return nil
+	}}
 }
 
-func (c *call) bucketOperation() (operation, error) {
-	switch c.r.Method {
-	case http.MethodPut:
-		return operation{"CreateBucket", auth.Deploy, (*call).createBucket}, nil
-	case http.MethodDelete:
-		return operation{"DeleteBucket", auth.Deploy, (*call).deleteBucket}, nil
-	case http.MethodHead:
-		return operation{"HeadBucket", auth.Read, (*call).headBucket}, nil
-	case http.MethodPost:
-		if c.has("delete") {
-			return operation{"DeleteObjects", auth.Invoke, (*call).deleteObjects}, nil
-		}
-	case http.MethodGet:
-		switch {
-		case c.has("location"):
-			return operation{"GetBucketLocation", auth.Read, (*call).location}, nil
-		case c.has("versioning"):
-			return operation{"GetBucketVersioning", auth.Read, (*call).versioning}, nil
-		case c.has("uploads"):
-			return operation{"ListMultipartUploads", auth.Read, (*call).listUploads}, nil
-		case c.param("list-type") == "2":
-			return operation{"ListObjectsV2", auth.Read, (*call).listObjects}, nil
-		}
-		return operation{"ListObjects", auth.Read, (*call).listObjects}, nil
-	}
-	return operation{}, errMethod
-}
-
-func (c *call) objectOperation() (operation, error) {
-	upload, copied := c.has("uploadId"), c.r.Header.Get("X-Amz-Copy-Source") != ""
-	switch c.r.Method {
-	case http.MethodPut:
-		switch {
-		case upload && copied:
-			return operation{"UploadPartCopy", auth.Invoke, (*call).copyPart}, nil
-		case upload:
-			return operation{"UploadPart", auth.Invoke, (*call).uploadPart}, nil
-		case copied:
-			return operation{"CopyObject", auth.Invoke, (*call).copyObject}, nil
-		}
-		return operation{"PutObject", auth.Invoke, (*call).putObject}, nil
-	case http.MethodGet:
-		if upload {
-			return operation{"ListParts", auth.Read, (*call).listParts}, nil
-		}
-		return operation{"GetObject", auth.Read, (*call).getObject}, nil
-	case http.MethodHead:
-		return operation{"HeadObject", auth.Read, (*call).getObject}, nil
-	case http.MethodDelete:
-		if upload {
-			return operation{"AbortMultipartUpload", auth.Invoke, (*call).abortUpload}, nil
-		}
-		return operation{"DeleteObject", auth.Invoke, (*call).deleteObject}, nil
-	case http.MethodPost:
-		switch {
-		case c.has("uploads"):
-			return operation{"CreateMultipartUpload", auth.Invoke, (*call).createUpload}, nil
-		case upload:
-			return operation{"CompleteMultipartUpload", auth.Invoke, (*call).completeUpload}, nil
-		}
-	}
-	return operation{}, errMethod
-}
-
-// unsupportedParameters lists subresources that cannot be ignored, because they change
-// the meaning of a request.
-func unsupportedParameters() []string {
-	return []string{
-		"accelerate", "acl", "analytics", "attributes", "cors", "encryption", "intelligent-tiering", "inventory", "legal-hold",
-		"lifecycle", "logging", "metrics", "notification", "object-lock", "ownershipControls", "policy", "policyStatus",
-		"publicAccessBlock", "replication", "requestPayment", "restore", "retention", "select", "session", "tagging", "torrent",
-		"versionId", "versions", "website",
-	}
+// absent returns an operation that reports a missing configuration.
+func absent(name, code string) operation {
+	return operation{name, auth.Read, func(*call) error {
+		return refuse(http.StatusNotFound, code, name+" found no configuration. Covey does not support this feature.")
+	}}
 }
 
 // refuseUnsupported rejects headers that request unsupported features.
@@ -204,8 +255,13 @@ func refuseUnsupported(h http.Header) error {
 			}
 		case strings.HasPrefix(name, "X-Amz-Grant-"):
 			return errACL
+		case strings.HasSuffix(name, "-Expected-Bucket-Owner") && values[0] != arn.Account:
+			return refuse(http.StatusForbidden, "AccessDenied", "The bucket belongs to account "+arn.Account+".")
+		case name == "X-Amz-Server-Side-Encryption" && values[0] == "AES256":
+			// Tools send S3's default out of habit. The response does not confirm it.
 		case strings.HasPrefix(name, "X-Amz-Server-Side-Encryption"), strings.HasPrefix(name, "X-Amz-Object-Lock-"),
-			name == "X-Amz-Tagging", name == "X-Amz-Website-Redirect-Location", name == "X-Amz-Write-Offset-Bytes":
+			name == "X-Amz-Bucket-Object-Lock-Enabled" && strings.EqualFold(values[0], "true"),
+			name == "X-Amz-Website-Redirect-Location", name == "X-Amz-Write-Offset-Bytes":
 			return notImplemented(strings.ToLower(name))
 		}
 	}

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"encoding/xml"
+	"maps"
 	"net/http"
 	"net/url"
 	"strings"
@@ -59,6 +60,9 @@ func (c *call) putObject() error {
 	}
 	w := bucket.WriteOptions{If: condition, Check: body.verify}
 	w.Headers, w.Metadata = objectMetadata(c.r.Header)
+	if w.Tags, err = c.headerTags(); err != nil {
+		return err
+	}
 	o, err := c.cfg.Objects.Put(c.ctx(), c.at, c.key, body, w)
 	if err != nil {
 		return err
@@ -72,7 +76,7 @@ func (c *call) setChecksumHeaders(o *bucket.Object) {
 	c.w.Header().Set("ETag", `"`+o.GetEtag()+`"`)
 	if o.GetChecksum() != "" {
 		c.w.Header().Set(checksumPrefix+o.GetChecksumAlgorithm(), o.GetChecksum())
-		c.w.Header().Set("X-Amz-Checksum-Type", "FULL_OBJECT")
+		c.w.Header().Set("X-Amz-Checksum-Type", checksumType(o))
 	}
 }
 
@@ -116,9 +120,18 @@ func (c *call) copyObject() error {
 	if err != nil {
 		return err
 	}
-	w := bucket.WriteOptions{Headers: o.GetHeaders(), Metadata: o.GetMetadata(), If: condition}
+	w := bucket.WriteOptions{Headers: o.GetHeaders(), Metadata: o.GetMetadata(), Tags: o.GetTags(), If: condition}
+	if c.r.Header.Get("X-Amz-Tagging-Directive") == "REPLACE" {
+		if w.Tags, err = c.headerTags(); err != nil {
+			return err
+		}
+	}
 	switch directive := c.r.Header.Get("X-Amz-Metadata-Directive"); directive {
 	case "", "COPY":
+		changes := c.r.Header.Get("X-Amz-Storage-Class")+c.r.Header.Get("X-Amz-Server-Side-Encryption") != "" || !maps.Equal(w.Tags, o.GetTags())
+		if o.In(c.at) && o.Key == c.key && !changes {
+			return refuse(http.StatusBadRequest, "InvalidRequest", "This copy request is illegal because it copies an object to itself without changing it.")
+		}
 	case "REPLACE":
 		w.Headers, w.Metadata = objectMetadata(c.r.Header)
 	default:

@@ -36,7 +36,7 @@ func TestHostsNameBuckets(t *testing.T) {
 		"[::1]:7070":                   "",
 		"pictures.s3.eu.example.com:1": "pictures",
 	} {
-		if got := hostBucket(host); got != want {
+		if got := HostBucket(host, ""); got != want {
 			t.Errorf("%s: %q, want %q", host, got, want)
 		}
 	}

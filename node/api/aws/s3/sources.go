@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -69,6 +70,26 @@ func (s Sources) Delete(ctx context.Context, app, name string) error {
 	return s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
 		Kind: string(state.BucketSource), App: app, Name: name,
 	}}})
+}
+
+// CORS implements [Buckets].
+func (s Sources) CORS(app, name string) string {
+	return s.Control.View().Source(bucketKey(app, name)).GetCorsXml()
+}
+
+// SetCORS implements [Buckets].
+func (s Sources) SetCORS(ctx context.Context, app, name, document string) error {
+	view, err := s.Control.Consistent(ctx)
+	if err != nil {
+		return fmt.Errorf("look for bucket: %w: %w", ErrUnavailable, err)
+	}
+	source := proto.CloneOf(view.Source(bucketKey(app, name)))
+	if source == nil {
+		return errNoBucket
+	}
+	source.CorsXml = document
+	put := &clusterpb.PutSource{Source: source, ExpectedRevision: source.GetRevision()}
+	return s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: put}})
 }
 
 // propose commits a command.

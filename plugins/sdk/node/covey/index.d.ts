@@ -156,6 +156,12 @@ export interface Store {
 	list(prefix?: string): AsyncIterable<Item>;
 }
 
+/** A bucket. Its objects can have any size, and `put` streams a Readable or any async iterable. */
+export interface Bucket extends Store {
+	/** Streams an object, or rejects with "NotFound". The stream fails with "Conflict" if the object is replaced. */
+	open(key: string, options?: { offset?: number; length?: number }): Promise<import('node:stream').Readable>;
+}
+
 /** A queue. Each message is processed by one function. */
 export function queue(name: string): Source;
 /** A topic: each event goes to every trigger on it. */
@@ -166,8 +172,8 @@ export function bus(name: string): Source;
 export function stream(name: string): Source;
 /** A key-value table. Values can be up to 64 KiB. */
 export function table(name: string): Store;
-/** An object bucket. One call transfers up to 6 MiB; read larger objects in ranges. */
-export function bucket(name: string): Store;
+/** An object bucket. */
+export function bucket(name: string): Bucket;
 
 /**
  * Invokes another function asynchronously and resolves to the call's id once it is persisted.

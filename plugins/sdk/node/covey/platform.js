@@ -2,9 +2,12 @@
 'use strict';
 
 const shared = require('./shared.js');
+const { CoveyError } = require('./errors.js');
 const { encode } = require('./invoke.js');
 
 const emptyBody = { body: Buffer.alloc(0), contentType: '' };
+// How much of a large object one host call transfers.
+const partSize = 5 << 20;
 
 // ask makes a host call for the current call. options holds [name, value] pairs;
 // undefined values are omitted.
@@ -114,8 +117,101 @@ class Store {
 	}
 }
 
+class Bucket extends Store {
+	#target;
+
+	constructor(name) {
+		super('bucket', name);
+		this.#target = `bucket/${name}/`;
+	}
+
+	// read resolves to an Item with the first part, and an iterator over all parts.
+	async #read(key, { offset = 0, length = Infinity } = {}) {
+		const context = shared.storage.getStore(); // A stream may be read from any callback.
+		const fetch = (at) => shared.storage.run(context, () => super.get(key, { offset: at, length: Math.min(offset + length - at, partSize) }));
+		const item = await fetch(offset);
+		async function* chunks() {
+			yield item.value;
+			for (let at = offset + item.value.length; at < Math.min(offset + length, item.size); at += partSize) {
+				const part = await fetch(at);
+				if (part?.revision !== item.revision) {
+					throw new CoveyError('Conflict', `${key} changed while it was being read`, { platform: true });
+				}
+				yield part.value;
+			}
+		}
+		return [item, chunks()];
+	}
+
+	async get(key, range) {
+		const [item, chunks] = await this.#read(key, range);
+		if (item?.size > partSize) {
+			const all = [];
+			for await (const chunk of chunks) {
+				all.push(chunk);
+			}
+			item.value = Buffer.concat(all);
+		}
+		return item;
+	}
+
+	async open(key, range) {
+		const [item, chunks] = await this.#read(key, range);
+		if (!item) {
+			throw new CoveyError('NotFound', `there is no object ${this.#target}${key}`, { platform: true });
+		}
+		return require('node:stream').Readable.from(chunks, { objectMode: false });
+	}
+
+	async put(key, value, { revision, contentType, attributes = {} } = {}) {
+		if (!value?.[Symbol.asyncIterator]) {
+			const encoded = encode(value);
+			contentType ??= encoded.contentType;
+			if (encoded.body.length < partSize) {
+				return super.put(key, encoded.body, { revision, contentType, attributes });
+			}
+			value = [encoded.body];
+		}
+		let metadata = {};
+		let number = 0;
+		const send = (op, body) => ask(op, this.#target + key, { body, contentType: contentType ?? '' }, [
+			...Object.entries(attributes), ['covey-revision', revision], ['covey-upload', metadata['covey-upload']], ['covey-part', ++number],
+		]);
+		try {
+			for await (const part of parts(value)) {
+				({ metadata } = await send(part.length === partSize ? 'upload' : 'put', part));
+			}
+		} catch (err) {
+			if (metadata['covey-upload']) {
+				await send('abort', emptyBody.body).catch(() => {}); // Otherwise the parts expire.
+			}
+			throw err;
+		}
+		return Number(metadata['covey-revision'] ?? 0);
+	}
+}
+
+// parts regroups chunks into full parts, followed by a shorter one that may be empty. They
+// share one buffer.
+async function* parts(chunks) {
+	const part = Buffer.allocUnsafe(partSize);
+	let filled = 0;
+	for await (const chunk of chunks) {
+		for (let rest = encode(chunk).body; rest.length > 0;) {
+			const n = Math.min(rest.length, partSize - filled);
+			part.set(rest.subarray(0, n), filled);
+			rest = rest.subarray(n);
+			filled = (filled + n) % partSize;
+			if (filled === 0) {
+				yield part;
+			}
+		}
+	}
+	yield part.subarray(0, filled);
+}
+
 module.exports = {
-	bucket: (name) => new Store('bucket', name),
+	bucket: (name) => new Bucket(name),
 	bus: (name) => new Source('bus', name),
 	queue: (name) => new Source('queue', name),
 	stream: (name) => new Source('stream', name),

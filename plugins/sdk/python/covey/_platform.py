@@ -1,51 +1,52 @@
 """Queues, topics, buses, streams, tables and buckets of the function's app."""
 
 import functools
+import io
 import json
 from base64 import b64decode
 
 from . import _host
 from ._context import current
-from ._errors import NotFound
+from ._errors import Conflict, NotFound
 from ._host import Reply, encode
+
+_PART_SIZE = 5 << 20  # How much of a large object one host call transfers.
 
 
 def _sync_and_async(steps):
     """Build blocking and async versions of an operation.
 
-    steps is a generator function. It yields one request as (op, target, body, content type,
+    steps is a generator function. It yields each request as (op, target, body, content type,
     options) and is resumed with the Reply or the error.
     """
 
     @functools.wraps(steps)
     def wait(*args, **kwargs):
         running = steps(*args, **kwargs)
-        op, target, body, content_type, options = next(running)
-        try:
+        resume, result = running.send, None
+        while True:
             try:
-                reply = _host._node.call(op, target, body, content_type, current(), options)
+                op, target, body, content_type, options = resume(result)
+            except StopIteration as end:
+                return end.value
+            try:
+                resume, result = running.send, _host._node.call(op, target, body, content_type, current(), options)
             except Exception as err:
-                running.throw(err)
-            else:
-                running.send(reply)
-        except StopIteration as end:
-            return end.value
-        raise RuntimeError(f"{op} yielded more than one request")
+                resume, result = running.throw, err
 
     @functools.wraps(steps)
     async def awaited(*args, **kwargs):
         running = steps(*args, **kwargs)
-        op, target, body, content_type, options = next(running)
-        try:
+        resume, result = running.send, None
+        while True:
             try:
-                reply = await _host._node.acall(op, target, body, content_type, current(), options)
+                op, target, body, content_type, options = resume(result)
+            except StopIteration as end:
+                return end.value
+            try:
+                resume, result = running.send, await _host._node.acall(op, target, body, content_type, current(), options)
             except Exception as err:
-                running.throw(err)
-            else:
-                running.send(reply)
-        except StopIteration as end:
-            return end.value
-        raise RuntimeError(f"{op} yielded more than one request")
+                resume, result = running.throw, err
 
     wait.__name__ = steps.__name__[1:]
     awaited.__name__ = "a" + wait.__name__
@@ -195,6 +196,115 @@ class Store:
                 yield item
 
 
+class Bucket(Store):
+    """A bucket. Its objects can have any size."""
+
+    def _part(self, first, offset, end):
+        """Return more of the object that first belongs to."""
+        part = yield from Store._get(self, first.key, offset=offset, length=min(end - offset, _PART_SIZE))
+        if part is None or part.revision != first.revision:
+            raise Conflict(f"{first.key} changed while it was being read")
+        return part
+
+    _fetch, _ = _sync_and_async(_part)
+
+    def _get(self, key, *, offset=None, length=None):
+        """Return an Item, or None if it does not exist. offset and length select a byte range."""
+        start, length = offset or 0, float("inf") if length is None else length
+        first = yield from Store._get(self, key, offset=offset, length=min(length, _PART_SIZE))
+        if first is None or start + len(first) >= (end := min(start + length, first.size)):
+            return first
+        parts = [first]
+        for at in range(start + len(first), end, _PART_SIZE):
+            parts.append((yield from self._part(first, at, end)))
+        parts = b"".join(parts)  # This frees them before Item makes its copy.
+        whole = Item(parts)
+        vars(whole).update(vars(first))
+        return whole
+
+    get, aget = _sync_and_async(_get)
+
+    def open(self, key):
+        """Return a seekable binary file that streams an object, or raise NotFound.
+
+        Reading blocks, and raises Conflict if the object has been replaced.
+        """
+        first = self.get(key, length=_PART_SIZE)
+        if first is None:
+            raise NotFound(f"there is no object {self._target}{key}")
+        return io.BufferedReader(_ObjectFile(self, first))
+
+    def _put(self, key, value, *, revision=None, content_type=None, attributes=None):
+        """Write an object and return its revision. A file or an iterator of bytes is streamed.
+
+        Other values, and the options, are as in Store.put. Readers never see a partial object.
+        """
+        if hasattr(value, "read"):
+            chunks = iter(lambda: value.read(1 << 20) or None, None)
+        elif hasattr(value, "__next__"):
+            chunks = value
+        else:
+            body, encoded = encode(value)
+            chunks, content_type = [body], content_type or encoded
+        upload = None
+        try:
+            for number, part in enumerate(_parts(chunks), 1):
+                op = "upload" if len(part) == _PART_SIZE else "put"
+                options = _options(attributes, revision=revision, upload=upload, part=upload and number)
+                reply = yield op, self._target + key, part, content_type or "", options
+                upload = reply.attributes.get("covey-upload")
+        except Exception:
+            if upload:
+                try:
+                    yield "abort", self._target + key, b"", "", _options(None, upload=upload)
+                except Exception:
+                    pass  # The parts expire.
+            raise
+        return int(reply.attributes.get("covey-revision", 0))
+
+    put, aput = _sync_and_async(_put)
+
+
+def _parts(chunks):
+    """Regroup chunks into full parts, followed by a shorter one that may be empty."""
+    part = bytearray()
+    for chunk in chunks:
+        rest = memoryview(chunk.encode() if isinstance(chunk, str) else chunk).cast("B")
+        while len(rest) >= (room := _PART_SIZE - len(part)):
+            part += rest[:room]
+            yield part
+            part, rest = bytearray(), rest[room:]
+        part += rest
+    yield bytes(part)
+
+
+class _ObjectFile(io.RawIOBase):
+    """Reads an object, with one part in memory."""
+
+    def __init__(self, bucket, first):
+        self._bucket, self._part, self._start, self._position = bucket, first, 0, 0
+
+    def readable(self):
+        return True
+
+    def seekable(self):
+        return True
+
+    def seek(self, offset, whence=io.SEEK_SET):
+        self._position = max(0, offset + (0, self._position, self._part.size)[whence])
+        return self._position
+
+    def readinto(self, buffer):
+        if self._position >= self._part.size:
+            return 0
+        if not 0 <= self._position - self._start < len(self._part):
+            self._part, self._start = self._bucket._fetch(self._part, self._position, self._part.size), self._position
+        data = memoryview(self._part)[self._position - self._start :][: len(buffer)]
+        buffer[: len(data)] = data
+        self._position += len(data)
+        return len(data)
+
+
 def queue(name):
     """Return a queue. Each message is processed by one function."""
     return Source("queue", name)
@@ -221,5 +331,5 @@ def table(name):
 
 
 def bucket(name):
-    """Return an object bucket. One call transfers up to 6 MiB; read larger objects in ranges."""
-    return Store("bucket", name)
+    """Return an object bucket."""
+    return Bucket("bucket", name)

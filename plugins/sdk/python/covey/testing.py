@@ -66,6 +66,7 @@ class Platform:
         self.items = {key: encode(value)[0] for key, value in (items or {}).items()}
         self._revisions = dict.fromkeys(self.items, 1)
         self._last = 1
+        self._parts = {}
 
     def __call__(self, op, target, payload):
         """Handle one host call."""
@@ -74,11 +75,16 @@ class Platform:
             return Reply(b"", "", {"covey-id": str(len(self.sent))})
         if op == "list":
             return self._list(target)
+        parts = self._parts.pop(payload.attributes.get("covey-upload"), b"")
+        if op == "upload":
+            self._parts[target] = parts + payload
+        if op in ("upload", "abort"):
+            return Reply(b"", "", {"covey-upload": target})
         revision = self._revisions.get(target, 0)
         if int(payload.attributes.get("covey-revision", revision)) != revision:
             raise Conflict()
         if op == "put":
-            self.items[target] = bytes(payload)
+            self.items[target] = parts + bytes(payload)
             self._last += 1
             self._revisions[target] = self._last
         elif op == "delete":

@@ -58,7 +58,6 @@ refused("PreconditionFailed", s3.get_object, Bucket="boto", Key=name, IfMatch='"
 refused("NoSuchKey", s3.get_object, Bucket="boto", Key="absent")
 refused("404", s3.head_object, Bucket="boto", Key="absent")
 refused("BadDigest", s3.put_object, Bucket="boto", Key="x", Body=b"hello", ContentMD5="1B2M2Y8AsgTpgAmY7PhCfg==")
-refused("NotImplemented", s3.put_object_tagging, Bucket="boto", Key=name, Tagging={"TagSet": []})
 refused("AccessControlListNotSupported", s3.put_object, Bucket="boto", Key="x", Body=b"", ACL="public-read")
 if "IfNoneMatch" in s3.meta.service_model.operation_model("PutObject").input_shape.members:
     refused("PreconditionFailed", s3.put_object, Bucket="boto", Key=name, Body=b"x", IfNoneMatch="*")

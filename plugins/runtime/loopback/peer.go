@@ -1,4 +1,5 @@
-package aws
+// Package loopback protects the servers that a runtime offers to its own program.
+package loopback
 
 import (
 	"bufio"

@@ -1,0 +1,101 @@
+package intercept
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha1" //nolint:gosec // the checksum of Java's key store format
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/binary"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+// Authority issues the certificates of intercepted connections. Only this node's instances
+// trust it, and its key never leaves the daemon's memory.
+type Authority struct {
+	key, leafKey *ecdsa.PrivateKey
+	root         *x509.Certificate
+}
+
+// NewAuthority generates an Authority.
+func NewAuthority() (*Authority, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	leafKey, leafErr := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err := errors.Join(err, leafErr); err != nil {
+		return nil, fmt.Errorf("generate keys: %w", err)
+	}
+	root := certificate("Covey node CA")
+	root.IsCA, root.KeyUsage = true, x509.KeyUsageCertSign
+	der, err := x509.CreateCertificate(rand.Reader, root, root, key.Public(), key)
+	if err != nil {
+		return nil, fmt.Errorf("create root certificate: %w", err)
+	}
+	root, err = x509.ParseCertificate(der)
+	return &Authority{key: key, leafKey: leafKey, root: root}, err
+}
+
+// certificate returns a template that is valid whatever the machine's clock says.
+func certificate(name string) *x509.Certificate {
+	return &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature,
+		NotBefore: time.Unix(1, 0), NotAfter: time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC),
+	}
+}
+
+// TLS returns a configuration that presents a certificate for whichever host the client dialed.
+func (a *Authority) TLS() *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		leaf := certificate("Covey")
+		leaf.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
+		leaf.IPAddresses = []net.IP{hello.Conn.LocalAddr().(*net.TCPAddr).IP}
+		if hello.ServerName != "" {
+			leaf.DNSNames = []string{hello.ServerName}
+		}
+		der, err := x509.CreateCertificate(rand.Reader, leaf, a.root, a.leafKey.Public(), a.key)
+		return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: a.leafKey}, err
+	}}
+}
+
+// TrustStores returns copies of a PEM bundle and of Java's trust store that include the
+// authority, by their real paths. It skips files that the machine lacks.
+func (a *Authority) TrustStores(bundle string) map[string][]byte {
+	stores := map[string][]byte{}
+	for path, add := range map[string]func([]byte) []byte{
+		bundle: a.addToPEM, "/etc/ssl/certs/java/cacerts": a.addToJKS, "/etc/pki/java/cacerts": a.addToJKS,
+	} {
+		path, _ = filepath.EvalSymlinks(path)
+		if content, err := os.ReadFile(path); err == nil {
+			stores[path] = add(content)
+		}
+	}
+	return stores
+}
+
+func (a *Authority) addToPEM(bundle []byte) []byte {
+	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.root.Raw}), bundle...)
+}
+
+// addToJKS appends an entry to a Java key store: a header, a count, entries and a checksum.
+func (a *Authority) addToJKS(store []byte) []byte {
+	const header = "\xfe\xed\xfe\xed\x00\x00\x00\x02"
+	if !bytes.HasPrefix(store, []byte(header)) || len(store) < len(header)+4+sha1.Size {
+		return store
+	}
+	order, count := binary.BigEndian, store[len(header):]
+	order.PutUint32(count, order.Uint32(count)+1)
+	store = append(store[:len(store)-sha1.Size], "\x00\x00\x00\x02\x00\x05covey"...) // a trusted certificate, and its alias
+	store = append(order.AppendUint64(store, 0), "\x00\x05X.509"...)                 // its date and type
+	store = append(order.AppendUint32(store, uint32(len(a.root.Raw))), a.root.Raw...)
+	// The default password in UTF-16, and the format's fixed salt.
+	sum := sha1.Sum(append([]byte("\x00c\x00h\x00a\x00n\x00g\x00e\x00i\x00tMighty Aphrodite"), store...)) //nolint:gosec // see above
+	return append(store, sum[:]...)
+}

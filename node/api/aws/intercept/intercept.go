@@ -1,0 +1,153 @@
+// Package intercept leads the AWS clients in a function to its own node.
+//
+// Each instance gets an access key, and the cluster's public URL as its endpoint, so the URLs
+// that it presigns work outside. Its connections to that URL, to the API ports of nodes and to
+// the host names of AWS's services end here instead, where they reach only the AWS APIs. See
+// docs/adr/0031-aws-inside-functions.md.
+package intercept
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/netpolicy"
+	"github.com/covey-dev/covey/node/api/aws/s3"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+)
+
+// Interceptor connects instances to the AWS APIs. All fields are required. It is safe for
+// concurrent use.
+type Interceptor struct {
+	// URL is the endpoint that functions see.
+	URL  *url.URL
+	Keys *auth.FunctionKeys
+	View func() *state.View
+	// Plain and Secure receive the connections without and with TLS.
+	Plain, Secure *Listener
+}
+
+// Attach implements executor.Config.Attach. It leaves a function alone if its settings name
+// credentials or an endpoint, even empty ones.
+func (i *Interceptor) Attach(g executor.Guest) executor.Attachment {
+	for _, name := range []string{"AWS_ENDPOINT_URL", "AWS_ACCESS_KEY_ID", "AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE"} {
+		if _, set := g.Env[name]; set {
+			return executor.Attachment{}
+		}
+	}
+	version := state.VersionKey{App: state.AppName(g.App), Function: state.FunctionName(g.Function), Number: state.VersionNumber(g.Version)}
+	id, secret, release := i.Keys.Issue(func() auth.Caller {
+		depth, trace := g.Call()
+		return auth.Caller{Version: version, Depth: depth + 1, Trace: trace}
+	})
+	region := cmp.Or(g.Env["AWS_REGION"], g.Env["AWS_DEFAULT_REGION"], arn.Region)
+	return executor.Attachment{Local: instance{i, g}, Release: release, Env: map[string]string{
+		"AWS_ENDPOINT_URL": i.URL.String(), "AWS_ACCESS_KEY_ID": id, "AWS_SECRET_ACCESS_KEY": secret,
+		"AWS_REGION": region, "AWS_DEFAULT_REGION": region, "AWS_EC2_METADATA_DISABLED": "true",
+	}}
+}
+
+// WithCause makes the events of a function's requests inherit its depth and trace, so that
+// loops end. The service verifies the signature.
+func (i *Interceptor) WithCause(service http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		id, _ := sigv4.Scope(r)
+		if caller, ok := i.Keys.Running(id); ok && len(r.Header["Authorization"]) > 0 {
+			cause := map[string]string{events.AttrDepth: strconv.Itoa(int(caller.Depth)), events.AttrCaller: string(auth.Function(caller).ID)}
+			if caller.Trace != "" {
+				cause[events.AttrTrace] = caller.Trace
+			}
+			r = r.WithContext(events.WithCause(r.Context(), cause))
+		}
+		service.ServeHTTP(w, r)
+	})
+}
+
+// instance implements network.Local.
+type instance struct {
+	*Interceptor
+	guest executor.Guest
+}
+
+var (
+	// serviceHost includes common services that Covey lacks. Their clients get a clear error,
+	// rather than send data to AWS with a key that it rejects.
+	serviceHost = regexp.MustCompile(`^(([a-z0-9-]+\.)?queue|sts|(sqs|sns|events|kinesis|sts|lambda|dynamodb|ssm|secretsmanager)\.[a-z]+(-[a-z]+)+-\d)\.amazonaws\.com$`)
+	bucketHost  = regexp.MustCompile(`\.s3(\.[a-z0-9-]+)?\.amazonaws\.com$`)
+)
+
+// standsInFor reports whether Covey replaces one of AWS's hosts. Other people's buckets stay
+// reachable, because they hold many public downloads.
+func (in instance) standsInFor(name string) bool {
+	bucket := state.SourceKey{Kind: state.BucketSource, App: state.AppName(in.guest.App), Name: s3.HostBucket(name, "")}
+	return (serviceHost.MatchString(name) || bucketHost.MatchString(name) && in.View().Source(bucket) != nil) && !in.guest.Policy().Lists(name)
+}
+
+// isSubdomain reports whether name addresses a bucket at the public URL.
+func (in instance) isSubdomain(name string) bool {
+	return strings.HasSuffix(name, "."+in.URL.Hostname()) && !in.guest.Policy().Lists(name)
+}
+
+// HasName implements network.Local. A host with an explicit port may have other servers too,
+// so it keeps its address.
+func (in instance) HasName(name string) bool {
+	return in.standsInFor(name) || in.isSubdomain(name) || name == in.URL.Host && !in.guest.Policy().Lists(name)
+}
+
+// Serves implements network.Local.
+func (in instance) Serves(d netpolicy.Destination) bool {
+	if d.Cluster && in.guest.Policy().Check(d) == nil {
+		return false // an admin has granted the whole API
+	}
+	host, port := d.Addr.String(), strconv.Itoa(int(d.Port))
+	if len(d.Names) > 0 {
+		host = d.Names[0]
+	}
+	if port == cmp.Or(in.URL.Port(), defaultPort(in.URL)) {
+		if public := in.URL.Hostname(); host == public || d.Addr.String() == public || in.isSubdomain(host) || public == "localhost" && d.Addr.IsLoopback() {
+			return true
+		}
+	}
+	if !d.Cluster && d.Addr.IsValid() {
+		return false
+	}
+	// A queue's URL names the node that reported it.
+	return in.standsInFor(host) || slices.ContainsFunc(in.View().Members(), func(m *state.Member) bool {
+		apiHost, apiPort, _ := net.SplitHostPort(m.APIAddress)
+		return port == apiPort && (d.Cluster || host == apiHost)
+	})
+}
+
+// Serve implements network.Local.
+func (in instance) Serve(ctx context.Context, c net.Conn, secure bool) {
+	l := in.Plain
+	if secure {
+		l = in.Secure
+	}
+	l.serve(ctx, c, in.guest.App)
+}
+
+func defaultPort(u *url.URL) string { return map[string]string{"http": "80", "https": "443"}[u.Scheme] }
+
+// ParseURL validates a public URL and returns it in the form that clients sign.
+func ParseURL(text string) (*url.URL, error) {
+	text = strings.ToLower(strings.TrimSuffix(text, "/"))
+	u, err := url.Parse(text)
+	if err != nil || defaultPort(u) == "" || u.Hostname() == "" || text != u.Scheme+"://"+u.Host {
+		return nil, fmt.Errorf("%q must be http://HOST[:PORT] or https://HOST[:PORT]", text)
+	}
+	u.Host = strings.TrimSuffix(u.Host, ":"+defaultPort(u))
+	return u, nil
+}

@@ -1,0 +1,35 @@
+package auth
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cluster/state/statetest"
+)
+
+func TestOnlyPresignedURLsOutliveAnInstance(t *testing.T) {
+	t.Parallel()
+	c := statetest.New(t)
+	c.Deploy("shop", "f", &clusterpb.VersionConfig{})
+	c.Deploy("bank", "f", &clusterpb.VersionConfig{})
+	keys := NewFunctionKeys(c.View)
+	keys.SetRoot([]byte("root"))
+	caller := Caller{Version: state.VersionKey{App: "shop", Function: "f", Number: 1}, Depth: 3}
+	id, secret, release := keys.Issue(func() Caller { return caller })
+	if who, got, err := keys.find(id, false); err != nil || got != secret || *who.Function != caller || who.Sees("bank") {
+		t.Errorf("while it runs: %+v, %v", who, err)
+	}
+	release()
+	if _, _, err := keys.find(id, false); !errors.Is(err, ErrUnknownKey) {
+		t.Errorf("a request after its exit: %v", err)
+	}
+	if who, got, err := keys.find(id, true); err != nil || got != secret || who.Function.Version != caller.Version {
+		t.Errorf("a URL after its exit: %+v, %v", who, err)
+	}
+	if _, got, _ := keys.find(strings.Replace(id, "shop", "bank", 1), true); got == secret {
+		t.Error("the secret is valid for another app")
+	}
+}
