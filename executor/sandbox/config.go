@@ -41,7 +41,8 @@ type Config struct {
 	Links [][2]string
 
 	// Overrides replaces the content of visible host files, by path without symlinks. It
-	// applies only to instances that have their own network.
+	// applies only to instances that have their own network. They see each file's directory as
+	// it was when the sandbox was created.
 	Overrides map[string][]byte
 
 	// Gateway connects instances to the network. Without it they have only loopback.

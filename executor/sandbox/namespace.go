@@ -3,6 +3,9 @@
 package sandbox
 
 import (
+	"cmp"
+	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,7 +25,7 @@ type rootLayout struct {
 	nodes     []string    // host device nodes
 	keys      []string    // directories within binds that hold private keys
 	links     [][2]string // symlinks: target, path
-	overrides [][2]string // files that cover one within binds: source, path
+	overrides [][2]string // directories that cover one within binds: source, path
 }
 
 // visibleDirs returns the host directories that instances see, if they exist.
@@ -98,19 +101,45 @@ func hostLayout(runDir string, links [][2]string) rootLayout {
 	return l
 }
 
-// override stores the files of Config.Overrides in dir.
-func (l *rootLayout) override(dir string, files map[string][]byte) error {
-	for path, content := range files {
-		if !l.visible(path) {
+// override stores the files of Config.Overrides under runDir. It covers their whole
+// directories, because the kernel drops a mount on a file when the host replaces that file.
+func (l *rootLayout) override(runDir string, files map[string][]byte) error {
+	for _, path := range slices.Sorted(maps.Keys(files)) {
+		dir := filepath.Dir(path)
+		covered := slices.ContainsFunc(l.overrides, func(o [2]string) bool { return strings.HasPrefix(path, o[1]+"/") })
+		if covered || !l.visible(dir) {
 			continue
 		}
-		source := filepath.Join(dir, "override-"+strconv.Itoa(len(l.overrides)))
-		if err := os.WriteFile(source, content, 0o644); err != nil {
+		source := filepath.Join(runDir, "override-"+strconv.Itoa(len(l.overrides)))
+		if err := cmp.Or(os.RemoveAll(source), copyPublic(source, dir, files)); err != nil {
 			return err
 		}
-		l.overrides = append(l.overrides, [2]string{source, path})
+		l.overrides = append(l.overrides, [2]string{source, dir})
 	}
 	return nil
+}
+
+// copyPublic copies what all users may read in a directory, with new content for some files.
+func copyPublic(to, from string, replaced map[string][]byte) error {
+	return filepath.Walk(from, func(path string, info fs.FileInfo, err error) error {
+		target := to + strings.TrimPrefix(path, from)
+		switch {
+		case info == nil: // deleted meanwhile
+		case info.IsDir() && (err != nil || info.Mode()&0o005 != 0o005):
+			return cmp.Or(os.Mkdir(target, 0o755), filepath.SkipDir)
+		case info.IsDir():
+			return os.Mkdir(target, 0o755)
+		case info.Mode()&fs.ModeSymlink != 0:
+			link, err := os.Readlink(path)
+			return cmp.Or(err, os.Symlink(link, target))
+		case replaced[path] != nil:
+			return os.WriteFile(target, replaced[path], 0o644)
+		case info.Mode().IsRegular() && info.Mode()&0o004 != 0:
+			content, err := os.ReadFile(path)
+			return cmp.Or(err, os.WriteFile(target, content, 0o644))
+		}
+		return nil
+	})
 }
 
 // mkdir adds directories with their parents.
@@ -135,8 +164,8 @@ func (l *rootLayout) build(s *script, root string) {
 	for _, path := range l.binds {
 		s.bind(path, root+path, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 	}
-	for _, file := range l.overrides {
-		s.bind(file[0], root+file[1], unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	for _, dir := range l.overrides {
+		s.bind(dir[0], root+dir[1], unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 	}
 	for _, link := range l.links {
 		s.sys("link "+link[1], unix.SYS_SYMLINKAT, s.str(link[0]), atCWD, s.str(root+link[1]))

@@ -135,14 +135,15 @@ Image.frombytes('RGB', ($2, $2), os.urandom(3 * $2 * $2)).save('$3/photo.jpg', q
 	s.deploy("python", "--memory 128MiB --runtime python")
 	s.deploy("nodejs", "--memory 128MiB --runtime nodejs")
 	s.do("deploy shop/go %s/copier --memory 128MiB --timeout 10m", dir)
+	limit := testenv.Size(size>>20, 64) // in MiB; the short run allows for a late garbage collection
 	medium, large := s.putNoise("medium", 7e6), s.putNoise("large", size)
 	for _, name := range []string{"boto", "python", "nodejs", "go"} {
 		s.call(medium, name, "whole", "medium")
 		growth, sum := s.c.nodes[0].growth(func() { s.call("", name, "copy", "large", "copy") }), crc32.NewIEEE()
 		s.transfer("GET", "/copy", nil, sum)
 		s.transfer("DELETE", "/copy", nil, io.Discard)
-		if t.Logf("%s: the daemon grew by %d MiB", name, growth); growth >= 64 || sum.Sum32() != large {
-			t.Errorf("%s: checksum %x, want %x and less than 64 MiB", name, sum.Sum32(), large)
+		if t.Logf("%s: the daemon grew by %d MiB", name, growth); growth >= limit || sum.Sum32() != large {
+			t.Errorf("%s: checksum %x, want %x and less than %d MiB", name, sum.Sum32(), large, limit)
 		}
 	}
 	var listings strings.Builder
@@ -161,13 +162,13 @@ func TestIntegrationAWSClientsFindCovey(t *testing.T) {
 		return
 	}
 	const sqs = "sqs.us-east-1.amazonaws.com"
-	l, err := tls.Listen("tcp", testnet.Public+":443", world.TLS(sqs, "datasets.s3.amazonaws.com"))
+	l, err := tls.Listen("tcp", testnet.Public+":443", world.TLS(sqs, "datasets.s3.amazonaws.com", "www.files.example.com"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "the real one") }))
-	for _, name := range []string{sqs, "datasets.s3.amazonaws.com", "shop.example.org"} {
+	for _, name := range []string{sqs, "datasets.s3.amazonaws.com", "www.files.example.com", "shop.example.org"} {
 		world.SetDNS(name, "A "+testnet.Public)
 	}
 	c := newClusterWith(t, 2, func(i int) []string {
@@ -196,6 +197,7 @@ func TestIntegrationAWSClientsFindCovey(t *testing.T) {
 	shell(t, `curl -fsS --http2-prior-knowledge "http://$1/readyz"`, c.nodes[0].api)
 	s.call("403", "boto", "fetch", "http://"+c.nodes[0].api+"/v1/status", c.token)
 	s.call("the real one", "boto", "fetch", "https://datasets.s3.amazonaws.com/")
+	s.call("the real one", "boto", "fetch", "https://www.files.example.com/")
 	python, javascript := s.call("AWSAccessKeyId", "boto", "sign"), s.call("X-Amz-Signature", "sdk", "sign")
 	for _, setting := range []string{"--network internet --env AWS_ACCESS_KEY_ID=AKIA", "--network " + sqs} {
 		s.deploy("sdk", "--node-selector n=0 "+setting)

@@ -91,11 +91,16 @@ var (
 // standsInFor reports whether Covey replaces one of AWS's hosts. Other people's buckets stay
 // reachable, because they hold many public downloads.
 func (in instance) standsInFor(name string) bool {
-	bucket := state.SourceKey{Kind: state.BucketSource, App: state.AppName(in.guest.App), Name: s3.HostBucket(name, "")}
-	return (serviceHost.MatchString(name) || bucketHost.MatchString(name) && in.View().Source(bucket) != nil) && !in.guest.Policy().Lists(name)
+	return (serviceHost.MatchString(name) || bucketHost.MatchString(name) && in.namesBucket(name)) && !in.guest.Policy().Lists(name)
 }
 
-// isSubdomain reports whether name addresses a bucket at the public URL.
+// namesBucket reports whether a host name starts with one of the app's buckets.
+func (in instance) namesBucket(name string) bool {
+	bucket := s3.HostBucket(name, in.URL.Hostname())
+	return in.View().Source(state.SourceKey{Kind: state.BucketSource, App: state.AppName(in.guest.App), Name: bucket}) != nil
+}
+
+// isSubdomain reports whether name is below the public URL's host.
 func (in instance) isSubdomain(name string) bool {
 	return strings.HasSuffix(name, "."+in.URL.Hostname()) && !in.guest.Policy().Lists(name)
 }
@@ -103,7 +108,7 @@ func (in instance) isSubdomain(name string) bool {
 // HasName implements network.Local. A host with an explicit port may have other servers too,
 // so it keeps its address.
 func (in instance) HasName(name string) bool {
-	return in.standsInFor(name) || in.isSubdomain(name) || name == in.URL.Host && !in.guest.Policy().Lists(name)
+	return in.standsInFor(name) || in.isSubdomain(name) && in.namesBucket(name) || name == in.URL.Host && !in.guest.Policy().Lists(name)
 }
 
 // Serves implements network.Local.
