@@ -130,7 +130,8 @@ func TestFunctionSeesNothingOfTheNodeOrOfOthers(t *testing.T) {
 		descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 		paths = append(paths, descriptors...)
 	}
-	for _, address := range []string{n.api, n.peer, n.gossip} {
+	// The API port leads to the AWS APIs alone; see TestIntegrationAWSClientsFindCovey.
+	for _, address := range []string{n.peer, n.gossip} {
 		paths = append(paths, "tcp:"+address)
 	}
 	if len(processesWith(secret)) == 0 {
