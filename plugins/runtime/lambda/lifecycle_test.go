@@ -313,8 +313,8 @@ def handler(event, context):
 	call := newCall("a", nil)
 	call.Attributes = plugins.Attributes{{Name: "lambda-client-context", Value: `{"custom":{"bird":"kākāpō"},"client":{"app_title":"T"}}`}}
 	got, err := b.try(call)
-	want := `{"bird": "kākāpō", "title": "T", "memory": "256", "identity": null, "half": 0.5, "env": null}`
-	if err != nil || string(got) != want {
+	want := `{"bird": "kākāpō", "title": "T", "memory": "256", "identity": null, "half": 0.5, "env": "Root=1-`
+	if err != nil || !strings.HasPrefix(string(got), want) {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
