@@ -223,6 +223,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		}
 		return timeout
 	case failed:
+		fnErr.Message += sdkAdvice(fnErr.Message)
 		in.log.failure(s.call.RequestID, fnErr)
 		p.release(s, time.Now(), max(took, 1)) // a function error still counts as a completed call
 		return err

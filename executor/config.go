@@ -140,7 +140,7 @@ func (k Key) String() string {
 }
 
 // Spec describes how to run a version on this node. Queue, Max and Min are this node's
-// shares and may differ between calls, as may Network; the other fields are fixed for a
+// shares and may differ between calls, as may Network and SDK; the other fields are fixed for a
 // version. A Spec must not be modified after it is passed to the executor.
 type Spec struct {
 	Key
@@ -151,6 +151,8 @@ type Spec struct {
 	Handler string
 	// Digest identifies the code for Config.Code.
 	Digest string
+	// SDK identifies the archive of AWS's SDKs that new instances get. It may be empty.
+	SDK string
 
 	// Memory is each instance's limit in bytes. It is reserved from the node's budget.
 	Memory int64

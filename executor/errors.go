@@ -2,6 +2,7 @@ package executor
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -55,6 +56,17 @@ func timeoutError(spec *Spec, limit time.Duration) error {
 		return fmt.Errorf("%w after %v, at the caller's deadline (--timeout is %v)", plugins.ErrTimeout, limit.Round(time.Millisecond), spec.Timeout)
 	}
 	return fmt.Errorf("%w after %v; deploy with a higher --timeout or make the function faster", plugins.ErrTimeout, limit)
+}
+
+// missingSDK matches how Python and Node.js report that one of AWS's SDKs is missing.
+var missingSDK = regexp.MustCompile(`No module named '(boto3|botocore)'|Cannot find (module|package) '(aws-sdk|@aws-sdk/)`)
+
+// sdkAdvice returns a line to append to an error that reports a missing AWS SDK, or "".
+func sdkAdvice(text string) string {
+	if !strings.Contains(text, "module") && !strings.Contains(text, "package") || !missingSDK.MatchString(text) {
+		return ""
+	}
+	return "\nAWS Lambda provides this package. To provide it to all functions of this cluster, see `covey aws-sdk install --help`."
 }
 
 // StartError is returned to calls that were waiting for an instance that failed to

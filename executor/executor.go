@@ -321,6 +321,14 @@ func (e *Executor) Prepare(ctx context.Context, spec *Spec) error {
 	return code.Close()
 }
 
+// PrepareSDK fetches, unpacks and compiles the archive that Spec.SDK will name.
+func (e *Executor) PrepareSDK(ctx context.Context, digest string) error {
+	if e.hosts == nil {
+		return nil
+	}
+	return e.hosts.PrepareSDK(ctx, digest)
+}
+
 // Drain refuses new calls, waits for running and queued calls, and then stops all
 // instances. If ctx is done first, it kills them and returns ctx's error. Drain is
 // idempotent and cannot be undone.

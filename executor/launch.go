@@ -181,7 +181,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, filter 
 	if level := l.sandbox.Level(); level < spec.MinLevel {
 		return nil, fmt.Errorf("%w: %v is required, this node has %v", sandbox.ErrLevel, spec.MinLevel, level)
 	}
-	h, err := l.hosts.Take(ctx, spec.Runtime, spec.Digest, spec.Handler, spec.Memory)
+	h, err := l.hosts.Take(ctx, runtimes.Function{Runtime: spec.Runtime, Digest: spec.Digest, Handler: spec.Handler, SDK: spec.SDK, Memory: spec.Memory})
 	if err != nil {
 		return nil, err
 	}
@@ -200,6 +200,9 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, filter 
 	for _, pair := range functionEnvironment(spec, in.attached.Env) {
 		name, value, _ := strings.Cut(pair, "=")
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
+	}
+	if h.SDK != "" {
+		setup.Env = append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: h.SDK})
 	}
 	return &spawned{process: h.Process, conn: h.Conn, setup: setup, release: h.Release, fetch: h.Fetched, spawn: h.Spawned}, nil
 }

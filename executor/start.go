@@ -126,6 +126,8 @@ func (in *instance) startFailed(err error) error {
 			cause.Log += merged
 		}
 	}
+	advice := sdkAdvice(cause.Reason + cause.Log)
+	cause.Reason, message = cause.Reason+advice, message+advice
 	p.mu.Lock()
 	p.failing.fail(time.Now(), in.requestedAt, cause.Reason)
 	failures, until := p.failing.failures, p.failing.until

@@ -297,6 +297,10 @@ func (n *Node) prefetch(ctx context.Context, view *state.View, have map[string]b
 		return true
 	}
 	all, budget := true, uint64(maxPrefetchBytes)
+	if sdk := view.AWSSDK().GetDigest(); sdk != "" && !have[sdk] {
+		all = n.exec.PrepareSDK(ctx, sdk) == nil // otherwise each start reports the error
+		have[sdk] = all
+	}
 	for _, f := range view.Functions("") {
 		for _, ver := range f.Versions {
 			if !f.Aliased(ver.Key.Number) || !self.Eligible(ver.Config) {

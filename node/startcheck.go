@@ -65,6 +65,11 @@ func (o operations) CheckStart(ctx context.Context, ver *state.Version, able []*
 		fmt.Sprintf("no node can start the new version now (%s: %s); --no-check deploys it anyway", able[0].Name, status.Convert(err).Message()))
 }
 
+// PrepareSDK implements management.Operations.
+func (o operations) PrepareSDK(ctx context.Context, digest string) error {
+	return o.node.exec.PrepareSDK(ctx, digest)
+}
+
 func (n *Node) askToCheck(ctx context.Context, id state.NodeID, req *nodepb.CheckStartRequest) (*nodepb.CheckStartReply, error) {
 	if id == n.cluster.ID() {
 		return (&warmer{node: n}).CheckStart(ctx, req)

@@ -144,6 +144,7 @@ type Command struct {
 	//	*Command_RaiseFeatureLevel
 	//	*Command_PutReservations
 	//	*Command_PutNetworkRules
+	//	*Command_PutAwsSdk
 	//	*Command_PutSource
 	//	*Command_DeleteSource
 	//	*Command_PutEndpoint
@@ -395,6 +396,15 @@ func (x *Command) GetPutNetworkRules() *NetworkRules {
 	return nil
 }
 
+func (x *Command) GetPutAwsSdk() *AwsSdk {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutAwsSdk); ok {
+			return x.PutAwsSdk
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutSource() *PutSource {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutSource); ok {
@@ -566,6 +576,11 @@ type Command_PutNetworkRules struct {
 	PutNetworkRules *NetworkRules `protobuf:"bytes,60,opt,name=put_network_rules,json=putNetworkRules,proto3,oneof"`
 }
 
+type Command_PutAwsSdk struct {
+	// Replaces or removes the SDKs.
+	PutAwsSdk *AwsSdk `protobuf:"bytes,61,opt,name=put_aws_sdk,json=putAwsSdk,proto3,oneof"`
+}
+
 type Command_PutSource struct {
 	PutSource *PutSource `protobuf:"bytes,40,opt,name=put_source,json=putSource,proto3,oneof"`
 }
@@ -643,6 +658,8 @@ func (*Command_RaiseFeatureLevel) isCommand_Op() {}
 func (*Command_PutReservations) isCommand_Op() {}
 
 func (*Command_PutNetworkRules) isCommand_Op() {}
+
+func (*Command_PutAwsSdk) isCommand_Op() {}
 
 func (*Command_PutSource) isCommand_Op() {}
 
@@ -2539,7 +2556,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xd5\x10\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x91\x11\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2566,7 +2583,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\frecord_usage\x18\x1f \x01(\v2\x1d.covey.cluster.v1.RecordUsageH\x00R\vrecordUsage\x12U\n" +
 	"\x13raise_feature_level\x18  \x01(\v2#.covey.cluster.v1.RaiseFeatureLevelH\x00R\x11raiseFeatureLevel\x12N\n" +
 	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12L\n" +
-	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12<\n" +
+	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12:\n" +
+	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12<\n" +
 	"\n" +
 	"put_source\x18( \x01(\v2\x1b.covey.cluster.v1.PutSourceH\x00R\tputSource\x12E\n" +
 	"\rdelete_source\x18) \x01(\v2\x1e.covey.cluster.v1.DeleteSourceH\x00R\fdeleteSource\x12B\n" +
@@ -2767,19 +2785,20 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*Refusal)(nil),           // 32: covey.cluster.v1.Refusal
 	(*Result)(nil),            // 33: covey.cluster.v1.Result
 	(*NetworkRules)(nil),      // 34: covey.cluster.v1.NetworkRules
-	(*Member)(nil),            // 35: covey.cluster.v1.Member
-	(Role)(0),                 // 36: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 37: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 38: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 39: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 40: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 41: covey.cluster.v1.Token
-	(*Limits)(nil),            // 42: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 43: covey.cluster.v1.Usage
-	(*Source)(nil),            // 44: covey.cluster.v1.Source
-	(*Endpoint)(nil),          // 45: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 46: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 47: covey.cluster.v1.Domain
+	(*AwsSdk)(nil),            // 35: covey.cluster.v1.AwsSdk
+	(*Member)(nil),            // 36: covey.cluster.v1.Member
+	(Role)(0),                 // 37: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 38: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 39: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 40: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 41: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 42: covey.cluster.v1.Token
+	(*Limits)(nil),            // 43: covey.cluster.v1.Limits
+	(*Usage)(nil),             // 44: covey.cluster.v1.Usage
+	(*Source)(nil),            // 45: covey.cluster.v1.Source
+	(*Endpoint)(nil),          // 46: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 47: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 48: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	2,  // 0: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
@@ -2801,39 +2820,40 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	31, // 16: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
 	13, // 17: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
 	34, // 18: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	21, // 19: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	22, // 20: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	23, // 21: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	24, // 22: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	25, // 23: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	26, // 24: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	30, // 25: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	27, // 26: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	28, // 27: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	29, // 28: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	35, // 29: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	36, // 30: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	37, // 31: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	38, // 32: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	39, // 33: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	40, // 34: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	38, // 35: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 36: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 37: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	41, // 38: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	42, // 39: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	43, // 40: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	44, // 41: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	45, // 42: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	46, // 43: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	47, // 44: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 45: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	32, // 46: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	35, // 19: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	21, // 20: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	22, // 21: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	23, // 22: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	24, // 23: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	25, // 24: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	26, // 25: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	30, // 26: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	27, // 27: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	28, // 28: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	29, // 29: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	36, // 30: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	37, // 31: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	38, // 32: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	39, // 33: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	40, // 34: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	41, // 35: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	39, // 36: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 37: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 38: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	42, // 39: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	43, // 40: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	44, // 41: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	45, // 42: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	46, // 43: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	47, // 44: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	48, // 45: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 46: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	32, // 47: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -2863,6 +2883,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_RaiseFeatureLevel)(nil),
 		(*Command_PutReservations)(nil),
 		(*Command_PutNetworkRules)(nil),
+		(*Command_PutAwsSdk)(nil),
 		(*Command_PutSource)(nil),
 		(*Command_DeleteSource)(nil),
 		(*Command_PutEndpoint)(nil),

@@ -2027,6 +2027,61 @@ func (x *ReservedPlace) GetSince() uint64 {
 	return 0
 }
 
+// AwsSdk is the archive of AWS's SDKs that nodes provide to all functions.
+type AwsSdk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Digest of the archive in the blob store; empty if there is none.
+	Digest string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The top-level packages with their versions, for display.
+	Packages      []string `protobuf:"bytes,2,rep,name=packages,proto3" json:"packages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwsSdk) Reset() {
+	*x = AwsSdk{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwsSdk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwsSdk) ProtoMessage() {}
+
+func (x *AwsSdk) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwsSdk.ProtoReflect.Descriptor instead.
+func (*AwsSdk) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *AwsSdk) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *AwsSdk) GetPackages() []string {
+	if x != nil {
+		return x.Packages
+	}
+	return nil
+}
+
 var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
@@ -2215,7 +2270,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05share\x18\x02 \x01(\rR\x05share\x12\x1c\n" +
 	"\treleasing\x18\x03 \x01(\rR\treleasing\x12\x14\n" +
-	"\x05since\x18\x04 \x01(\x04R\x05since*Q\n" +
+	"\x05since\x18\x04 \x01(\x04R\x05since\"<\n" +
+	"\x06AwsSdk\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1a\n" +
+	"\bpackages\x18\x02 \x03(\tR\bpackages*Q\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rROLE_OBSERVER\x10\x01\x12\x10\n" +
@@ -2252,7 +2310,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),             // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),      // 1: covey.cluster.v1.NetworkMode
@@ -2276,23 +2334,24 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*Usage)(nil),         // 19: covey.cluster.v1.Usage
 	(*Reservation)(nil),   // 20: covey.cluster.v1.Reservation
 	(*ReservedPlace)(nil), // 21: covey.cluster.v1.ReservedPlace
-	nil,                   // 22: covey.cluster.v1.Member.VersionsEntry
-	nil,                   // 23: covey.cluster.v1.Member.LabelsEntry
-	nil,                   // 24: covey.cluster.v1.VersionConfig.EnvEntry
-	nil,                   // 25: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                   // 26: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AwsSdk)(nil),        // 22: covey.cluster.v1.AwsSdk
+	nil,                   // 23: covey.cluster.v1.Member.VersionsEntry
+	nil,                   // 24: covey.cluster.v1.Member.LabelsEntry
+	nil,                   // 25: covey.cluster.v1.VersionConfig.EnvEntry
+	nil,                   // 26: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                   // 27: covey.cluster.v1.VersionConfig.NodeSelectorEntry
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	22, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	23, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	23, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	24, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
-	24, // 4: covey.cluster.v1.VersionConfig.env:type_name -> covey.cluster.v1.VersionConfig.EnvEntry
-	25, // 5: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	25, // 4: covey.cluster.v1.VersionConfig.env:type_name -> covey.cluster.v1.VersionConfig.EnvEntry
+	26, // 5: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
 	6,  // 6: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
 	8,  // 7: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
 	9,  // 8: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	26, // 9: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	27, // 9: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
 	7,  // 10: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
 	10, // 11: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
 	11, // 12: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
@@ -2322,7 +2381,7 @@ func file_cluster_clusterpb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

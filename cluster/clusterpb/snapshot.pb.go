@@ -376,6 +376,7 @@ type SnapshotHeader struct {
 	// See BootstrapEvents. Empty until a node is chosen.
 	EventsBootstrapNode string        `protobuf:"bytes,6,opt,name=events_bootstrap_node,json=eventsBootstrapNode,proto3" json:"events_bootstrap_node,omitempty"`
 	Network             *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
+	AwsSdk              *AwsSdk       `protobuf:"bytes,61,opt,name=aws_sdk,json=awsSdk,proto3" json:"aws_sdk,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -455,6 +456,13 @@ func (x *SnapshotHeader) GetEventsBootstrapNode() string {
 func (x *SnapshotHeader) GetNetwork() *NetworkRules {
 	if x != nil {
 		return x.Network
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetAwsSdk() *AwsSdk {
+	if x != nil {
+		return x.AwsSdk
 	}
 	return nil
 }
@@ -849,7 +857,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailer\x122\n" +
 	"\x06domain\x18P \x01(\v2\x18.covey.cluster.v1.DomainH\x00R\x06domain\x122\n" +
 	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealedB\b\n" +
-	"\x06record\"\x92\x02\n" +
+	"\x06record\"\xc5\x02\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x1d\n" +
@@ -859,7 +867,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\ftime_unix_ms\x18\x05 \x01(\x03R\n" +
 	"timeUnixMs\x122\n" +
 	"\x15events_bootstrap_node\x18\x06 \x01(\tR\x13eventsBootstrapNode\x128\n" +
-	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\"C\n" +
+	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\x121\n" +
+	"\aaws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkR\x06awsSdk\"C\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"[\n" +
@@ -919,8 +928,9 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Domain)(nil),          // 17: covey.cluster.v1.Domain
 	(*Sealed)(nil),          // 18: covey.cluster.v1.Sealed
 	(*NetworkRules)(nil),    // 19: covey.cluster.v1.NetworkRules
-	(*Usage)(nil),           // 20: covey.cluster.v1.Usage
-	(*Result)(nil),          // 21: covey.cluster.v1.Result
+	(*AwsSdk)(nil),          // 20: covey.cluster.v1.AwsSdk
+	(*Usage)(nil),           // 21: covey.cluster.v1.Usage
+	(*Result)(nil),          // 22: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -942,13 +952,14 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	17, // 16: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
 	18, // 17: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
 	19, // 18: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
-	20, // 19: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	21, // 20: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	20, // 19: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	21, // 20: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	22, // 21: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }

@@ -129,6 +129,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putLimits(op.PutLimits)
 	case *clusterpb.Command_PutNetworkRules:
 		return d.putNetworkRules(op.PutNetworkRules)
+	case *clusterpb.Command_PutAwsSdk:
+		return d.putAWSSDK(op.PutAwsSdk)
 	case *clusterpb.Command_RecordUsage:
 		return d.recordUsage(op.RecordUsage, res)
 	case *clusterpb.Command_RaiseFeatureLevel:
@@ -182,6 +184,19 @@ func (d txn) bootstrapEvents(node NodeID) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no member %q", clip(string(node)))
 	}
 	d.eventsBootstrapNode = node
+	return nil
+}
+
+// putAWSSDK replaces the SDKs, or removes them if sdk has no digest.
+func (d txn) putAWSSDK(sdk *clusterpb.AwsSdk) *clusterpb.Refusal {
+	switch {
+	case sdk.GetDigest() == "":
+		d.awsSDK = nil
+	case !isDigest(sdk.GetDigest()) || proto.Size(sdk) > maxEnvBytes:
+		return invalid("the SDKs need a sha256 digest, and a list of packages of at most %d bytes", maxEnvBytes)
+	default:
+		d.awsSDK = sdk
+	}
 	return nil
 }
 

@@ -48,7 +48,7 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 	next.timeMs, next.clusterID, next.level, next.network = v.timeMs, id, v.level, v.network
 	next.endpoints = v.endpoints // their templates survive, but their credentials must be set again
 	next.apps, next.functions, next.retired, next.usage = v.apps, v.functions, v.retired, v.usage
-	next.sources, next.triggers, next.bound = v.sources, v.triggers, v.bound
+	next.sources, next.triggers, next.bound, next.awsSDK = v.sources, v.triggers, v.bound, v.awsSDK
 	for d := range v.Domains() {
 		txn{next}.setDomain(&clusterpb.Domain{Name: d.GetName(), App: d.GetApp(), Manual: d.GetManual(), Revision: d.GetRevision()})
 	}
@@ -86,7 +86,7 @@ func (d *snapshotReader) read() (*View, error) {
 	v := newView()
 	v.index, v.timeMs = Index(head.GetIndex()), max(0, head.GetTimeUnixMs())
 	v.clusterID, v.level = ClusterID(head.GetClusterId()), head.GetFeatureLevel()
-	v.eventsBootstrapNode, v.network = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork()
+	v.eventsBootstrapNode, v.network, v.awsSDK = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork(), head.GetAwsSdk()
 	if err := unknownIn(rec); err != nil {
 		return nil, err
 	}

@@ -23,6 +23,7 @@ type View struct {
 	// eventsBootstrapNode is empty until a node is chosen.
 	eventsBootstrapNode NodeID
 	network             *clusterpb.NetworkRules
+	awsSDK              *clusterpb.AwsSdk
 
 	// Each table is a persistent tree. An insert copies one path and shares the rest
 	// with earlier views.
@@ -210,9 +211,15 @@ func (v *View) TokenByHash(hash [32]byte) *Token {
 // Tokens returns all tokens, sorted by ID.
 func (v *View) Tokens() []*Token { return slices.Collect(all(v.tokens, "")) }
 
-// Digests yields the code digests of all versions, possibly with duplicates.
+// AWSSDK returns the SDKs that nodes provide to functions, or nil.
+func (v *View) AWSSDK() *clusterpb.AwsSdk { return v.awsSDK }
+
+// Digests yields the digests of the SDKs and of all versions' code, possibly with duplicates.
 func (v *View) Digests() iter.Seq[string] {
 	return func(yield func(string) bool) {
+		if v.awsSDK != nil && !yield(v.awsSDK.GetDigest()) {
+			return
+		}
 		for f := range all(v.functions, "") {
 			for _, ver := range f.Versions {
 				for _, a := range ver.Config.GetArtifacts() {

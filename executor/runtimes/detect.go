@@ -53,9 +53,10 @@ type Source struct {
 }
 
 // Links returns the symlinks, for sandbox.Config.Links, through which functions find
-// the runtime files under dataDir.
+// the runtime files under dataDir and AWS's SDK for JavaScript.
 func Links(dataDir string, sources []Source) [][2]string {
-	var links [][2]string
+	// ES modules ignore NODE_PATH, but every lookup ends at the root.
+	links := [][2]string{{sandbox.RuntimeDir + "/nodejs/node_modules", "/node_modules"}}
 	for _, src := range sources {
 		if src.Link != "" {
 			links = append(links, [2]string{filesDir(dataDir, src.Name), src.Link})
@@ -178,7 +179,7 @@ func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 			continue
 		}
-		version, err := c.run(ctx, src.Probe(path))
+		version, err := run(ctx, c.Sandbox, src.Probe(path))
 		if err == nil {
 			c.compile(ctx, src, path, dir)
 			return &Runtime{Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: src.Prepares, Version: version}, nil
@@ -216,14 +217,14 @@ func (c *DetectConfig) compile(ctx context.Context, src Source, path, dir string
 	if src.Compile == nil {
 		return
 	}
-	_, err := c.run(ctx, src.Compile(path, dir), dir)
+	_, err := run(ctx, c.Sandbox, src.Compile(path, dir), dir)
 	if err = errors.Join(err, seal(dir)); err != nil {
 		c.Logger.Warn().Str("runtime", src.Name).Err(err).Msg("cannot precompile runtime files")
 	}
 }
 
 // run runs a command with write access to dirs and returns its first line of output.
-func (c *DetectConfig) run(ctx context.Context, args []string, dirs ...string) (string, error) {
+func run(ctx context.Context, box *sandbox.Sandbox, args []string, dirs ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	out, theirs, err := os.Pipe()
@@ -231,7 +232,7 @@ func (c *DetectConfig) run(ctx context.Context, args []string, dirs ...string) (
 		return "", fmt.Errorf("open pipe: %w", err)
 	}
 	defer out.Close()
-	p, err := c.Sandbox.Start(ctx, sandbox.Spec{
+	p, err := box.Start(ctx, sandbox.Spec{
 		Instance: "probe", Path: args[0], Args: args, Stdout: theirs, Stderr: theirs, Env: []string{"LANG=C.UTF-8"},
 		WritePaths: dirs,
 	})

@@ -112,8 +112,8 @@ type Host struct {
 	// ends of the output pipes. The caller must close all three.
 	Conn           *net.UnixConn
 	Stdout, Stderr *os.File
-	// Code and Cache are paths as the process sees them; Cache may be empty.
-	Code, Cache string
+	// Code, Cache and SDK are paths as the process sees them. The last two may be empty.
+	Code, Cache, SDK string
 	// Fetched and Spawned are the times taken to get the code and the process.
 	Fetched, Spawned time.Duration
 
@@ -126,85 +126,98 @@ func (h *Host) Release() { h.release() }
 // maxDead limits Take's attempts when prewarmed processes turn out to be dead.
 const maxDead = 3
 
+// Function describes what an instance runs.
+type Function struct {
+	Runtime, Digest, Handler string
+	// SDK is the digest of the archive with AWS's SDKs, or "".
+	SDK string
+	// Memory is the limit in bytes.
+	Memory int64
+}
+
 // Take returns a prewarmed or new runtime process, with the code mounted and its memory
-// limited to the given bytes. It blocks while the code is fetched, unpacked and, if the
-// runtime requires it, compiled. On error it releases everything.
-func (p *Pool) Take(ctx context.Context, runtime, digest, handler string, memory int64) (*Host, error) {
-	s := p.warmPools[runtime]
+// limited. It blocks while the code is fetched, unpacked and, if the runtime requires it,
+// compiled. On error it releases everything.
+func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
+	s := p.warmPools[f.Runtime]
 	if s == nil {
-		return nil, fmt.Errorf("%w: %q", ErrRuntime, runtime)
+		return nil, fmt.Errorf("%w: %q", ErrRuntime, f.Runtime)
 	}
 	begun := time.Now()
-	t, err := p.codeCache.acquire(ctx, digest)
+	t, err := p.codeCache.acquire(ctx, f.Digest)
 	if err != nil {
 		return nil, err
+	}
+	held := []*codeDir{t}
+	h := &Host{Code: t.path, release: func() {
+		for _, dir := range held {
+			p.codeCache.release(dir)
+		}
+	}}
+	defer func() {
+		if err != nil {
+			h.Release()
+		}
+	}()
+	mounts := []sandbox.Mount{{Source: t.path, Target: sandbox.TaskDir}}
+	if opt := filepath.Join(t.path, "opt"); isDir(opt) { // the function's layers
+		mounts = append(mounts, sandbox.Mount{Source: opt, Target: sandbox.OptDir})
 	}
 	if s.rt.Compiles {
-		if err := p.ensurePrepared(ctx, s.rt, t, handler); err != nil {
-			p.codeCache.release(t)
+		if err := p.ensurePrepared(ctx, s.rt, t, f.Handler); err != nil {
 			return nil, err
 		}
+	} else if f.SDK != "" {
+		sdk, err := p.codeCache.acquire(ctx, f.SDK)
+		if err != nil {
+			return nil, fmt.Errorf("provide AWS's SDKs: %w", err)
+		}
+		p.compileSDK(sdk)
+		held, h.SDK = append(held, sdk), sdk.path
+		mounts = append(mounts, sandbox.Mount{Source: sdk.path, Target: sandbox.RuntimeDir})
 	}
-	fetched := time.Since(begun)
+	if p.cfg.Sandbox.CanMount() {
+		if h.Code = sandbox.TaskDir; h.SDK != "" {
+			h.SDK = sandbox.RuntimeDir
+		}
+		if cache := p.codeCache.cache(t, f.Runtime); cache != "" {
+			h.Cache, mounts = sandbox.CacheDir, append(mounts, sandbox.Mount{Source: cache, Target: sandbox.CacheDir})
+		}
+	}
+	h.Fetched = time.Since(begun)
 	var b *prewarmed
 	for range maxDead {
-		if b, err = p.processFor(ctx, s, t); err != nil {
-			break
-		}
-		if err = p.setup(b, t, runtime, memory); err == nil {
-			break
-		}
-		b.discard()
-		if !errors.Is(err, os.ErrProcessDone) {
+		if b, err = p.processFor(ctx, s, mounts, f.Memory); !errors.Is(err, os.ErrProcessDone) {
 			break
 		}
 	}
 	if err != nil {
-		p.codeCache.release(t)
 		return nil, err
 	}
-	h := &Host{
-		Process: b.process, Conn: b.conn, Stdout: b.stdout, Stderr: b.stderr, Code: t.path,
-		Fetched: fetched, Spawned: time.Since(begun) - fetched, release: func() { p.codeCache.release(t) },
-	}
-	if p.cfg.Sandbox.CanMount() {
-		h.Code = sandbox.TaskDir
-		if p.codeCache.cache(t, runtime) != "" {
-			h.Cache = sandbox.CacheDir
-		}
-	}
+	h.Process, h.Conn, h.Stdout, h.Stderr, h.Spawned = b.process, b.conn, b.stdout, b.stderr, time.Since(begun)-h.Fetched
 	return h, nil
 }
 
-// processFor returns a prewarmed process if possible. If the sandbox cannot mount into
-// a running process, it starts one with access to t.
-func (p *Pool) processFor(ctx context.Context, s *warmPool, t *codeDir) (*prewarmed, error) {
-	if !p.cfg.Sandbox.CanMount() {
-		return p.start(ctx, s.rt, t.path)
+// processFor returns a process with the mounts and the memory limit. It is a prewarmed one
+// if the sandbox can mount into a running process.
+func (p *Pool) processFor(ctx context.Context, s *warmPool, mounts []sandbox.Mount, memory int64) (b *prewarmed, err error) {
+	late := p.cfg.Sandbox.CanMount()
+	if !late {
+		b, err = p.start(ctx, s.rt, mounts...)
+	} else if b = s.take(); b == nil {
+		b, err = p.start(ctx, s.rt)
 	}
-	if b := s.take(); b != nil {
-		return b, nil
+	if err != nil {
+		return nil, err
 	}
-	return p.start(ctx, s.rt)
-}
-
-// setup applies the function's memory limit and mounts.
-func (p *Pool) setup(b *prewarmed, t *codeDir, runtime string, memory int64) error {
-	if err := b.process.Limit(memory); err != nil {
-		return err
+	if err = b.process.Limit(memory); err == nil && late {
+		err = b.process.Mount(mounts...)
 	}
-	if !p.cfg.Sandbox.CanMount() {
-		return nil
+	if err != nil {
+		b.discard()
+		return nil, err
 	}
-	mounts := []sandbox.Mount{{Source: t.path, Target: sandbox.TaskDir}}
-	// AWS Lambda mounts layers at /opt.
-	if opt := filepath.Join(t.path, "opt"); isDir(opt) {
-		mounts = append(mounts, sandbox.Mount{Source: opt, Target: sandbox.OptDir})
-	}
-	if cache := p.codeCache.cache(t, runtime); cache != "" {
-		mounts = append(mounts, sandbox.Mount{Source: cache, Target: sandbox.CacheDir})
-	}
-	return b.process.Mount(mounts...)
+	return b, nil
 }
 
 // isDir reports whether path is a directory, without following symlinks.

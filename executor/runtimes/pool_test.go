@@ -141,7 +141,7 @@ func (s *warmPool) waiting() int {
 func TestTakeGivesAProcessThatSeesTheCode(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, hello())
-	h, err := p.Take(t.Context(), "test", "d1", "", 64<<20)
+	h, err := p.Take(t.Context(), Function{Runtime: "test", Digest: "d1", Memory: 64 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +178,7 @@ func TestIntegrationWantedRuntimeIsPrewarmed(t *testing.T) {
 	s.mu.Lock()
 	first := s.ready[0].process
 	s.mu.Unlock()
-	h, err := p.Take(t.Context(), "test", "d1", "", 64<<20)
+	h, err := p.Take(t.Context(), Function{Runtime: "test", Digest: "d1", Memory: 64 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,7 +214,7 @@ func TestTakeSkipsDeadProcesses(t *testing.T) {
 		b.process.Kill()
 	}
 	s.mu.Unlock()
-	h, err := p.Take(t.Context(), "test", "d1", "", 64<<20)
+	h, err := p.Take(t.Context(), Function{Runtime: "test", Digest: "d1", Memory: 64 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -224,14 +224,14 @@ func TestTakeSkipsDeadProcesses(t *testing.T) {
 func TestTakeRefuses(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, hello())
-	if _, err := p.Take(t.Context(), "cobol", "d1", "", 1<<20); !errors.Is(err, ErrRuntime) {
+	if _, err := p.Take(t.Context(), Function{Runtime: "cobol", Digest: "d1", Memory: 1 << 20}); !errors.Is(err, ErrRuntime) {
 		t.Errorf("unknown runtime: %v", err)
 	}
-	if _, err := p.Take(t.Context(), "test", "d2", "", 64<<20); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := p.Take(t.Context(), Function{Runtime: "test", Digest: "d2", Memory: 64 << 20}); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("unknown code: %v", err)
 	}
 	for _, digest := range []string{"", "..", "a/b"} {
-		if _, err := p.Take(t.Context(), "test", digest, "", 64<<20); err == nil {
+		if _, err := p.Take(t.Context(), Function{Runtime: "test", Digest: digest, Memory: 64 << 20}); err == nil {
 			t.Errorf("digest %q was taken", digest)
 		}
 	}
@@ -252,7 +252,7 @@ func TestIntegrationPrepareLeavesACacheThatInstancesSee(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	h, err := p.Take(t.Context(), "test", "d1", "", 64<<20)
+	h, err := p.Take(t.Context(), Function{Runtime: "test", Digest: "d1", Memory: 64 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -282,13 +282,13 @@ func TestIntegrationStartsOfCompiledCodeWaitForIt(t *testing.T) {
 	}
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := p.Take(over, "test", "d1", "", 64<<20); !errors.Is(err, context.Canceled) {
+	if _, err := p.Take(over, Function{Runtime: "test", Digest: "d1", Memory: 64 << 20}); !errors.Is(err, context.Canceled) {
 		t.Errorf("a start that is over already: %v", err)
 	}
 	var starts sync.WaitGroup
 	for range 3 {
 		starts.Go(func() {
-			h, err := p.Take(t.Context(), "test", "d1", "", 64<<20)
+			h, err := p.Take(t.Context(), Function{Runtime: "test", Digest: "d1", Memory: 64 << 20})
 			if err != nil {
 				t.Error(err)
 				return

@@ -31,12 +31,12 @@ type prewarmed struct {
 	stdout, stderr *os.File // read ends
 }
 
-// start starts a runtime process that can read paths as well as the runtime's files.
-func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (*prewarmed, error) {
-	return startRuntime(ctx, p.cfg.Sandbox, rt, fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1)), paths...)
+// start starts a runtime process. It can read the mounts' sources, as well as the runtime's files.
+func (p *Pool) start(ctx context.Context, rt *Runtime, mounts ...sandbox.Mount) (*prewarmed, error) {
+	return startRuntime(ctx, p.cfg.Sandbox, rt, fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1)), mounts...)
 }
 
-func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name string, paths ...string) (_ *prewarmed, err error) {
+func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name string, mounts ...sandbox.Mount) (_ *prewarmed, err error) {
 	b := &prewarmed{}
 	var theirs [3]*os.File
 	defer func() {
@@ -58,6 +58,10 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name s
 	if b.stderr, theirs[2], err = os.Pipe(); err != nil {
 		return nil, fmt.Errorf("create stderr pipe: %w", err)
 	}
+	var paths []string
+	for _, m := range mounts {
+		paths = append(paths, m.Source)
+	}
 	if rt.Files != "" {
 		paths = append(paths, rt.Files)
 	}
@@ -68,7 +72,7 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name s
 	b.process, err = box.Start(ctx, sandbox.Spec{
 		Instance: name, Code: rt.Program, Path: rt.Path, Args: rt.Args,
 		Env: env, DirEnv: plugins.SocketDirKey,
-		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths, ReadProc: rt.Native,
+		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths, Mounts: mounts, ReadProc: rt.Native,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start runtime %s: %w", rt.Name, err)

@@ -88,6 +88,9 @@ func (p *plan) buildRoot() {
 	for _, v := range p.bindMounts() {
 		s.bind(v.path, p.root+v.path, v.attrs)
 	}
+	for _, m := range p.spec.Mounts {
+		s.bind(m.Source, p.root+m.Target, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	}
 	s.pivot(p.root)
 	s.sys("protect root", unix.SYS_MOUNT_SETATTR, atCWD, s.str("/"), 0, s.words(unix.MOUNT_ATTR_RDONLY, 0, 0, 0), 32)
 }

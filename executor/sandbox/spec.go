@@ -17,15 +17,17 @@ const (
 	TaskDir = "/var/task"
 	// CacheDir is for precompiled code.
 	CacheDir = "/var/cache/covey"
-	// OptDir is for shared dependencies, such as Lambda layers.
+	// OptDir is for Lambda layers.
 	OptDir = "/opt"
+	// RuntimeDir is for packages that the cluster provides.
+	RuntimeDir = "/var/runtime"
 )
 
 // Mount maps a host directory to a path in an instance.
 type Mount struct {
 	// Source is an absolute path on the host.
 	Source string
-	// Target is TaskDir, CacheDir or OptDir, and must not be mounted yet.
+	// Target is TaskDir, CacheDir, OptDir or RuntimeDir, and must not be mounted yet.
 	Target string
 }
 
@@ -73,6 +75,9 @@ type Spec struct {
 	Network *network.Owner
 	// ReadPaths lists additional absolute paths that the instance may read.
 	ReadPaths []string
+	// Mounts are added read-only if the instance has a mount namespace and CanMount is false.
+	// Otherwise they are ignored.
+	Mounts []Mount
 	// ReadProc lets child processes read /proc/self under landlock. That takes access
 	// to all of /proc, including the command lines of other processes.
 	ReadProc bool

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"iter"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -240,6 +242,9 @@ func (w *Writer) Copy(entries []*zip.File) error {
 	}
 	return Options{}.check(all)
 }
+
+// Names returns the names of the entries so far, in no particular order.
+func (w *Writer) Names() iter.Seq[string] { return maps.Keys(w.sizes) }
 
 // add writes one file or link from root.
 func (w *Writer) add(root fs.FS, e File) error {

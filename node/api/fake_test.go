@@ -97,6 +97,8 @@ func (n *fakeNode) Open(context.Context, string) (io.ReadSeekCloser, error) {
 	return nil, fs.ErrNotExist
 }
 
+func (n *fakeNode) PrepareSDK(context.Context, string) error { return nil }
+
 func (n *fakeNode) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
 
 func (n *fakeNode) Drain(_ context.Context, id state.NodeID, on bool) error {

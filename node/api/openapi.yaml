@@ -890,6 +890,35 @@ paths:
         "409": {$ref: "#/components/responses/Conflict"}
         "412": {$ref: "#/components/responses/Precondition"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/aws-sdk:
+    get:
+      operationId: getAWSSDK
+      summary: Describe the AWS SDKs that nodes provide to functions
+      tags: [functions]
+      responses:
+        "200":
+          description: The SDKs; an empty object if there are none
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/AWSSDK"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+    put:
+      operationId: putAWSSDK
+      summary: Replace the AWS SDKs, or remove them with an empty object
+      tags: [functions]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/AWSSDK"}
+      responses:
+        "204":
+          description: Set
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/network:
     get:
       operationId: getNetworkRules
@@ -2821,6 +2850,11 @@ components:
         arch: {type: string}
         digest: {type: string}
         size: {type: integer, minimum: 0}
+    AWSSDK:
+      type: object
+      properties:
+        digest: {type: string, description: An uploaded zip with the directories python and nodejs/node_modules.}
+        packages: {type: array, items: {type: string}}
     AttemptRecord:
       type: object
       required: [node, reason, cold, steps, took_ns, started]

@@ -150,6 +150,7 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.EndpointTest{},
 		wire.EndpointTestResult{},
 		wire.Artifact{},
+		wire.AWSSDK{},
 		wire.FunctionSpec{},
 		wire.DeployRequest{},
 		wire.Version{},

@@ -188,6 +188,17 @@ func (c *Client) PutNetworkRules(ctx context.Context, in wire.NetworkRules) erro
 	return c.fetch(ctx, http.MethodPut, "/v1/network", in, nil, true)
 }
 
+// AWSSDK describes the SDKs that nodes provide to functions.
+func (c *Client) AWSSDK(ctx context.Context) (*wire.AWSSDK, error) {
+	var out wire.AWSSDK
+	return &out, c.fetch(ctx, http.MethodGet, "/v1/aws-sdk", nil, &out, true)
+}
+
+// PutAWSSDK replaces those SDKs for new instances. The zero value removes them.
+func (c *Client) PutAWSSDK(ctx context.Context, in wire.AWSSDK) error {
+	return c.fetch(ctx, http.MethodPut, "/v1/aws-sdk", in, nil, true)
+}
+
 // DeleteApp deletes an app with its functions, triggers, data, limits and tokens.
 func (c *Client) DeleteApp(ctx context.Context, app string) error {
 	return c.fetch(ctx, http.MethodDelete, "/v1/apps/"+url.PathEscape(app), nil, nil, true)

@@ -114,6 +114,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Runtime:      c.GetRuntime(),
 		Handler:      c.GetHandler(),
 		Digest:       artifact.GetDigest(),
+		SDK:          view.AWSSDK().GetDigest(),
 		Memory:       int64(c.GetMemoryBytes()),
 		Timeout:      ver.Timeout(),
 		IdleTTL:      time.Duration(c.GetIdleTtlMs()) * time.Millisecond,

@@ -327,6 +327,10 @@ func (m *HostResult) Parse(head []byte) error {
 
 func (d *Decoder) uint32() uint32 { return uint32(min(d.Uint(), math.MaxUint32)) }
 
+// EnvProvidedDir is the variable that names the directory of packages that the cluster
+// provides, if any. It is laid out like a Lambda layer.
+const EnvProvidedDir = "COVEY_PROVIDED_DIR"
+
 // Setup is the body of a SETUP frame. It assigns a function and its limits to a waiting
 // runtime process.
 type Setup struct {

@@ -230,7 +230,12 @@ func (f *functionFlags) load(path string) (*build.Source, error) {
 	if err != nil {
 		return nil, inputError(err)
 	}
-	_, err = f.override(src.Manifest)
+	flags, err := f.override(src.Manifest)
+	if err == nil && flags.Has(setting.Setting{Name: "layers"}) {
+		for i, layer := range src.Manifest.Layers { // a flag's paths start in the working directory
+			src.Manifest.Layers[i], _ = filepath.Abs(layer)
+		}
+	}
 	return src, err
 }
 

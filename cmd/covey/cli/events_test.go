@@ -73,6 +73,8 @@ type unused struct {
 
 type operations struct{ management.Operations }
 
+func (operations) PrepareSDK(context.Context, string) error { return nil }
+
 func (operations) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
 
 // eventCluster gives a script a real API, state machine and single-node broker.

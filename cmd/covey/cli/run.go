@@ -21,6 +21,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/node/client"
@@ -29,6 +30,7 @@ import (
 
 // runFlags holds the flags of `covey run`.
 type runFlags struct {
+	awsSDK   bool
 	function functionFlags
 	event    payloadFlags
 	once     bool
@@ -66,6 +68,7 @@ input, prints the response and exits. Exit code 8 means that the function failed
 	l.event.register(cmd)
 	proxyFlag(f, &l.proxy)
 	f.Uint16Var(&l.port, "port", 0, "loopback port to listen on (default any free port)")
+	f.BoolVar(&l.awsSDK, "aws-sdk", false, "provide AWS's SDKs, as covey aws-sdk install does in a cluster")
 	f.BoolVar(&l.debug, "debug", false, "show debug logs of the local node")
 	return cmd
 }
@@ -112,6 +115,11 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 	defer func() { err = errors.Join(err, runner.Close()) }()
 	if self := runner.Node.Cluster().View().Members(); len(self) > 0 && self[0].Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
 		sess.say("warning: this machine cannot enforce network rules; running as with --unrestricted-network")
+	}
+	if l.awsSDK {
+		if _, err := installSDK(ctx, sess, runner.Client, build.SDKOptions{}, ""); err != nil {
+			return err
+		}
 	}
 	watchers, ctx := errgroup.WithContext(ctx)
 	defer func() {

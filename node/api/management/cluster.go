@@ -46,6 +46,8 @@ type Operations interface {
 	JoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
 	// Backup writes a consistent copy of the state and the code.
 	Backup(ctx context.Context, w io.Writer) error
+	// PrepareSDK unpacks and compiles an archive of AWS's SDKs on this node.
+	PrepareSDK(ctx context.Context, digest string) error
 	// Ready returns the readiness checks. It does not use the network.
 	Ready(ctx context.Context) []wire.Check
 }

@@ -69,6 +69,8 @@ func (s *Functions) Routes() []rest.Route {
 		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: s.rollback},
 		{Method: "GET", Path: "/v1/platforms", Action: auth.Read, On: rest.OnVisible, Handle: s.listPlatforms},
 		{Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Handle: s.uploadCode},
+		{Method: "GET", Path: "/v1/aws-sdk", Action: auth.Read, On: rest.OnVisible, Handle: s.getAWSSDK},
+		{Method: "PUT", Path: "/v1/aws-sdk", Action: auth.Admin, On: rest.OnCluster, Handle: s.putAWSSDK},
 	}
 }
 

@@ -17,6 +17,15 @@ type Artifact struct {
 	Size   uint64 `json:"size"`
 }
 
+// AWSSDK is the archive of AWS's SDKs that nodes provide to all functions.
+type AWSSDK struct {
+	// Digest identifies an uploaded zip with the directories python and nodejs/node_modules.
+	// It is empty if there is none.
+	Digest string `json:"digest,omitempty"`
+	// Packages lists its top-level packages as "NAME VERSION".
+	Packages []string `json:"packages,omitempty"`
+}
+
 // Platform is a kind of node that code is built for.
 type Platform struct {
 	OS   string `json:"os"`

@@ -36,7 +36,13 @@ func usePackages(setup *covey.Setup) error {
 	if err != nil {
 		return err
 	}
-	set("PYTHONPATH", strings.Join([]string{setup.Env.Get("PYTHONPATH"), setup.Code, filepath.Join(setup.Code, "vendor"), dir}, ":"))
+	path := []string{setup.Env.Get("PYTHONPATH"), setup.Code, filepath.Join(setup.Code, "vendor"), dir}
+	for _, root := range []string{filepath.Join(setup.Code, "opt"), setup.Env.Get(frame.EnvProvidedDir)} {
+		if root != "" && exists(root+"/python") {
+			path = append(path, root+"/python")
+		}
+	}
+	set("PYTHONPATH", strings.Join(path, ":"))
 	return os.WriteFile(filepath.Join(dir, "sitecustomize.py"), fmt.Appendf(nil, "%s\nconfigure(%q, %q)\n", siteCustomize, setup.Code, setup.Cache), 0o644)
 }
 

@@ -130,12 +130,21 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 			v[name] = value
 		}
 	}
-	v.searchPaths(s.Code)
+	v.searchPaths(s.Code, s.Env.Get(frame.EnvProvidedDir))
 	for name, value := range p.env {
 		v[name] = value
 	}
 	for _, e := range s.Env {
-		v[e.Name] = e.Value
+		switch ours := v[e.Name]; e.Name {
+		case "PATH", "PYTHONPATH", "NODE_PATH": // the node always sets PATH
+			if ours != "" && !strings.HasPrefix(ours+":", e.Value+":") {
+				v[e.Name] = e.Value + ":" + ours
+			} else if ours == "" {
+				v[e.Name] = e.Value
+			}
+		default:
+			v[e.Name] = e.Value
+		}
 	}
 	v["AWS_REGION"] = region(s.Env)
 	v["AWS_DEFAULT_REGION"] = v["AWS_REGION"]
@@ -163,43 +172,38 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 	return v.list()
 }
 
-// searchPaths adds the package and its layers to the program, library and module paths.
-func (v variables) searchPaths(code string) {
+// searchPaths adds the package, its layers and the cluster's packages to the program,
+// library and module paths, in Lambda's order.
+func (v variables) searchPaths(code, provided string) {
+	v["PATH"], v["LD_LIBRARY_PATH"] = "/usr/local/bin:/usr/bin:/bin", code+":"+filepath.Join(code, "lib")
 	roots := layers(code)
-	within := func(dirs ...string) []string {
-		var out []string
-		for _, root := range roots {
-			for _, f := range dirs {
-				out = append(out, filepath.Join(root, f))
+	if provided != "" {
+		roots = append(roots, provided)
+	}
+	for _, root := range roots {
+		for _, p := range [][2]string{
+			{"PATH", "bin"},
+			{"LD_LIBRARY_PATH", "lib"},
+			{"PYTHONPATH", "python/lib/python3.*/site-packages"},
+			{"PYTHONPATH", "python"},
+			{"NODE_PATH", "nodejs/node[0-9]*/node_modules"},
+			{"NODE_PATH", "nodejs/node_modules"},
+		} {
+			found, _ := filepath.Glob(filepath.Join(root, p[1])) // the pattern is valid
+			for _, dir := range found {
+				v[p[0]] = strings.TrimPrefix(v[p[0]]+":"+dir, ":")
 			}
 		}
-		return out
-	}
-	join := func(lists ...[]string) string { return strings.Join(slices.Concat(lists...), ":") }
-	v["PATH"] = join([]string{"/usr/local/bin", "/usr/bin", "/bin"}, within("bin"))
-	v["LD_LIBRARY_PATH"] = join([]string{code, filepath.Join(code, "lib")}, within("lib"))
-	if len(roots) > 0 {
-		v["PYTHONPATH"] = join(within("python"))
-		v["NODE_PATH"] = join(within("nodejs/node_modules"))
 	}
 }
 
-// layers returns the directories that Lambda would merge at /opt, highest precedence
-// first. A package ships them either already merged in opt, or as subdirectories of
-// layers, where later names take precedence.
+// layers returns the directory into which a deploy has merged the function's layers, if any.
+// Sandboxes with a mount namespace also show it at /opt.
 func layers(code string) []string {
-	var out []string
-	if entries, err := os.ReadDir(filepath.Join(code, "layers")); err == nil {
-		for _, e := range slices.Backward(entries) {
-			if e.IsDir() {
-				out = append(out, filepath.Join(code, "layers", e.Name()))
-			}
-		}
-	}
 	if opt := filepath.Join(code, "opt"); isDir(opt) {
-		out = append(out, opt)
+		return []string{opt}
 	}
-	return out
+	return nil
 }
 
 func isDir(path string) bool {

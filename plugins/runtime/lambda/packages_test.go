@@ -75,26 +75,6 @@ func TestIntegrationPreparedPythonModulesAreUsed(t *testing.T) {
 	}
 }
 
-func TestIntegrationModulesOfLayersAreFound(t *testing.T) {
-	t.Parallel()
-	testenv.Program(t, "python3")
-	testenv.Program(t, "node")
-	code := write(t, map[string]string{
-		"app.py":                    "import shared\ndef handler(event, context):\n    return shared.NAME\n",
-		"app.js":                    "const shared = require('shared'); exports.handler = async () => shared.name;",
-		"layers/a/python/shared.py": "NAME = 'a'\n",
-		"layers/b/python/shared.py": "NAME = 'b'\n",
-		"layers/a/nodejs/node_modules/shared/index.js": "exports.name = 'a'",
-		"opt/nodejs/node_modules/shared/index.js":      "exports.name = 'opt'",
-	})
-	for runtime, want := range map[string]string{"python3": `"b"`, "nodejs": `"a"`} {
-		setup := setupOf(code, "app.handler", "COVEY_LAMBDA_RUNTIME="+runtime)
-		if got := startWith(t, setup).invoke(t, "a", nil); string(got) != want {
-			t.Errorf("%s: got %s, want %s", runtime, got, want)
-		}
-	}
-}
-
 // The package includes AWS's runtime interface client for Python.
 func TestIntegrationAWSClientForPython(t *testing.T) {
 	t.Parallel()

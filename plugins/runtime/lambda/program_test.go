@@ -37,7 +37,7 @@ func TestFamilyIsDeclaredOrGuessed(t *testing.T) {
 		wrong                   string
 	}{
 		{name: "bootstrap", handler: "anything", files: []string{"bootstrap"}, want: provided},
-		{name: "bootstrap in a layer", files: []string{"layers/one/bootstrap"}, want: provided},
+		{name: "bootstrap in a layer", files: []string{"opt/bootstrap"}, want: provided},
 		{name: "declared provided", declared: "provided.al2023", want: provided},
 		{name: "declared python wins", declared: "python3.12", files: []string{"bootstrap"}, want: python},
 		{name: "declared node", declared: "nodejs20.x", want: nodejs},
@@ -99,9 +99,10 @@ func TestIntegrationJavaWithoutItsClientSaysWhatToAdd(t *testing.T) {
 
 func TestLayersAreSearched(t *testing.T) {
 	t.Parallel()
-	code := files(t, "layers/1-base/python/a.py", "layers/2-more/lib/b.so", "opt/bin/c", "layers/file")
+	code := files(t, "opt/python/a.py", "opt/python/lib/python3.12/site-packages/a.py", "opt/lib/b.so", "opt/bin/c",
+		"opt/nodejs/node_modules/d.js", "sdk/python/e.py")
 	v := variables{}
-	v.searchPaths(code)
+	v.searchPaths(code, code+"/sdk")
 	in := func(names ...string) string {
 		for i := range names {
 			names[i] = code + "/" + names[i]
@@ -109,10 +110,10 @@ func TestLayersAreSearched(t *testing.T) {
 		return strings.Join(names, ":")
 	}
 	want := map[string]string{
-		"PATH":            "/usr/local/bin:/usr/bin:/bin:" + in("layers/2-more/bin", "layers/1-base/bin", "opt/bin"),
-		"LD_LIBRARY_PATH": code + ":" + in("lib", "layers/2-more/lib", "layers/1-base/lib", "opt/lib"),
-		"PYTHONPATH":      in("layers/2-more/python", "layers/1-base/python", "opt/python"),
-		"NODE_PATH":       in("layers/2-more/nodejs/node_modules", "layers/1-base/nodejs/node_modules", "opt/nodejs/node_modules"),
+		"PATH":            "/usr/local/bin:/usr/bin:/bin:" + in("opt/bin"),
+		"LD_LIBRARY_PATH": code + ":" + in("lib", "opt/lib"),
+		"PYTHONPATH":      in("opt/python/lib/python3.12/site-packages", "opt/python", "sdk/python"),
+		"NODE_PATH":       in("opt/nodejs/node_modules"),
 	}
 	for name, value := range want {
 		if v[name] != value {

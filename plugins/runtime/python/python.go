@@ -40,13 +40,12 @@ func flags(interpreter string) []string {
 	return []string{interpreter, "-I", "-S", "-B", "-X", "utf8"}
 }
 
-// Compile returns a command line that compiles the runtime in dir to bytecode. A node
-// runs it once after unpacking. Otherwise every process would compile the runtime,
-// which more than doubles its startup time.
+// Compile returns a command line that compiles the modules in dir to bytecode, in place.
+// Otherwise every process would compile the runtime, which more than doubles its startup time.
 func Compile(interpreter, dir string) []string {
 	const script = "import compileall, py_compile, sys; " +
 		"sys.exit(not compileall.compile_dir(sys.argv[1], quiet=1, invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH))"
-	return []string{interpreter, "-I", "-S", "-X", "utf8", "-c", script, dir + "/lib"}
+	return []string{interpreter, "-I", "-S", "-X", "utf8", "-c", script, dir}
 }
 
 // Probe returns a command line that prints the interpreter's version and succeeds if it

@@ -101,7 +101,7 @@ func (t *target) hasModule(file string) bool {
 // lambdaHandler uses the same defaults as the AWS console. A package with a bootstrap
 // needs no handler.
 func (t *target) lambdaHandler(given string) (string, error) {
-	if t.has(bootstrap) || given != "" {
+	if t.has(bootstrap) || t.layers[layerDir+bootstrap] != nil || given != "" {
 		return given, nil
 	}
 	if t.has("lambda_function.py") {

@@ -55,12 +55,12 @@ func Install(ctx context.Context, dir, language string, p wire.Platform, output 
 }
 
 // compress writes dir.zip, whose entries each deploy copies without compressing them again.
-func compress(dir string) error {
+func compress(dir string, exclude ...string) error {
 	f, err := os.Create(dir + ".zip")
 	if err != nil {
 		return err
 	}
-	err = archive.Pack(f, os.DirFS(dir), archive.Options{Exclude: []string{"!*", "__pycache__", "/.lock", "/.package-lock.json"}})
+	err = archive.Pack(f, os.DirFS(dir), archive.Options{Exclude: append([]string{"!*", "__pycache__", "/.lock", "/.package-lock.json"}, exclude...)})
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("pack dependencies: %w", err)
 	}

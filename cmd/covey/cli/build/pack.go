@@ -74,7 +74,7 @@ func (s *Source) dependencies(t *target, runtime string, output io.Writer) (all 
 }
 
 // archives packages the target: once if it runs anywhere, or else once per platform. An
-// existing zip is used as it is, so Lambda packages run unmodified.
+// existing zip without layers is used as it is, so Lambda packages run unmodified.
 func (t *target) archives(ctx context.Context, deps []dependencies, opts Options) (all []Artifact, err error) {
 	switch {
 	case t.packErr != nil:
@@ -84,7 +84,7 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	}
 	t.warnAboutSecrets(opts.Output)
 	own := Artifact{Path: t.path}
-	if own.OS, own.Arch, err = t.platform(); err != nil || t.kind == zipped {
+	if own.OS, own.Arch, err = t.platform(); err != nil || t.kind == zipped && len(t.layers) == 0 {
 		return []Artifact{own}, err
 	}
 	for _, d := range deps {
@@ -118,6 +118,9 @@ func (t *target) pack(ctx context.Context, out string, deps []dependencies, p wi
 		}
 	}
 	var installed []*zip.File
+	if zr, ok := t.files.(*zip.Reader); ok {
+		own, installed = nil, zr.File
+	}
 	for _, d := range deps {
 		dir, err := Install(ctx, d.project, d.language, p, output)
 		if err != nil {
@@ -150,7 +153,7 @@ func (t *target) pack(ctx context.Context, out string, deps []dependencies, p wi
 	for _, name := range slices.Sorted(maps.Keys(t.generated)) {
 		err = cmp.Or(err, w.AddContent(archive.File{Name: name, Exec: name == bootstrap}, bytes.NewReader(t.generated[name])))
 	}
-	if err := errors.Join(err, w.Add(t.files, own), w.Copy(installed), w.Close(), f.Close()); err != nil {
+	if err := errors.Join(err, w.Add(t.files, own), w.Copy(installed), t.packLayers(w), w.Close(), f.Close()); err != nil {
 		return false, fmt.Errorf("pack %s: %w", t.path, err)
 	}
 	return native, nil

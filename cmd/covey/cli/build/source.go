@@ -102,7 +102,10 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer t.close()
+	defer func() { t.close() }()
+	if err := s.addLayers(ctx, t, opts); err != nil {
+		return nil, err
+	}
 	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler}
 	if code.Runtime == "" {
 		if code.Runtime, err = t.detect(); err != nil {
@@ -114,6 +117,9 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	}
 	if code.Handler, err = t.handler(code.Runtime, code.Handler); err != nil {
 		return nil, err
+	}
+	if len(t.layers) > 0 && (code.Runtime == manifest.Go || code.Runtime == manifest.Wasm) {
+		return nil, inputf("the %s runtime has no layers", code.Runtime)
 	}
 	if code.Runtime == manifest.Go {
 		code.Artifacts, err = t.programs(ctx, opts)

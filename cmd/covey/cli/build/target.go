@@ -28,6 +28,8 @@ type target struct {
 	// names lists the files to package.
 	names []archive.File
 	kind  kind
+	// layers holds the files of the function's layers, by their names in the package.
+	layers map[string]*zip.File
 	// goBuild is the result of needsGoBuild.
 	goBuild bool
 	// packErr is why the directory cannot be packaged. It is deferred because Go builds

@@ -43,7 +43,9 @@ type Manifest struct {
 
 	Build, Code      string
 	Include, Exclude []string
-	NoInstall        bool
+	// Layers are paths, relative to the manifest's directory.
+	Layers    []string
+	NoInstall bool
 
 	// Domains take effect through RouteDomains.
 	Domains []string
@@ -99,6 +101,9 @@ func (m *Manifest) Override(flags setting.Input) error {
 	}
 	if flags.Has(setting.Setting{Name: "domains"}) {
 		m.Domains = nil
+	}
+	if flags.Has(setting.Setting{Name: "layers"}) {
+		m.Layers = nil
 	}
 	if flags.Has(setting.Setting{Name: "network"}) {
 		m.Network = nil

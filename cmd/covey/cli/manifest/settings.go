@@ -49,6 +49,7 @@ func (m *Manifest) Settings() setting.List {
 			Keywords: setting.Schema{"not": setting.Schema{"pattern": `^/|(^|/)\.\.(/|$)`}},
 		},
 		{Name: "noInstall", Value: &m.NoInstall, Help: "package the directory as it is, without installing from requirements.txt, pyproject.toml or package.json"},
+		{Name: "layers", Value: &m.Layers, Help: "Lambda layers, as zips or directories, to merge at /opt; later ones override earlier ones"},
 		{Name: "include", Value: &m.Include, NoFlag: true, Help: "files to package, as .gitignore patterns (default all)"},
 		{Name: "exclude", Value: &m.Exclude, NoFlag: true, Help: "files to leave out, in addition to those in .coveyignore"},
 		{

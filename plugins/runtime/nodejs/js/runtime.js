@@ -87,6 +87,9 @@ class Runtime {
 			for (const [name, value] of setup.env) {
 				process.env[name] = value;
 			}
+			if (process.env.COVEY_PROVIDED_DIR && !setup.code.startsWith('/var/task')) { // no link in the root
+				process.env.NODE_PATH = [process.env.NODE_PATH, `${process.env.COVEY_PROVIDED_DIR}/nodejs/node_modules`].filter(Boolean).join(':');
+			}
 			if (process.env.NODE_PATH !== undefined) {
 				provideToRequire(process.env.NODE_PATH);
 			}

@@ -2,6 +2,7 @@
 
 import builtins
 import importlib
+import importlib.machinery
 import os
 import sys
 import time
@@ -10,7 +11,7 @@ from covey import Error
 
 DEFAULT_HANDLER = "main.handler"
 # Conventional directories for vendored dependencies. They are added to sys.path.
-VENDORED = ("vendor", "python", "site-packages")
+VENDORED = ("vendor", "python", "site-packages", "opt/python")
 _CO_COROUTINE, _CO_ASYNC_GENERATOR = 0x80, 0x200
 
 
@@ -29,8 +30,22 @@ def prepare_process(setup):
     # Search the function's directories first, and read their bytecode from the cache.
     dirs = [setup.code] + [os.path.join(setup.code, name) for name in VENDORED]
     sys.path[:0] = [f for f in dirs if os.path.isdir(f)]
+    if "COVEY_PROVIDED_DIR" in os.environ:
+        sys.path.append(os.environ["COVEY_PROVIDED_DIR"] + "/python")
     if setup.cache:
-        sys.pycache_prefix = setup.cache
+        _use_cache(setup.code + "/", setup.cache)
+
+
+def _use_cache(code, cache):
+    """Read the code's bytecode from the cache. sys.pycache_prefix would hide all other bytecode."""
+    read = importlib.machinery.SourceFileLoader.get_data
+
+    def get_data(self, path):
+        if isinstance(path, str) and path.startswith(code) and "/__pycache__/" in path:
+            path = cache + path.replace("/__pycache__/", "/")
+        return read(self, path)
+
+    importlib.machinery.SourceFileLoader.get_data = get_data
 
 
 def load(setup):

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/build"
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// awsSDKCommand is `covey aws-sdk`.
+func awsSDKCommand(sess *session) *cobra.Command {
+	show := &cobra.Command{
+		Use: "show", Short: "List the provided packages", Example: "  covey aws-sdk show", Args: none,
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			sdk, err := c.AWSSDK(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("show AWS's SDKs: %w", err)
+			}
+			return printSDK(sess, sdk)
+		}),
+	}
+	remove := &cobra.Command{Use: "delete", Short: "Stop providing AWS's SDKs", Example: "  covey aws-sdk delete", Args: none}
+	confirm := sess.confirmation(remove)
+	remove.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		if err := confirm("remove AWS's SDKs, so that functions that need them no longer start"); err != nil {
+			return err
+		}
+		return c.PutAWSSDK(cmd.Context(), wire.AWSSDK{})
+	})
+	return group("aws-sdk", "Provide AWS's SDKs to all functions, as Lambda does", installSDKCommand(sess), show, remove)
+}
+
+func installSDKCommand(sess *session) *cobra.Command {
+	var opts build.SDKOptions
+	var save string
+	cmd := &cobra.Command{
+		Use: "install [ZIP]", Short: "Install boto3 and the SDKs for JavaScript in the cluster",
+		Long: `Download boto3, AWS's SDK for JavaScript v2 and the common clients of v3 with this machine's
+pip (or uv) and npm, and provide them to all Python and Node.js functions. A function's own
+packages and layers take precedence. Each install replaces the previous one, but running
+instances keep what they have. The token needs the admin scope.
+
+For an offline cluster, write a ZIP with --save on another machine, and install that.
+covey run has a cluster of its own; give it --aws-sdk.`,
+		Example: `  covey aws-sdk install
+  covey aws-sdk install --pip boto3==1.40.50 --npm @aws-sdk/client-textract
+  covey aws-sdk install --save sdk.zip
+  covey aws-sdk install sdk.zip`,
+		Args: between(0, 1, "an optional ZIP"),
+	}
+	f := cmd.Flags()
+	f.StringSliceVar(&opts.Languages, "languages", nil, "any of python, nodejs and java, which gets AWS's runtime client with Maven (default the first two, if nodes have them)")
+	f.StringArrayVar(&opts.Pip, "pip", nil, "Python package to add or pin (repeatable)")
+	f.StringArrayVar(&opts.NPM, "npm", nil, "npm package to add or pin (repeatable)")
+	f.StringVar(&save, "save", "", "write the packages to this file instead of a cluster")
+	install := sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		sdk, err := installSDK(cmd.Context(), sess, c, opts, strings.Join(args, ""))
+		if err != nil {
+			return err
+		}
+		return printSDK(sess, sdk)
+	})
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case slices.ContainsFunc(opts.Languages, func(l string) bool { return l != manifest.Python && l != manifest.NodeJS && l != build.Java }):
+			return usagef("--languages takes python, nodejs and java")
+		case len(args) > 0 && (save != "" || len(opts.Languages)+len(opts.Pip)+len(opts.NPM) > 0):
+			return usagef("a ZIP is installed as it is; leave out the other flags")
+		case save == "":
+			return install(cmd, args)
+		}
+		file, err := buildSDK(cmd.Context(), sess, opts)
+		if err != nil {
+			return err
+		}
+		content, err := os.ReadFile(file)
+		return cmp.Or(err, os.WriteFile(save, content, 0o644))
+	}
+	return cmd
+}
+
+// buildSDK defaults to the languages that a node has, or to both.
+func buildSDK(ctx context.Context, sess *session, opts build.SDKOptions) (string, error) {
+	opts.Output = sess.env.Stderr
+	if len(opts.Languages) == 0 {
+		opts.Languages = slices.DeleteFunc([]string{manifest.Python, manifest.NodeJS}, func(language string) bool {
+			return len(opts.Nodes) > 0 && !slices.ContainsFunc(opts.Nodes, func(p wire.Platform) bool { return p.Versions[language] != "" })
+		})
+	}
+	return build.AWSSDK(ctx, opts)
+}
+
+// installSDK provides the SDKs in file, or builds them if file is empty.
+func installSDK(ctx context.Context, sess *session, c *client.Client, opts build.SDKOptions, file string) (_ *wire.AWSSDK, err error) {
+	if file == "" {
+		if opts.Nodes, err = c.Platforms(ctx, nil); err != nil {
+			return nil, err
+		}
+		if file, err = buildSDK(ctx, sess, opts); err != nil {
+			return nil, err
+		}
+	}
+	packages, err := build.SDKPackages(file)
+	if err != nil {
+		return nil, inputError(err)
+	}
+	stored, err := upload(ctx, sess, c, build.Artifact{Path: file})
+	if err != nil {
+		return nil, err
+	}
+	sess.say("unpacking and compiling AWS's SDKs")
+	sdk := wire.AWSSDK{Digest: stored.Digest, Packages: packages}
+	if err := c.PutAWSSDK(ctx, sdk); err != nil {
+		return nil, fmt.Errorf("install AWS's SDKs: %w", err)
+	}
+	return &sdk, nil
+}
+
+func printSDK(sess *session, sdk *wire.AWSSDK) error {
+	t := newTable("PACKAGE", "VERSION")
+	for _, p := range sdk.Packages {
+		name, version, _ := strings.Cut(p, " ")
+		t.row(name, version)
+	}
+	return sess.printTable(t, sdk)
+}

@@ -1,0 +1,37 @@
+package management
+
+import (
+	"net/http"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// getAWSSDK serves GET /v1/aws-sdk.
+func (s *Functions) getAWSSDK(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, wire.AWSSDK{Digest: view.AWSSDK().GetDigest(), Packages: view.AWSSDK().GetPackages()})
+}
+
+// putAWSSDK serves PUT /v1/aws-sdk. It unpacks the archive first, because a bad one would
+// keep functions from starting.
+func (s *Functions) putAWSSDK(c *rest.Request) error {
+	var in wire.AWSSDK
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	if in.Digest != "" {
+		if err := s.Operations.PrepareSDK(c.R.Context(), in.Digest); err != nil {
+			return rest.BadRequest("the archive is unusable: " + err.Error())
+		}
+	}
+	op := &clusterpb.Command_PutAwsSdk{PutAwsSdk: &clusterpb.AwsSdk{Digest: in.Digest, Packages: in.Packages}}
+	if _, err := c.Propose(&clusterpb.Command{Op: op}); err != nil {
+		return err
+	}
+	return c.NoContent()
+}
