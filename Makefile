@@ -11,13 +11,16 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build examples test test-integration check generate demo bench sim validate chaos soak clean
+.PHONY: help build release examples test test-integration check generate demo bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
 
 build: ## build bin/covey, one static binary
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/covey ./cmd/covey
+
+release: build ## archives, .deb and .rpm packages and checksums in build/release (on Linux; PLATFORMS=linux/amd64 for one)
+	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' scripts/release
 
 examples: ## build the example functions into build/functions
 	@mkdir -p build/functions

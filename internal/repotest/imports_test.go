@@ -32,13 +32,20 @@ type pkg struct {
 	XTestImports []string
 	Deps         []string
 	GoFiles      []string
+	ImportMap    map[string]string
 }
 
 // list runs go list over patterns and returns the packages.
 func list(t *testing.T, args ...string) []pkg {
 	t.Helper()
+	return listWith(t, nil, args...)
+}
+
+// listWith is list with additional environment variables.
+func listWith(t *testing.T, env []string, args ...string) []pkg {
+	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", append([]string{"list", "-json"}, args...)...)
-	cmd.Dir = "../.."
+	cmd.Dir, cmd.Env = "../..", append(os.Environ(), env...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -50,7 +50,7 @@ const (
 	// diskWatchdog is the exit code of a daemon that detected a hung or damaged disk.
 	diskWatchdog = 70
 	// restartPause is the service manager's restart delay, as in
-	// docs/guides/operations.md.
+	// scripts/packaging/covey.service.
 	restartPause = 2 * time.Second
 	apiPort      = 7070
 )

@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -95,6 +96,9 @@ var errNoStart = errors.New("the function failed to start")
 
 // runLocal builds the functions and either calls the first or serves it until interrupted.
 func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (err error) {
+	if err := needLinux(runtime.GOOS); err != nil {
+		return err
+	}
 	sess.env.Stderr = unescaped(sess.env.Stderr) // the user's own code and our colors
 	if !l.once && (cmd.Flags().Changed("data") || l.event.file != "") {
 		return usagef("--data and --file require --once; without it, send events to the printed address")

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -113,6 +114,9 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 // config completes the node's configuration from the flags.
 func (d *daemon) config(sess *session) (node.Config, error) {
 	cfg := d.cfg
+	if err := needLinux(runtime.GOOS); err != nil {
+		return cfg, err
+	}
 	cfg.DataDir, cfg.Memory, cfg.MaxBody = sess.dataDir, int64(d.memory), int64(d.maxBody)
 	cfg.InflightMemory = int64(d.inflight)
 	var err error
@@ -139,6 +143,15 @@ func (d *daemon) config(sess *session) (node.Config, error) {
 		return cfg, &usageError{err}
 	}
 	return cfg, nil
+}
+
+// needLinux refuses to run a node on another operating system.
+func needLinux(system string) error {
+	if system == "linux" {
+		return nil
+	}
+	return fmt.Errorf("this command needs Linux, and this machine runs %s; run it on a Linux server or virtual machine, "+
+		"and set COVEY_ADDR and COVEY_TOKEN here to deploy to that cluster", system)
 }
 
 // startCommand is `covey start`.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 )
 
@@ -36,5 +37,12 @@ func TestDevPrintsWorkingExports(t *testing.T) {
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		t.Errorf("a request with the exported values returned %s", resp.Status)
+	}
+}
+
+func TestOtherSystemsAreToldToUseACluster(t *testing.T) {
+	t.Parallel()
+	if err := needLinux("darwin"); err == nil || !strings.Contains(err.Error(), "COVEY_ADDR") {
+		t.Errorf("got %v, want advice to set COVEY_ADDR", err)
 	}
 }

@@ -104,7 +104,7 @@ func (c *child) fork() (int, error) {
 	out := c.output.w.Fd()
 	pid, err := syscall.ForkExec(c.path, c.args, &syscall.ProcAttr{
 		Dir: c.code, Env: c.env, Files: []uintptr{c.null.Fd(), out, out},
-		Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL},
+		Sys: diesWithParent(),
 	})
 	if err != nil {
 		return 0, err

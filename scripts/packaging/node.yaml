@@ -1,0 +1,5 @@
+# Settings for covey.service. The keys are the flags of `covey start`; see its --help.
+#
+# advertise: 10.0.0.7
+# node-memory: 12GiB
+# node-label: [disk=ssd]
