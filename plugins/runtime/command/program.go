@@ -96,7 +96,14 @@ func withInterpreter(e *executable, searchPath string) (*executable, error) {
 	if !script || len(words) == 0 || !filepath.IsAbs(words[0]) {
 		return e, nil
 	}
-	if _, err := exec.LookPath(words[0]); err == nil {
+	viaEnv := len(words) == 2 && filepath.Base(words[0]) == "env" && !strings.ContainsAny(words[1], "=/") && words[1][0] != '-'
+	_, missing := exec.LookPath(words[0])
+	switch {
+	case strings.HasSuffix(line, "\r") && (viaEnv || missing == nil && len(words) == 1):
+		return nil, covey.Errorf("NoProgram", "%s has Windows line endings (CRLF); save it with LF", e.path)
+	case viaEnv: // look it up now, so that a missing interpreter fails the deploy
+		words = words[1:]
+	case missing == nil:
 		return e, nil
 	}
 	name := filepath.Base(words[0])

@@ -82,6 +82,10 @@ func TestScriptFromAnotherMachineFindsItsInterpreter(t *testing.T) {
 		"#! /nowhere/python3.12 -s":  "/bin/python3 -s /bin/flask run",
 		"#!/nowhere/python3.9":       "/bin/python3.9 /bin/flask run",
 		"#!/bin/sh":                  "/bin/flask run",
+		"#!/usr/bin/env python":      "/bin/python3 /bin/flask run",
+		"#!/usr/bin/env -S ruby":     "/bin/flask run",
+		"#!/usr/bin/env ruby":        "NoProgram: /bin/flask needs the interpreter ruby;",
+		"#!/bin/sh\r":                "NoProgram: /bin/flask has Windows line endings",
 		"#!/nowhere/ruby":            "NoProgram: /bin/flask needs the interpreter /nowhere/ruby;",
 	} {
 		dir := code(t, map[string]string{"bin/flask*": shebang + "\nimport flask", "bin/python3*": "", "bin/python3.9*": ""})

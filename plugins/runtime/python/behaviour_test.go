@@ -292,6 +292,8 @@ func TestIntegrationInitFailureIsShown(t *testing.T) {
 		"absent.handler":    {"ModuleNotFoundError", "No module named 'absent'"},
 		"main.absent":       {"HandlerNotFound", "has no absent"},
 		"main.NOT_CALLABLE": {"HandlerNotFound", "not a function"},
+		"unary.handler":     {"BadHandler", "must take two arguments"},
+		"unary.three":       {"BadHandler", "must take two arguments"},
 		"handler":           {"HandlerNotFound", "module.function"},
 		"../main.handler":   {"HandlerNotFound", "module.function"},
 	} {
@@ -303,7 +305,7 @@ func TestIntegrationInitFailureIsShown(t *testing.T) {
 			if !errors.As(err, &failed) || failed.Type != texts[0] {
 				t.Fatalf("got %v, want %s", err, texts[0])
 			}
-			if !strings.Contains(failed.Message+failed.Stack, texts[1]) || !strings.Contains(failed.Stack, texts[0]) && texts[0] != "HandlerNotFound" {
+			if !strings.Contains(failed.Message+failed.Stack, texts[1]) || !strings.Contains(failed.Stack, texts[0]) && !strings.Contains(texts[0], "Handler") {
 				t.Errorf("message %q, stack:\n%s", failed.Message, failed.Stack)
 			}
 			<-f.done

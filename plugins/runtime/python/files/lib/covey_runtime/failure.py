@@ -21,6 +21,8 @@ def of(exc, kind=wire.KIND_UNHANDLED):
         stack = exc.stack
         if kind == wire.KIND_INIT and not stack:
             stack = trace(exc)
+            if not stack.startswith("Traceback"):  # The runtime raised it, so there are no frames.
+                stack = ""
         return kind, str(exc.type), str(exc.message), str(stack)
     return kind, type(exc).__name__, _text(exc), trace(exc)
 

@@ -12,7 +12,7 @@ from covey import Error
 DEFAULT_HANDLER = "main.handler"
 # Conventional directories for vendored dependencies. They are added to sys.path.
 VENDORED = ("vendor", "python", "site-packages", "opt/python")
-_CO_COROUTINE, _CO_ASYNC_GENERATOR = 0x80, 0x200
+_CO_VARARGS, _CO_COROUTINE, _CO_ASYNC_GENERATOR = 0x04, 0x80, 0x200
 
 
 def prepare_process(setup):
@@ -60,7 +60,18 @@ def load(setup):
         raise Error("HandlerNotFound", f"module {module_name} ({where}) has no {function}") from None
     if not callable(handler):
         raise Error("HandlerNotFound", f"{module_name}.{function} is not a function")
+    if not _takes_two_arguments(handler):
+        raise Error("BadHandler", f"{module_name}.{function} must take two arguments: (event, context)")
     return handler
+
+
+def _takes_two_arguments(handler):
+    """Check a plain function's parameters, without the cost of importing inspect."""
+    if type(handler) is not type(load):
+        return True
+    code = handler.__code__
+    required = code.co_argcount - len(handler.__defaults__ or ())
+    return required <= 2 and (code.co_argcount >= 2 or bool(code.co_flags & _CO_VARARGS))
 
 
 def _extend_path(code, module_name):

@@ -1,0 +1,6 @@
+def handler(event):
+    pass
+
+
+def three(event, context, extra):
+    pass
