@@ -43,6 +43,10 @@ func build(base zerolog.Logger, name string, args []any, damp *repeatFilter) *HC
 
 // Log implements hclog.Logger.
 func (l *HCLog) Log(level hclog.Level, msg string, args ...any) {
+	// Raft warns about every first election, although no leader has been lost.
+	if msg == "heartbeat timeout reached, starting election" && len(args) > 1 && fmt.Sprint(args[1]) == "" {
+		level = hclog.Info
+	}
 	if !l.enabled(level) || !l.damp.allow(msg, args) {
 		return
 	}

@@ -159,3 +159,15 @@ func TestHCLogRemembersABoundedNumberOfKinds(t *testing.T) {
 		t.Errorf("%d kinds are remembered, the bound is %d", n, dampKinds)
 	}
 }
+
+func TestElectionIsAWarningOnlyIfALeaderWasLost(t *testing.T) {
+	t.Parallel()
+	var out bytes.Buffer
+	log := NewHCLog(zerolog.New(&out), "raft")
+	for _, leader := range []string{"", "n1:7071"} {
+		log.Warn("heartbeat timeout reached, starting election", "last-leader-addr", leader)
+	}
+	if got := events(t, &out); len(got) != 2 || got[0]["level"] != "info" || got[1]["level"] != "warn" {
+		t.Errorf("got %v, want info and then warn", got)
+	}
+}
