@@ -39,14 +39,14 @@ type deployFlags struct {
 func deployCommand(sess *session) *cobra.Command {
 	d := &deployFlags{}
 	cmd := &cobra.Command{
-		Use:   "deploy [[APP/]NAME] PATH",
+		Use:   "deploy [[[APP/]NAME] PATH]",
 		Short: "Deploy a function",
 		Long: `Create a new version of a function and point the alias "live" to it.
 
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
 file, or an AWS Lambda zip. Covey detects the runtime, compiles Go and TypeScript, and
 installs what requirements.txt, pyproject.toml or package.json lists, for the nodes'
-platform. It leaves out the files in .coveyignore.
+platform. It leaves out the files in .coveyignore. PATH defaults to the current directory.
 
 The directory's covey.yaml describes the function, and flags override it. Anything you
 leave out gets its default, and Covey prints the settings that change. To change only some,
@@ -70,8 +70,8 @@ warm on. If those instances fail to start, "live" does not move.`,
   covey deploy hello ./hello --warm auto      # live moves once the new version is warm
   covey deploy report ./report --node-selector disk=ssd
   covey deploy hello ./hello --platform linux/amd64,linux/arm64`,
-		Args: between(1, 2, "an optional NAME and a PATH"),
-		RunE: func(cmd *cobra.Command, args []string) error { return deploy(sess, cmd, d, args) },
+		Args: between(0, 2, "at most a NAME and a PATH"),
+		RunE: func(cmd *cobra.Command, args []string) error { return deploy(sess, cmd, d, orHere(args)) },
 	}
 	d.function.register(cmd, new(manifest.Manifest).Settings())
 	d.warmUp.register(cmd, &sess.printer)
@@ -79,6 +79,14 @@ warm on. If those instances fail to start, "live" does not move.`,
 	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
 	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")
 	return cmd
+}
+
+// orHere returns args, or the current directory if there are none.
+func orHere(args []string) []string {
+	if len(args) == 0 {
+		return []string{"."}
+	}
+	return args
 }
 
 // deploy builds, uploads and only then creates the version, so an interrupted deploy

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
+	"strings"
 	"syscall"
 
 	"github.com/covey-dev/covey/cluster/raftgroup"
@@ -122,12 +124,32 @@ func explainFailure(w io.Writer, err error) {
 	if response.Code == wire.CodeUnauthenticated {
 		fmt.Fprintln(w, "Set COVEY_TOKEN or --token-file. On a node, root needs neither.")
 	}
+	if response.Code == wire.CodeCheckFailed {
+		fmt.Fprint(w, startAdvice(err.Error()))
+	}
 	if f := response.Problem.Error; f != nil {
-		for _, line := range f.Stack {
-			fmt.Fprintf(w, "  %s\n", line)
+		// A JavaScript stack starts with the message, which is already printed.
+		stack := strings.TrimPrefix(strings.Join(f.Stack, "\n")+"\n", f.Type+": "+f.Message+"\n")
+		for line := range strings.Lines(strings.TrimLeft(stack, "\n")) {
+			fmt.Fprint(w, "  ", line)
 		}
 	}
 	if response.RequestID != "" {
 		fmt.Fprintf(w, "request id: %s\n", response.RequestID)
 	}
+}
+
+// startAdvice returns a line of advice for the output of a function that failed to start, or "".
+func startAdvice(output string) string {
+	for _, known := range [][2]string{
+		{`No module named`, "If that is a package, list it in requirements.txt or pyproject.toml."},
+		{`Cannot find (module|package) '[^./]`, `List that package under "dependencies" in package.json; "devDependencies" are not installed.`},
+		{`(?i)read-only file system`, "A function's code is read-only. Write to /tmp instead."},
+		{`exited with code 0 before`, "A Go function must call covey.Serve or covey.ServeJSON. For a program that runs once per call, use --runtime exec."},
+	} {
+		if regexp.MustCompile(known[0]).MatchString(output) {
+			return known[1] + "\n"
+		}
+	}
+	return ""
 }

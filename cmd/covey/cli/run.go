@@ -44,10 +44,11 @@ type runFlags struct {
 func runCommand(sess *session) *cobra.Command {
 	l := &runFlags{}
 	cmd := &cobra.Command{
-		Use:   "run PATH [PATH...]",
+		Use:   "run [PATH...]",
 		Short: "Run a function on this machine, without a cluster",
 		Long: `Build a function and serve it on a loopback address, on a temporary node of its own.
 Covey rebuilds it whenever you save a file. Logs and calls appear on standard error.
+PATH defaults to the current directory.
 
 Tables, queues and buckets start empty, and are created when the function first uses them.
 Further paths add functions that it can call; flags apply only to the first. The triggers in
@@ -60,8 +61,8 @@ input, prints the response and exits. Exit code 8 means that the function failed
   covey run ./checkout ./invoice              # checkout calls invoice
   covey run ./hello --once -d '{"name":"you"}'
   covey run function.zip --runtime lambda --once -f event.json`,
-		Args: between(1, 64, "one PATH or more"),
-		RunE: func(cmd *cobra.Command, args []string) error { return runLocal(sess, cmd, l, args) },
+		Args: between(0, 64, "at most 64 paths"),
+		RunE: func(cmd *cobra.Command, args []string) error { return runLocal(sess, cmd, l, orHere(args)) },
 	}
 	l.function.register(cmd, new(manifest.Manifest).Settings())
 	f := cmd.Flags()

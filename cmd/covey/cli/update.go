@@ -110,7 +110,9 @@ func (g functionCommands) downloadCommand() *cobra.Command {
 		Use: "download [APP/]NAME[:VERSION|:ALIAS] [FILE]", Short: "Download a function's code",
 		Long: `Save the code of the live version, or of another, exactly as the nodes run it: a zip with
 its dependencies or, for Go, an executable. FILE defaults to NAME-VERSION[.zip], and - is
-standard output. Existing files are never overwritten. The token needs the deploy scope.`,
+standard output. Existing files are never overwritten. The token needs the deploy scope.
+
+To deploy a zip again, pass its --runtime, or Covey takes it for a Lambda package.`,
 		Example: "  covey function download hello\n  covey function download hello:3 old.zip",
 		Args:    between(1, 2, "a NAME and an optional FILE"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {

@@ -1,0 +1,35 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+func TestFailedStartComesWithAdvice(t *testing.T) {
+	t.Parallel()
+	for output, want := range map[string]string{
+		"ModuleNotFoundError: No module named 'requests'":      "requirements.txt",
+		"Error: Cannot find module 'left-pad'":                 "package.json",
+		"Error: Cannot find module './db'":                     "",
+		"OSError: [Errno 30] Read-only file system: 'log.txt'": "/tmp",
+		"instance exited with code 0 before it was ready":      "covey.Serve",
+	} {
+		if got := startAdvice(output); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q", output, got, want)
+		}
+	}
+}
+
+func TestStackDoesNotRepeatTheMessage(t *testing.T) {
+	t.Parallel()
+	err := &client.Error{}
+	err.Problem.Error = &wire.FunctionError{Type: "Error", Message: "a\nb", Stack: []string{"Error: a", "b", "at handler"}}
+	var out strings.Builder
+	explainFailure(&out, err)
+	if want := "covey: " + err.Error() + "\n  at handler\n"; out.String() != want {
+		t.Errorf("got %q, want %q", &out, want)
+	}
+}
