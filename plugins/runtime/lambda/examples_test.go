@@ -2,6 +2,7 @@ package lambda_test
 
 import (
 	"encoding/json"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -31,6 +32,18 @@ func TestExampleInGo(t *testing.T) {
 	b.reported(t, "a")
 	if lines := messages(b.lines("a")); !strings.Contains(lines, "order booked\norder refused\n") {
 		t.Errorf("lines %q", lines)
+	}
+}
+
+func TestHandlerNamesAGoProgram(t *testing.T) {
+	t.Parallel()
+	program, err := os.ReadFile(filepath.Join(build(t, "github.com/covey-dev/covey/plugins/examples/lambda-go"), "bootstrap"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := startWith(t, setupOf(write(t, map[string]string{"bin/orders": string(program)}), "bin/orders"))
+	if got := b.invoke(t, "a", []byte(`{"Records":[{"messageId":"bad"}]}`)); !strings.Contains(string(got), `"bad"`) {
+		t.Errorf("got %s", got)
 	}
 }
 

@@ -196,8 +196,9 @@ func TestIntegrationExitWithoutACallStopsInstance(t *testing.T) {
 func TestExitDuringInitIncludesOutput(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ script, want string }{
-		"exit":   {"#!/bin/sh\necho first; echo 'no nest' >&2; exit 3\n", "exited with status 3 before requesting its first event; output:\nfirst\nno nest"},
-		"signal": {"#!/bin/sh\nkill -9 $$\n", "was killed by signal 9 (killed) before"},
+		"exit":       {"#!/bin/sh\necho first; echo 'no nest' >&2; exit 3\n", "exited with status 3 before requesting its first event; output:\nfirst\nno nest"},
+		"sh is bash": {"#!/bin/sh -e\nset -o pipefail\nfunction f() { return 7; }\nf | cat\nexit 0\n", "exited with status 7"},
+		"signal":     {"#!/bin/sh\nkill -9 $$\n", "was killed by signal 9 (killed) before"},
 		"no program": {
 			"#!/no/such/interpreter\n", "start /",
 		},

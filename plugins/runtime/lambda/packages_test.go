@@ -32,7 +32,7 @@ func TestBootstrapWithoutItsModeRuns(t *testing.T) {
 	if os.Getuid() == 0 {
 		t.Log("running as root: the mode matters all the same, because it has no executable bit at all")
 	}
-	code := write(t, map[string]string{"bootstrap": "#!/bin/sh\necho no nest; exit 3\n"})
+	code := write(t, map[string]string{"bootstrap": "#!/bin/bash\necho no nest; exit 3\n"})
 	if err := os.Chmod(filepath.Join(code, "bootstrap"), 0o644); err != nil {
 		t.Fatal(err)
 	}

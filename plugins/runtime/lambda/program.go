@@ -103,8 +103,8 @@ func familyOf(s *covey.Setup, declared string) (family, error) {
 			return f, nil
 		}
 	}
-	if findBootstrap(s.Code) != "" {
-		return provided, nil
+	if path, err := findProgram(s); path != "" {
+		return provided, err
 	}
 	if declared != "" {
 		return "", invalidPackage("packages for the Lambda runtime %q need a program named bootstrap at their root: "+
@@ -168,7 +168,14 @@ func findBootstrap(code string) string {
 // bootstrap configures p to run the package's bootstrap.
 func (p *program) bootstrap(s *covey.Setup) error {
 	p.execution = "" // Lambda leaves it unset for custom runtimes.
-	source := findBootstrap(s.Code)
+	source, err := findProgram(s)
+	if err != nil {
+		return err
+	}
+	if p.args = shellArgs(source); p.args != nil {
+		p.path = bash
+		return nil
+	}
 	if source == "" {
 		return invalidPackage("the package has no program named bootstrap at its root")
 	}

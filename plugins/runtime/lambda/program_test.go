@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -64,6 +65,16 @@ func TestFamilyIsDeclaredOrGuessed(t *testing.T) {
 		}
 		if e, ok := errors.AsType[*covey.Error](err); c.wrong != "" && (!ok || e.Type != "Runtime.InvalidEntrypoint" || !strings.Contains(e.Message, c.wrong)) {
 			t.Errorf("%s: got %v", c.name, err)
+		}
+	}
+}
+
+func TestGoLibraryMustHaveTheRuntimeAPI(t *testing.T) {
+	t.Parallel()
+	for version, refused := range map[string]bool{"v1.6.0": true, "v1.17.0": true, "v1.18.0": false, "v1.100.1": false} {
+		info := &debug.BuildInfo{Deps: []*debug.Module{{Path: "other", Version: "v1.0.0"}, {Path: "github.com/aws/aws-lambda-go", Version: version}}}
+		if err := checkGoLibrary(info); (err != nil) != refused {
+			t.Errorf("%s: got %v", version, err)
 		}
 	}
 }
