@@ -96,6 +96,9 @@ func (e *StartError) Explain() string {
 	if merged, ok := mergeReason(log, e.Reason); ok {
 		return "it printed:\n" + merged
 	}
+	if head, quoted, ok := strings.Cut(e.Reason, ":\n"); ok && strings.Contains(log, quoted) {
+		return head + ":\n" + log
+	}
 	return e.Reason + "; it printed:\n" + log
 }
 
