@@ -189,6 +189,16 @@ func TestMessagesBecomeCloudEvents(t *testing.T) {
 	golden[map[string]any](t, "cloudevent", body, err)
 }
 
+func TestRESTFormatSpellsHeadersAsTheirSendersDo(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"Content-Type", "X-Hub-Signature", "X-GitHub-Event", "x-amz-meta-key", "x-api-key"} {
+		payload, err := format.REST(format.Request{Header: http.Header{http.CanonicalHeaderKey(name): {"v"}}})
+		if err != nil || !bytes.Contains(payload, []byte(`"`+name+`":"v"`)) {
+			t.Errorf("%s: got %s, %v", name, payload, err)
+		}
+	}
+}
+
 func TestRESTFormat(t *testing.T) {
 	t.Parallel()
 	payload, err := format.REST(format.Request{

@@ -102,10 +102,12 @@ func HTTP(r Request) ([]byte, error) {
 }
 
 // REST encodes a request in payload format 1.0, as API Gateway's REST APIs do. Header names
-// keep their capitals, the single-value maps hold the last value, and absent parts are null.
+// are not lowercased, the single-value maps hold the last value, and absent parts are null.
 func REST(r Request) ([]byte, error) {
 	header := http.Header{"Host": {r.Host}}
-	maps.Copy(header, r.Header)
+	for name, values := range r.Header {
+		header[usualSpelling(name)] = values
+	}
 	query, _ := url.ParseQuery(r.Query) // malformed pairs are dropped
 	resource := "/"
 	if i := strings.IndexByte(r.Route, '/'); i >= 0 {
@@ -136,6 +138,15 @@ func REST(r Request) ([]byte, error) {
 		e["body"], e["isBase64Encoded"] = text(r.Body)
 	}
 	return encode(e)
+}
+
+// usualSpelling guesses how the client spelled a header's name. A REST API passes it on as
+// sent and handlers rely on that, but net/http keeps only the canonical form.
+func usualSpelling(name string) string {
+	if strings.HasPrefix(name, "X-Amz-") || name == "X-Api-Key" {
+		return strings.ToLower(name)
+	}
+	return strings.Replace(name, "X-Github-", "X-GitHub-", 1)
 }
 
 func lastValues(all map[string][]string) map[string]string {
