@@ -92,6 +92,7 @@ var operations = map[string]operation{
 
 	"GET object":             {"GetObject", auth.Read, (*call).getObject},
 	"HEAD object":            {"HeadObject", auth.Read, (*call).getObject},
+	"GET object?attributes":  {"GetObjectAttributes", auth.Read, (*call).getAttributes},
 	"PUT object":             {"PutObject", auth.Invoke, (*call).putObject},
 	"POST form":              {"PostObject", auth.Invoke, (*call).postObject},
 	"PUT copy":               {"CopyObject", auth.Invoke, (*call).copyObject},

@@ -114,6 +114,9 @@ for algorithm, kind, digest, suffix in [
     refused("NoSuchUpload", s3.complete_multipart_upload, **upload, MultipartUpload={"Parts": parts[:1]})
     got = s3.get_object(**at)
     assert (got[name], got["ChecksumType"], got["Body"].read()) == (want, kind, b"".join(data))
+    got = s3.get_object_attributes(**at, ObjectAttributes=["Checksum", "ObjectParts", "ObjectSize"])
+    assert got["Checksum"] == {name: want.removesuffix("-2"), "ChecksumType": kind} and "ETag" not in got, got
+    assert (got["ObjectParts"], got["ObjectSize"]) == ({"TotalPartsCount": 2}, len(b"".join(data))), got
 
 # Each operation in Amazon's model is supported or refused by its name. The bucket does not
 # exist, so the supported ones change nothing.
