@@ -167,6 +167,36 @@ paths:
             application/vnd.amazon.eventstream:
               schema: {}
         "default": {$ref: "#/components/responses/LambdaError"}
+  /2016-08-19/account-settings:
+    get:
+      operationId: getLambdaAccountSettings
+      summary: Show the usage and limits of the caller's app through the AWS Lambda API
+      security:
+        - token: []
+        - signature: []
+      tags: [invocation]
+      responses:
+        "200":
+          description: AccountUsage and AccountLimit
+          content:
+            application/json:
+              schema: {}
+        "default": {$ref: "#/components/responses/LambdaError"}
+  /2016-08-19/account-settings/:
+    get:
+      operationId: getLambdaAccountSettingsWithSlash
+      summary: Show the same at the path that older SDKs use
+      security:
+        - token: []
+        - signature: []
+      tags: [invocation]
+      responses:
+        "200":
+          description: AccountUsage and AccountLimit
+          content:
+            application/json:
+              schema: {}
+        "default": {$ref: "#/components/responses/LambdaError"}
   /function/{name}:
     get:
       operationId: openFaaSGet

@@ -105,6 +105,18 @@ func TestSignedRequestsInvoke(t *testing.T) {
 	}
 }
 
+func TestAccountSettingsCountFunctions(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	s := newServer(t, n)
+	for _, path := range []string{"/2016-08-19/account-settings", "/2016-08-19/account-settings/"} {
+		if w := do(s, "GET", path, n.invoker, ""); !strings.Contains(w.Body.String(), `"FunctionCount":2,"TotalCodeSize":6}`) {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
+		refusedLambda(t, do(s, "GET", path, "", ""), http.StatusForbidden, "MissingAuthenticationTokenException", "")
+	}
+}
+
 func TestSignaturesAreRefusedInAWSsWords(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
@@ -159,7 +171,7 @@ func TestSignaturesAreRefusedInAWSsWords(t *testing.T) {
 		refusedLambda(t, signed(s, right, lambda, "x", "X-Amz-Security-Token", "t"), http.StatusForbidden, unknown, "AWS_SESSION_TOKEN")
 	})
 	t.Run("too large", func(t *testing.T) {
-		refusedLambda(t, signed(s, right, lambda, strings.Repeat("x", 6<<20+1)), http.StatusRequestEntityTooLarge, "RequestTooLargeException", "")
+		refusedLambda(t, signed(s, right, lambda, strings.Repeat("x", 6<<20+1)), http.StatusRequestEntityTooLarge, "RequestEntityTooLargeException", "")
 	})
 	t.Run("no voter", func(t *testing.T) {
 		n := newFakeNode(t)

@@ -71,6 +71,8 @@ func (s *Handler) Routes() []rest.Route {
 		{Method: "POST", Path: function + "/invocations", Action: auth.Invoke, Invoke: s.invokeNative},
 		{Method: "POST", Path: "/2015-03-31/functions/{name}/invocations", Action: auth.Invoke, Invoke: s.invokeLambda},
 		{Method: "POST", Path: "/2021-11-15/functions/{name}" + streamingSuffix, Action: auth.Invoke, Invoke: s.invokeLambda},
+		{Method: "GET", Path: "/2016-08-19/account-settings", Action: auth.Invoke, Invoke: s.getAccountSettings},
+		{Method: "GET", Path: "/2016-08-19/account-settings/", Action: auth.Invoke, Invoke: s.getAccountSettings}, // older SDKs
 		{Path: "/function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
 		{Path: "/function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
 		{Method: "POST", Path: "/async-function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSAsync},

@@ -162,7 +162,7 @@ func lambdaError(o rest.Failure) (kind, reason string) {
 	case wire.CodeDenied:
 		return "AccessDeniedException", ""
 	case wire.CodeTooLarge:
-		return "RequestTooLargeException", ""
+		return "RequestEntityTooLargeException", "" // what Lambda sends, although its model has another name
 	case wire.CodeBusy, wire.CodeOverloaded:
 		return "TooManyRequestsException", "ConcurrentInvocationLimitExceeded"
 	case wire.CodeTooDeep:

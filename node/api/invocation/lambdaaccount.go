@@ -1,0 +1,46 @@
+package invocation
+
+import (
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/api/rest"
+)
+
+// accountSettings is the response of GetAccountSettings. It omits the limits that are not set.
+type accountSettings struct {
+	AccountLimit struct {
+		CodeSizeUnzipped, TotalCodeSize, ConcurrentExecutions uint64 `json:",omitzero"`
+	}
+	AccountUsage struct{ FunctionCount, TotalCodeSize uint64 }
+}
+
+// getAccountSettings describes the caller's app. AWS's starter function for each language
+// calls it, to show that its client works.
+func (s *Handler) getAccountSettings(w http.ResponseWriter, r *http.Request) {
+	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r)}
+	defer in.done()
+	if _, err := in.admitLambda(); err != nil {
+		in.failLambda(err)
+		return
+	}
+	var out accountSettings
+	view, limit, usage := s.Control.View(), &out.AccountLimit, &out.AccountUsage
+	limit.CodeSizeUnzipped = archive.MaxBytes
+	if app := view.App(in.app); app != nil {
+		limit.TotalCodeSize, limit.ConcurrentExecutions = app.Limits.GetStorageBytes(), uint64(app.Limits.GetConcurrency())
+	}
+	for _, f := range view.Functions(in.app) {
+		usage.FunctionCount++
+		for _, v := range f.Versions {
+			for _, code := range v.Config.GetArtifacts() {
+				usage.TotalCodeSize += code.GetSize()
+			}
+		}
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Amzn-Requestid", in.id)
+	_ = json.NewEncoder(w).Encode(out) // fails only if the client disconnected
+}
