@@ -57,6 +57,13 @@ func (g backlogCommands) dlqListCommand() *cobra.Command {
 // resolveQueue resolves a QUEUE argument.
 func (g backlogCommands) resolveQueue(ctx context.Context, c *client.Client, arg string) (kind, name string, err error) {
 	if kind, name, ok := strings.Cut(arg, "/"); ok {
+		if kind != "trigger" {
+			return kind, name, nil
+		}
+		// A queue's trigger has no queue of its own. The caller's request reports any error.
+		if t, err := c.Trigger(ctx, g.appName, name); err == nil && t.Queue != "" {
+			return "queue", t.Queue, nil
+		}
 		return kind, name, nil
 	}
 	b, err := c.Backlog(ctx, g.appName)
