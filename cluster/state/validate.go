@@ -54,9 +54,9 @@ const (
 )
 
 // DefaultStartTimeout returns how long a runtime's instances may take to start. Web
-// frameworks were not written with cold starts in mind.
+// frameworks and the JVM were not written with cold starts in mind.
 func DefaultStartTimeout(runtime string) time.Duration {
-	if runtime == "http" {
+	if runtime == "http" || runtime == "lambda" {
 		return 30 * time.Second
 	}
 	return 10 * time.Second

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -50,12 +51,20 @@ func (p *Pool) Unpack(ctx context.Context, digest string) (dir string, release f
 	return t.path, func() { p.codeCache.release(t) }, nil
 }
 
-// Compile calls Prepare if the runtime has Compiles set, and does nothing otherwise.
+// Compile calls Prepare if the runtime has Compiles set or the function's Lambda client
+// must be compiled, and does nothing otherwise.
 func (p *Pool) Compile(ctx context.Context, runtime, digest, handler string) error {
-	if s := p.warmPools[runtime]; s == nil || !s.rt.Compiles {
+	if s := p.warmPools[runtime]; s == nil || !s.rt.Compiles && (runtime != "lambda" || !namesClass(handler)) {
 		return nil
 	}
 	return p.Prepare(ctx, runtime, digest, handler)
+}
+
+// namesClass reports whether a Lambda handler looks like Java's or .NET's. A wrong guess
+// only changes whether the first start waits for preparation.
+func namesClass(handler string) bool {
+	name := handler[strings.LastIndexByte(handler, '.')+1:]
+	return strings.Contains(name, "::") || name != "" && name[0] >= 'A' && name[0] <= 'Z'
 }
 
 // ensurePrepared starts preparing t for a runtime if necessary and waits for it. If ctx

@@ -36,7 +36,7 @@ func visibleDirs() []string {
 		settings = append(settings, found...)
 	}
 	return append(settings, "/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store", "/etc/alternatives",
-		"/etc/ssl", "/etc/pki", "/etc/ca-certificates", "/etc/crypto-policies", "/var/lib/ca-certificates")
+		"/etc/ssl", "/etc/pki", "/etc/ca-certificates", "/etc/crypto-policies", "/var/lib/ca-certificates", "/var/lib/gems")
 }
 
 // Other host paths visible to instances, if they exist.

@@ -6,7 +6,7 @@
 // The program is either the package's bootstrap or an interpreter running a runtime
 // interface client: AWS's if the package or node has it, and ours otherwise. program.go
 // selects the program, environment.go builds its environment, and api.go serves the
-// API.
+// API. The Java and .NET clients ship as source, which compile.go compiles on the node.
 //
 // An invocation finishes when its response is complete, without waiting for the next
 // poll. If the program exits during a call, this process exits with the same status so

@@ -227,7 +227,7 @@ func levelOf(level string) string {
 		return "error"
 	case "WARN", "WARNING":
 		return "warn"
-	case "INFO":
+	case "INFO", "INFORMATION", "UNDEFINED": // The last two come from AWS's .NET and Java clients.
 		return "info"
 	case "DEBUG":
 		return "debug"

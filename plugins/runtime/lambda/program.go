@@ -1,6 +1,7 @@
 package lambda
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -21,10 +22,6 @@ const (
 	envExecution    = "AWS_EXECUTION_ENV"
 	executionPrefix = "AWS_Lambda_"
 	bootstrapName   = "bootstrap"
-	javaClient      = "com.amazonaws.services.lambda.runtime.api.client.AWSLambda"
-	javaClientJar   = "aws-lambda-java-runtime-interface-client*.jar"
-	// javaHeapPercent leaves room for the JVM's non-heap memory.
-	javaHeapPercent = 75
 )
 
 // pythonStart runs our client from the directory given as the first argument.
@@ -38,11 +35,14 @@ const (
 	python   family = "python"
 	nodejs   family = "nodejs"
 	java     family = "java"
+	ruby     family = "ruby"
+	dotnet   family = "dotnet"
 )
 
 // defaultHandlers matches the defaults of the Lambda console.
 var defaultHandlers = map[family]string{
 	provided: bootstrapName, python: "lambda_function.lambda_handler", nodejs: "index.handler",
+	ruby: "lambda_function.lambda_handler",
 }
 
 // program is the command that runs a package.
@@ -55,15 +55,16 @@ type program struct {
 	execution string
 	env       map[string]string
 	clients   string // directory of the fallback clients
+	scratch   string // a writable directory
 }
 
 // choose selects the program from the declared runtime, or else from the package's
 // files.
 func choose(s *covey.Setup, clients string) (*program, error) {
+	p := &program{handler: s.Handler, clients: clients, scratch: clients, env: map[string]string{}}
 	if s.Cache != "" && isDir(filepath.Join(s.Cache, clientDir)) {
-		clients = filepath.Join(s.Cache, clientDir)
+		p.clients = filepath.Join(s.Cache, clientDir)
 	}
-	p := &program{handler: s.Handler, clients: clients, env: map[string]string{}}
 	p.execution = s.Env.Get(envRuntime)
 	if p.execution == "" {
 		p.execution = strings.TrimPrefix(s.Env.Get(envExecution), executionPrefix)
@@ -76,7 +77,8 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 		p.handler = defaultHandlers[p.family]
 	}
 	if p.handler == "" {
-		return nil, invalidPackage("a Java package needs a handler such as example.Handler::handleRequest")
+		return nil, invalidPackage("the package needs a handler, such as example.Handler::handleRequest for Java " +
+			"or Assembly::Namespace.Class::Method for .NET")
 	}
 	switch p.family {
 	case python:
@@ -85,6 +87,10 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 		err = p.node()
 	case java:
 		err = p.java(s)
+	case ruby:
+		err = p.ruby(s)
+	case dotnet:
+		err = p.dotnet(s)
 	default:
 		err = p.bootstrap(s)
 	}
@@ -106,28 +112,31 @@ func familyOf(s *covey.Setup, declared string) (family, error) {
 	if path, err := findProgram(s); path != "" {
 		return provided, err
 	}
+	for _, f := range []family{ruby, dotnet} {
+		if strings.HasPrefix(declared, string(f)) {
+			return f, nil
+		}
+	}
 	if declared != "" {
 		return "", invalidPackage("packages for the Lambda runtime %q need a program named bootstrap at their root: "+
-			"only Python, Node.js and Java run without one", declared)
+			"only Python, Node.js, Java, Ruby and .NET run without one", declared)
 	}
-	switch {
-	case strings.Contains(s.Handler, "::"):
-		return java, nil
-	case s.Handler == "":
-		for _, f := range []family{python, nodejs} {
+	if s.Handler == "" {
+		for _, f := range []family{python, nodejs, ruby} {
 			if f.has(s.Code, defaultHandlers[f]) {
 				return f, nil
 			}
 		}
-		return "", invalidPackage("the package has no bootstrap, lambda_function.py, index.js or index.mjs at its root, " +
+		return "", invalidPackage("the package has no bootstrap, lambda_function.py, lambda_function.rb, index.js or index.mjs at its root, " +
 			"and no handler is set")
 	}
-	for _, f := range []family{python, nodejs, java} {
+	for _, f := range []family{python, nodejs, ruby, dotnet, java} {
 		if f.has(s.Code, s.Handler) {
 			return f, nil
 		}
 	}
-	return "", invalidPackage("the package has no bootstrap, and no Python module, Node.js file or Java class for the handler %q", s.Handler)
+	return "", invalidPackage("the package has no bootstrap, and no Python module, Node.js or Ruby file, Java class "+
+		"or .NET assembly for the handler %q", s.Handler)
 }
 
 // has reports whether the package contains the handler's file for this family.
@@ -144,8 +153,15 @@ func (f family) has(code, handler string) bool {
 		dir, file := filepath.Split(handler)
 		name, _, dot := strings.Cut(file, ".")
 		return dot && anyOf(dir+name, ".js", ".mjs", ".cjs")
-	case java:
-		return anyOf(strings.ReplaceAll(handler, ".", "/"), ".class")
+	case ruby:
+		file, _, dot := strings.Cut(handler, ".")
+		return dot && anyOf(file, ".rb")
+	case dotnet:
+		assembly, _, _ := strings.Cut(handler, "::")
+		return strings.Count(handler, "::") == 2 || anyOf(assembly, ".dll") || assembly == handler && anyOf(handler, "")
+	case java: // The class may be in any jar, even a layer's.
+		class, method, found := strings.Cut(handler, "::")
+		return found && !strings.Contains(method, ".") || anyOf(classFile(class), "") || len(glob(code, "lib/*.jar")) > 0
 	}
 	return false
 }
@@ -179,6 +195,11 @@ func (p *program) bootstrap(s *covey.Setup) error {
 	if source == "" {
 		return invalidPackage("the package has no program named bootstrap at its root")
 	}
+	return p.executable(s, source)
+}
+
+// executable configures p to run a program of the package.
+func (p *program) executable(s *covey.Setup, source string) error {
 	p.path, p.args = source, []string{source}
 	if unix.Access(source, unix.X_OK) == nil || s.Preparing {
 		return nil
@@ -201,7 +222,7 @@ func interpreter(names ...string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", invalidPackage("this node has no %s, which the package needs", names[len(names)-1])
+	return "", invalidPackage("this node has no %s, which the package needs: install it under /usr", names[len(names)-1])
 }
 
 func (p *program) python(s *covey.Setup) error {
@@ -244,42 +265,15 @@ func (p *program) node() error {
 	return nil
 }
 
-// java configures p to run AWS's Java client, which the package or the node must
-// provide.
-func (p *program) java(s *covey.Setup) error {
-	path, err := interpreter("java")
+func (p *program) ruby(s *covey.Setup) error {
+	path, err := interpreter(p.execution, "ruby")
 	if err != nil {
 		return err
 	}
-	if p.execution == "" {
-		p.execution = string(java)
-	}
-	roots := layers(s.Code)
-	classpath := []string{s.Code, filepath.Join(s.Code, "lib", "*")}
-	jars := []string{filepath.Join(s.Code, "lib"), s.Code}
-	for _, root := range roots {
-		classpath = append(classpath, filepath.Join(root, "java", "lib", "*"))
-		jars = append(jars, filepath.Join(root, "java", "lib"))
-	}
-	client := isFile(filepath.Join(s.Code, strings.ReplaceAll(javaClient, ".", "/")+".class"))
-	for _, dir := range append(jars, "/usr/share/java") {
-		found, err := filepath.Glob(filepath.Join(dir, javaClientJar))
-		if err == nil && len(found) > 0 && !client {
-			client = true
-			classpath = append(classpath, found[0])
-		}
-	}
-	if !client {
-		return invalidPackage("the Java package lacks AWS's runtime interface client: add " +
-			"com.amazonaws:aws-lambda-java-runtime-interface-client and its dependencies to the package's lib directory")
-	}
-	p.path = path
-	p.args = []string{path, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"}
-	if s.Memory > 0 {
-		p.args = append(p.args, fmt.Sprintf("-Xmx%dk", s.Memory>>10*javaHeapPercent/100))
-	}
-	p.args = append(p.args, "-cp", strings.Join(classpath, ":"), javaClient, p.handler)
-	return nil
+	client, err := p.unpack("*.rb")
+	p.execution = cmp.Or(p.execution, string(ruby))
+	p.path, p.args = path, slices.Concat([]string{path}, client, layers(s.Code))
+	return err
 }
 
 // Contents of the prepared cache. It may also hold an executable copy of the bootstrap.

@@ -43,7 +43,9 @@ func TestFamilyIsDeclaredOrGuessed(t *testing.T) {
 		{name: "declared python wins", declared: "python3.12", files: []string{"bootstrap"}, want: python},
 		{name: "declared node", declared: "nodejs20.x", want: nodejs},
 		{name: "declared java", declared: "java21", want: java},
-		{name: "declared ruby", declared: "ruby3.3", files: []string{"app.rb"}, wrong: "ruby3.3"},
+		{name: "declared ruby", declared: "ruby3.3", want: ruby},
+		{name: "declared dotnet", declared: "dotnet8", want: dotnet},
+		{name: "declared cobol", declared: "cobol85", wrong: "cobol85"},
 		{name: "declared ruby with its bootstrap", declared: "ruby3.3", files: []string{"bootstrap"}, want: provided},
 		{name: "python module", handler: "app.handler", files: []string{"app.py"}, want: python},
 		{name: "python by slashes", handler: "src/app.handler", files: []string{"src/app.py"}, want: python},
@@ -53,6 +55,12 @@ func TestFamilyIsDeclaredOrGuessed(t *testing.T) {
 		{name: "node nested", handler: "src/app.api.handler", files: []string{"src/app.mjs"}, want: nodejs},
 		{name: "java method", handler: "example.Handler::handleRequest", want: java},
 		{name: "java class", handler: "example.Handler", files: []string{"example/Handler.class"}, want: java},
+		{name: "java class in a jar", handler: "example.Handler", files: []string{"lib/app.jar"}, want: java},
+		{name: "ruby class", handler: "src/app.Shop::Orders.add", files: []string{"src/app.rb"}, want: ruby},
+		{name: "ruby class of nothing", handler: "app.Shop::Orders.add", wrong: "Ruby file"},
+		{name: "dotnet library", handler: "Shop::Shop.Orders::Add", want: dotnet},
+		{name: "dotnet executable", handler: "Shop.Api", files: []string{"Shop.Api.dll"}, want: dotnet},
+		{name: "default ruby", files: []string{"lambda_function.rb"}, want: ruby},
 		{name: "default python", files: []string{"lambda_function.py"}, want: python},
 		{name: "default node", files: []string{"index.mjs"}, want: nodejs},
 		{name: "nothing", wrong: "no bootstrap"},
@@ -89,22 +97,40 @@ func TestRuntimeIsReadFromEitherVariable(t *testing.T) {
 	}
 }
 
-func TestIntegrationJavaWithoutItsClientSaysWhatToAdd(t *testing.T) {
+func TestIntegrationTheClustersJavaClientIsUsed(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/java")
-	setup := &covey.Setup{Code: files(t, "example/Handler.class"), Handler: "example.Handler::handleRequest", Memory: 512 << 20}
-	_, err := choose(setup, t.TempDir())
-	if err == nil || !strings.Contains(err.Error(), "aws-lambda-java-runtime-interface-client") {
-		t.Errorf("got %v", err)
-	}
-	setup.Code = files(t, "example/Handler.class", "lib/aws-lambda-java-runtime-interface-client-2.6.0.jar")
-	p, err := choose(setup, t.TempDir())
+	const jar = "java/lib/aws-lambda-java-core-1.2.3.jar"
+	provided := files(t, jar, "java/lib/aws-lambda-java-runtime-interface-client-2.6.0.jar")
+	p, err := choose(&covey.Setup{
+		Code: files(t, "lib/app.jar"), Handler: "example.Handler", Memory: 512 << 20, Env: frame.Attributes{{Name: frame.EnvProvidedDir, Value: provided}},
+	}, t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	line := strings.Join(p.args, " ")
-	if !strings.Contains(line, "-Xmx393216k") || !strings.Contains(line, setup.Code+"/lib/*") || !strings.HasSuffix(line, javaClient+" example.Handler::handleRequest") {
+	if !strings.Contains(line, "-Xmx409600k") || !strings.Contains(line, "-cp "+provided+"/"+jar+":") || !strings.HasSuffix(line, "-2.6.0.jar "+javaClient+" example.Handler") {
 		t.Errorf("got %s", line)
+	}
+}
+
+func TestJDKIsNewEnoughForTheHandler(t *testing.T) {
+	t.Parallel()
+	code := t.TempDir()
+	if err := os.WriteFile(filepath.Join(code, "A.class"), []byte("\xca\xfe\xba\xbe\x00\x00\x00\x41"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if got := classRelease([]string{"/missing.jar", code}, "A"); got != 21 {
+		t.Errorf("the class is for Java %d", got)
+	}
+	installed := []jdk{{"default", 17}, {"old", 11}, {"new", 25}}
+	for _, c := range []struct {
+		needed, declared int
+		want             string
+	}{{11, 0, "default"}, {11, 11, "old"}, {17, 11, "default"}, {17, 21, "default"}, {21, 21, "new"}, {26, 0, "needs Java 26, but this node has 25"}} {
+		if got, err := chooseJDK(installed, c.needed, c.declared); got.home != c.want && (err == nil || !strings.Contains(err.Error(), c.want)) {
+			t.Errorf("%+v: got %v, %v", c, got, err)
+		}
 	}
 }
 

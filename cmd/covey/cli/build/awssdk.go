@@ -85,10 +85,7 @@ func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
 // SDKPackages validates a zip of SDKs, and lists AWS's packages in it as "NAME VERSION".
 func SDKPackages(file string) (packages []string, err error) {
 	t := &target{path: file, close: func() {}}
-	info, err := os.Stat(file)
-	if err == nil {
-		err = t.openZip(info.Size())
-	}
+	err = t.openZip(file)
 	defer t.close()
 	if err != nil {
 		return nil, &InputError{err}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
@@ -40,6 +41,8 @@ func (t *target) detect() (string, error) {
 		hint := ""
 		if t.hasGo() {
 			hint = " (there are Go files: is it package main?)"
+		} else if t.isUnbuilt() {
+			hint = " (build the project, and deploy its jar, zip or publish directory)"
 		}
 		return "", inputf("%s contains no recognizable function%s: set --runtime (%s) or runtime in %s",
 			t.path, hint, strings.Join(manifest.Runtimes(), ", "), manifest.FileName)
@@ -67,6 +70,10 @@ func (t *target) detectFile() []choice {
 		return one(manifest.Python)
 	case ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts":
 		return one(manifest.NodeJS)
+	case ".rb":
+		if !t.names[0].Exec {
+			return one(manifest.Lambda)
+		}
 	}
 	switch isELF := t.isELF(name); {
 	case isELF && name == bootstrap:
@@ -122,12 +129,34 @@ func (t *target) detectDir() []choice {
 		add(manifest.Lambda, bootstrap)
 	}
 	add(manifest.Wasm, topmost(".wasm"))
-	if len(choices) == 0 {
-		if programs := t.matching(func(f archive.File) bool { return f.Exec }); len(programs) > 0 {
-			add(manifest.Exec, programs[0])
-		}
+	if len(choices) == 0 && !t.isUnbuilt() {
+		add(t.fallback())
 	}
 	return choices
+}
+
+// fallback returns the runtime that weak evidence suggests, and that file. Ruby, .NET and
+// Java run only as Lambda packages.
+func (t *target) fallback() (runtime, evidence string) {
+	packaged := t.matching(func(f archive.File) bool {
+		return topLevel(f, ".rb", ".dll") || path.Ext(f.Name) == ".class" || path.Dir(f.Name) == "lib" && path.Ext(f.Name) == ".jar"
+	})
+	programs := t.matching(func(f archive.File) bool { return f.Exec })
+	own := slices.ContainsFunc(programs, func(name string) bool { return !strings.HasPrefix(name, "vendor/") })
+	switch {
+	case t.has("lambda_function.rb"), len(packaged) > 0 && !own,
+		slices.ContainsFunc(packaged, func(name string) bool { return path.Ext(name) == ".dll" }):
+		return manifest.Lambda, packaged[0]
+	case len(programs) > 0:
+		return manifest.Exec, programs[0]
+	}
+	return "", ""
+}
+
+// isUnbuilt reports whether the directory is a Java or .NET project rather than its output.
+func (t *target) isUnbuilt() bool {
+	return t.has("pom.xml", "build.gradle", "build.gradle.kts") ||
+		len(t.matching(func(f archive.File) bool { return topLevel(f, ".csproj", ".fsproj") })) > 0
 }
 
 // hasGo reports whether there are top-level Go files.

@@ -104,11 +104,18 @@ func (t *target) lambdaHandler(given string) (string, error) {
 	if t.has(bootstrap) || t.layers[layerDir+bootstrap] != nil || given != "" {
 		return given, nil
 	}
-	if t.has("lambda_function.py") {
+	if t.has("lambda_function.py", "lambda_function.rb") {
 		return "lambda_function.lambda_handler", nil
 	}
 	if t.hasModule("index") {
 		return "index.handler", nil
+	}
+	for _, language := range [][2]string{
+		{".dll", "Assembly::Namespace.Class::Method"}, {".rb", "file.method"}, {".class", "package.Class::method"}, {".jar", "package.Class::method"},
+	} {
+		if len(t.matching(func(f archive.File) bool { return path.Ext(f.Name) == language[0] })) > 0 {
+			return "", inputf("%s: cannot detect the handler: set --handler %s, as on AWS Lambda", t.path, language[1])
+		}
 	}
 	return "", inputf("%s has no bootstrap, lambda_function.py or index.js at its root: set --handler, as on AWS Lambda", t.path)
 }

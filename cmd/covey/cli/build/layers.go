@@ -56,7 +56,7 @@ func (s *Source) addLayers(ctx context.Context, t *target, opts Options) error {
 // declares where the languages look for them.
 func packLayer(ctx context.Context, out, dir string, opts Options) error {
 	s := &Source{Path: dir, Dir: dir, Manifest: new(manifest.Manifest)}
-	t, err := s.target()
+	t, err := s.target(opts.Dir)
 	if err != nil {
 		return err
 	}

@@ -83,7 +83,7 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 		return nil, inputf("%s: there are no files to deploy", t.path)
 	}
 	t.warnAboutSecrets(opts.Output)
-	own := Artifact{Path: t.path}
+	own := Artifact{Path: t.zip}
 	if own.OS, own.Arch, err = t.platform(); err != nil || t.kind == zipped && len(t.layers) == 0 {
 		return []Artifact{own}, err
 	}

@@ -18,6 +18,7 @@ import (
 // one if all its native programs, libraries and extensions target it. Packages with no
 // native code, or with code for several platforms, run anywhere.
 func (t *target) platform() (os, arch string, err error) {
+	var unsupported error // harmless in a jar that has a library for every machine
 	for _, name := range t.matching(mayBeNative) {
 		m, ok := t.elf(name)
 		if !ok {
@@ -25,12 +26,16 @@ func (t *target) platform() (os, arch string, err error) {
 		}
 		found, known := archName(m)
 		if !known {
-			return "", "", inputf("%s is built for %v, which Covey does not support", path.Join(t.path, name), m)
+			unsupported = inputf("%s is built for %v, which Covey does not support", path.Join(t.path, name), m)
+			continue
 		}
 		if arch != "" && arch != found {
 			return "", "", nil
 		}
 		os, arch = "linux", found
+	}
+	if arch == "" {
+		return "", "", unsupported
 	}
 	return os, arch, nil
 }

@@ -98,7 +98,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err := s.build(ctx, opts.Output); err != nil {
 		return nil, err
 	}
-	t, err := s.target()
+	t, err := s.target(opts.Dir)
 	if err != nil {
 		return nil, err
 	}

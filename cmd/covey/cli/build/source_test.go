@@ -96,6 +96,14 @@ func TestDetectsRuntimeHandlerAndPlatform(t *testing.T) {
 		{name: "lambda, a script", files: map[string]string{"bootstrap*": "#!/bin/sh"}, want: "lambda  any"},
 		{name: "lambda, python", files: map[string]string{"lambda_function.py": ""}, opts: flags{Runtime: "lambda"}, want: "lambda lambda_function.lambda_handler any"},
 		{name: "lambda, nothing known", files: map[string]string{"f.py": ""}, opts: flags{Runtime: "lambda"}, err: "as on AWS Lambda"},
+		{name: "ruby", files: map[string]string{"lambda_function.rb": ""}, file: "lambda_function.rb", want: "lambda lambda_function.lambda_handler any"},
+		{name: "ruby, no handler", files: map[string]string{"app.rb": "", "vendor/x*": ""}, err: "--handler file.method"},
+		{name: "ruby script", files: map[string]string{"run.rb*": "", "helper.rb": ""}, want: "exec  any"},
+		{name: "dotnet", files: map[string]string{"A.dll*": ""}, opts: flags{Handler: "A::B::C"}, want: "lambda A::B::C any"},
+		{name: "dotnet project", files: map[string]string{"A.csproj": "", "bin/A.dll*": ""}, err: "build the project"},
+		{name: "java, no handler", files: map[string]string{"a/B.class": "", "lib/c.jar": ""}, err: "--handler package.Class::method"},
+		{name: "java project", files: map[string]string{"pom.xml": "", "mvnw*": "", "target/B.class": ""}, err: "build the project"},
+		{name: "java with rare native code", files: map[string]string{"B.class": "", "a.so": native(elf.EM_SPARCV9), "b.so": amd64}, opts: flags{Handler: "B"}, want: "lambda B linux/amd64"},
 		{name: "wasm", files: map[string]string{"app.wasm": "\x00asm"}, want: "wasm  any"},
 		{name: "one wasm", files: map[string]string{"app.wasm": "\x00asm"}, file: "app.wasm", want: "wasm  any"},
 		{name: "python plugin", files: map[string]string{"serve.py*": "", "function_pb2_grpc.py": ""}, want: "plugin  any"},
@@ -232,6 +240,27 @@ func TestZipIsUsedUnchanged(t *testing.T) {
 	_, err = loadAndMake(t, filepath.Join(dir, "bad.zip"), flags{})
 	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "not a zip") {
 		t.Errorf("invalid zip: %v", err)
+	}
+}
+
+func TestJarLosesItsDuplicateEntries(t *testing.T) {
+	t.Parallel()
+	var jar bytes.Buffer
+	w := zip.NewWriter(&jar)
+	for _, name := range []string{"META-INF/", "META-INF/LICENSE", "a/B.class", "META-INF/LICENSE"} {
+		if _, err := w.Create(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	code, err := loadAndMake(t, tree(t, map[string]string{"f.jar": jar.String()})+"/f.jar", flags{Handler: "a.B"})
+	if err != nil || code.Runtime != "lambda" {
+		t.Fatalf("%+v, %v", code, err)
+	}
+	if got, want := listZip(t, code.Artifacts[0].Path), []string{"META-INF/LICENSE", "a/B.class"}; !slices.Equal(got, want) {
+		t.Errorf("packed %q, want %q", got, want)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"archive/zip"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -21,6 +22,8 @@ type target struct {
 	path string
 	// dir is path or, for a file, its parent.
 	dir string
+	// zip is the archive to upload if the target is one.
+	zip string
 	// generated holds compiler output to package, by name.
 	generated map[string][]byte
 	// files is rooted at the target.
@@ -46,8 +49,8 @@ const (
 	single // one program, module or script
 )
 
-// target opens the code to deploy. Call it after the build.
-func (s *Source) target() (*target, error) {
+// target opens the code to deploy. Call it after the build. It may write to out.
+func (s *Source) target(out string) (*target, error) {
 	at := s.Path
 	if s.Manifest.Code != "" {
 		at = filepath.Join(s.Dir, filepath.FromSlash(s.Manifest.Code))
@@ -62,7 +65,9 @@ func (s *Source) target() (*target, error) {
 		t.dir = at
 		err = t.openDir(s)
 	case filepath.Ext(at) == ".zip":
-		err = t.openZip(info.Size())
+		err = t.openZip(at)
+	case filepath.Ext(at) == ".jar":
+		err = t.openJar(filepath.Join(out, "jar.zip"))
 	default:
 		t.kind, t.files = single, os.DirFS(filepath.Dir(at))
 		t.names = []archive.File{{Name: filepath.Base(at), Exec: info.Mode()&0o111 != 0, Size: info.Size()}}
@@ -94,13 +99,38 @@ func (t *target) openDir(s *Source) error {
 	return nil
 }
 
+// openJar opens a copy of a jar without duplicate entries, which Gradle's fat jars have
+// and nodes refuse. As in the JVM, the last entry of a name wins.
+func (t *target) openJar(out string) error {
+	jar, err := zip.OpenReader(t.path)
+	if err != nil {
+		return t.inputError(err)
+	}
+	defer jar.Close() // read-only
+	f, err := os.Create(out)
+	if err != nil {
+		return fmt.Errorf("pack code: %w", err)
+	}
+	slices.Reverse(jar.File)
+	files := slices.DeleteFunc(jar.File, func(f *zip.File) bool { return f.Mode().IsDir() })
+	w := archive.NewWriter(f)
+	if err := errors.Join(w.Copy(files), w.Close(), f.Close()); err != nil {
+		return t.inputError(err)
+	}
+	return t.openZip(out)
+}
+
 // openZip opens a user-supplied archive and validates it as a node would.
-func (t *target) openZip(size int64) error {
-	f, err := os.Open(t.path)
+func (t *target) openZip(name string) error {
+	f, err := os.Open(name)
 	if err != nil {
 		return fmt.Errorf("read code: %w", err)
 	}
-	t.close = func() { _ = f.Close() } // read-only
+	t.zip, t.close = name, func() { _ = f.Close() } // read-only
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return fmt.Errorf("read code: %w", err)
+	}
 	if err := archive.Check(f, size, archive.DefaultLimits()); err != nil {
 		return t.inputError(err)
 	}
