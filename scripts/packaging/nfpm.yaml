@@ -27,3 +27,5 @@ contents:
 scripts:
   postinstall: ../../../scripts/packaging/postinstall
   preremove: ../../../scripts/packaging/preremove
+rpm:
+  buildhost: localhost # the default would make the checksum depend on the machine
