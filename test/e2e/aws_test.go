@@ -137,7 +137,7 @@ func TestIntegrationBoto3Invokes(t *testing.T) {
 		right(invocation{Name: "app and name", Params: p("default/hello"), want: invoked{Status: 200, Payload: greeting}}),
 		right(invocation{Name: "no payload", Params: map[string]any{"FunctionName": "echo"}, want: invoked{Status: 200}}),
 		right(invocation{Name: "a mebibyte", Repeat: 1<<20 - 2, Params: p("echo"), want: invoked{Status: 200, Length: 1 << 20}}),
-		right(invocation{Name: "too large", Repeat: 6<<20 + 1, Params: p("echo"), want: invoked{Status: 413, Code: "RequestEntityTooLargeException", Class: "RequestTooLargeException"}}),
+		right(invocation{Name: "too large", Repeat: 6<<20 + 1, Params: p("echo"), want: invoked{Status: 413, Code: "RequestEntityTooLargeException", Class: "ClientError"}}),
 		right(invocation{Name: "dry run", Params: p("hello", "InvocationType", "DryRun"), want: invoked{Status: 204}}),
 		right(invocation{Name: "log tail", Params: p("hello", "LogType", "Tail"), want: invoked{Status: 200, Payload: greeting, Log: "greeting"}}),
 		right(invocation{Name: "function error", Params: p("hello", "Payload", `{}`), want: invoked{Status: 200, FunctionError: "Unhandled", Payload: `"errorType":"MissingName"`}}),
