@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/netpolicy"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -38,7 +39,7 @@ type Config struct {
 	// Runtimes lists the available runtimes other than "go". See [runtimes.Detect].
 	Runtimes []runtimes.Runtime
 	// Host serves host calls from functions. If nil, they are all refused.
-	Host func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error)
+	Host func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error)
 	// Attach is called before each instance starts. Optional.
 	Attach func(Guest) Attachment
 	// Scale decides whether the queued calls justify another instance. It is called
@@ -182,6 +183,8 @@ type Spec struct {
 	// Network says what instances may connect to. Reconcile applies changes to open
 	// connections.
 	Network netpolicy.Policy
+	// Permissions is the version's list, for Config.Host and Config.Attach.
+	Permissions *permission.List
 	// MinLevel is the minimum sandbox level required to start an instance.
 	MinLevel sandbox.Level
 }

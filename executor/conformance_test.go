@@ -79,7 +79,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	e := newReal(t, newSandbox(t), func(cfg *Config) {
 		cfg.Node, cfg.Runtimes = "node-7", []runtimes.Runtime{h.Runtime}
 		cfg.Code = func(context.Context, string) (*os.File, error) { return os.Open(path) }
-		cfg.Host = func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error) {
+		cfg.Host = func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error) {
 			serve, ok := callers.Load(caller.Version)
 			if !ok {
 				return nil, fmt.Errorf("host call of %s", caller)
@@ -148,7 +148,7 @@ func startTarget(t *testing.T, box *sandbox.Sandbox, o plugintest.Options) *targ
 	e := newReal(t, box, func(cfg *Config) {
 		cfg.Node = "node-7"
 		if o.Host != nil {
-			cfg.Host = func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error) {
+			cfg.Host = func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error) {
 				if caller.Function != "conformance" {
 					return nil, fmt.Errorf("host call of %s", caller)
 				}

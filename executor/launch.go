@@ -31,7 +31,7 @@ type processLauncher struct {
 	sandbox *sandbox.Sandbox
 	code    func(ctx context.Context, digest string) (*os.File, error)
 	hosts   *runtimes.Pool
-	host    func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error)
+	host    func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error)
 	attach  func(Guest) Attachment
 	maxBody int
 	budget  *budget.Budget
@@ -87,15 +87,15 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			return plugins.Spawned{Process: sp.process, Conn: sp.conn, Setup: sp.setup}, nil
 		},
 	}
+	guest := Guest{Spec: in.spec, Policy: in.policy, Call: in.log.calls.anonymous, Log: in.notice}
 	if l.host != nil {
-		key := in.spec.Key
 		config.Host = func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 			call.Depth = in.log.calls.depth(call.RequestID)
-			return l.host(ctx, key, call)
+			return l.host(ctx, guest, call)
 		}
 	}
 	if l.attach != nil {
-		in.attached = l.attach(Guest{Spec: in.spec, Policy: in.policy, Call: in.log.calls.anonymous})
+		in.attached = l.attach(guest)
 	}
 	client, err := plugins.Start(ctx, config)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"github.com/covey-dev/covey/internal/netpolicy"
 )
 
-// Guest describes a starting instance to Config.Attach.
+// Guest describes an instance to Config.Attach and Config.Host.
 type Guest struct {
 	*Spec
 	// Policy returns the current network rules.
@@ -13,6 +13,8 @@ type Guest struct {
 	// Call returns the depth and trace for a request that does not name its call. The trace is
 	// empty if calls overlap.
 	Call func() (depth uint8, trace string)
+	// Log writes a line to the function's log, within its rate limit.
+	Log func(message string)
 }
 
 // Attachment connects an instance to a service of the node. All fields are optional.
@@ -36,13 +38,15 @@ func (in *instance) policy() *netpolicy.Policy { return &in.p.spec.Load().Networ
 func (in *instance) networkOwner() network.Owner {
 	return network.Owner{
 		App: in.spec.App, Function: in.spec.Function,
-		Policy: in.policy, Local: in.attached.Local,
-		Log: func(message string) {
-			if in.log.into.admit(len(message), 1) {
-				in.log.keepTail(message) // it may be why the start fails
-				in.log.platform(message)
-			}
-		},
+		Policy: in.policy, Local: in.attached.Local, Log: in.notice,
+	}
+}
+
+// notice tells the function's author about a refusal.
+func (in *instance) notice(message string) {
+	if in.log.into.admit(len(message), 1) {
+		in.log.keepTail(message) // it may be why the start fails
+		in.log.platform(message)
 	}
 }
 

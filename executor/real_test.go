@@ -106,7 +106,7 @@ func TestLimitsHoldOnRealProcesses(t *testing.T) {
 	var mu sync.Mutex
 	held := 0
 	e := newReal(t, newSandbox(t), func(cfg *Config) {
-		cfg.Host = func(ctx context.Context, _ Key, _ *plugins.HostCall) (*plugins.HostReply, error) {
+		cfg.Host = func(ctx context.Context, _ Guest, _ *plugins.HostCall) (*plugins.HostReply, error) {
 			mu.Lock()
 			held++
 			mu.Unlock()
@@ -277,7 +277,7 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 	binary(t, "conformance")
 	holding, open := make(chan uint8, 1), make(chan struct{})
 	e := newReal(t, newSandbox(t), func(cfg *Config) {
-		cfg.Host = func(ctx context.Context, _ Key, call *plugins.HostCall) (*plugins.HostReply, error) {
+		cfg.Host = func(ctx context.Context, _ Guest, call *plugins.HostCall) (*plugins.HostReply, error) {
 			holding <- call.Depth
 			select {
 			case <-open:

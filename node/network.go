@@ -22,7 +22,7 @@ func (n *Node) openGateway(context.Context) (err error) {
 		return err
 	}
 	n.gateway, err = network.New(network.Config{
-		Proxy: n.proxy, ClusterPort: n.isClusterPort, Registerer: n.registry,
+		Proxy: n.proxy, ClusterPort: n.isClusterPort, Observe: n.observeConnection, Registerer: n.registry,
 		Meter: func(app, function string, sent, received int64) {
 			n.meter.AddNetwork(app, function, sent, received, n.cfg.Clock.Now())
 		},

@@ -43,6 +43,7 @@ import (
 	"github.com/covey-dev/covey/node/invoke/peer"
 	"github.com/covey-dev/covey/node/nodepb"
 	"github.com/covey-dev/covey/node/quota"
+	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/node/telemetry/usage"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/scheduler"
@@ -90,6 +91,8 @@ type Node struct {
 	records     *invoke.Records
 	keyring     *auth.Keyring
 	credentials *auth.Directory
+	guard       *auth.Guard
+	access      *access.Log
 	meter       *usage.Meter
 	journal     *usage.Journal
 	api         *api.Server
@@ -146,7 +149,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
-		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
+		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials, n.openGuard,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {

@@ -23,6 +23,7 @@ const askTimeout = 2 * time.Second
 type peerClient interface {
 	Usage(ctx context.Context, req *nodepb.UsageRequest) (*nodepb.UsageReply, error)
 	Explain(ctx context.Context, req *nodepb.ExplainRequest) (*nodepb.ExplainReply, error)
+	Access(ctx context.Context, req *nodepb.AccessRequest) (*nodepb.AccessReply, error)
 	Status(ctx context.Context, req *nodepb.StatusRequest) (*nodepb.StatusReply, error)
 	Traffic(ctx context.Context, req *nodepb.TrafficRequest) (*nodepb.TrafficReply, error)
 }
@@ -41,6 +42,10 @@ func (o otherNode) Usage(ctx context.Context, req *nodepb.UsageRequest) (*nodepb
 
 func (o otherNode) Explain(ctx context.Context, req *nodepb.ExplainRequest) (*nodepb.ExplainReply, error) {
 	return o.client.Explain(ctx, req)
+}
+
+func (o otherNode) Access(ctx context.Context, req *nodepb.AccessRequest) (*nodepb.AccessReply, error) {
+	return o.client.Access(ctx, req)
 }
 
 func (o otherNode) Status(ctx context.Context, req *nodepb.StatusRequest) (*nodepb.StatusReply, error) {

@@ -74,6 +74,7 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("peer link", n.link.Run)
 	work.run("lease", n.renewLeaseLoop)
 	work.run("usage", n.journal.Run)
+	work.run("access", n.access.Run)
 	work.run("fleet", n.watchFleet)
 	work.run("code", n.prefetchLoop)
 	work.run("access keys", n.sweepKeys)

@@ -55,7 +55,7 @@ func (n *Node) openInterceptor(context.Context) error {
 		address = "http://" + address
 	}
 	s := &n.services
-	s.functionKeys = auth.NewFunctionKeys(n.cluster.View)
+	s.functionKeys = auth.NewFunctionKeys(n.guard)
 	s.interceptor = &intercept.Interceptor{Keys: s.functionKeys, View: n.cluster.View, Plain: intercept.NewListener(), Secure: intercept.NewListener()}
 	s.interceptor.URL, err = intercept.ParseURL(address)
 	return err
@@ -110,13 +110,13 @@ func (n *Node) openHostCalls(context.Context) (err error) {
 	s := &n.services
 	n.hostCalls, err = hostcall.New(hostcall.Config{
 		Invoker: n.path, Calls: n.async, Publisher: s.publisher, Tables: s.tables, Buckets: s.buckets,
-		View: n.cluster.View, MaxBody: n.cfg.MaxBody, Budget: n.budget,
+		View: n.cluster.View, Guard: n.guard, MaxBody: n.cfg.MaxBody, Budget: n.budget,
 	})
 	return err
 }
 
 // hostCall forwards to the host call server, which is created after the executor.
-func (n *Node) hostCall(ctx context.Context, caller executor.Key, call *plugins.HostCall) (*plugins.HostReply, error) {
+func (n *Node) hostCall(ctx context.Context, caller executor.Guest, call *plugins.HostCall) (*plugins.HostReply, error) {
 	if n.cfg.BeforeHostCall != nil {
 		n.cfg.BeforeHostCall(ctx, caller.App, call)
 	}

@@ -145,6 +145,7 @@ type Command struct {
 	//	*Command_PutReservations
 	//	*Command_PutNetworkRules
 	//	*Command_PutAwsSdk
+	//	*Command_PutGrant
 	//	*Command_PutSource
 	//	*Command_DeleteSource
 	//	*Command_PutEndpoint
@@ -405,6 +406,15 @@ func (x *Command) GetPutAwsSdk() *AwsSdk {
 	return nil
 }
 
+func (x *Command) GetPutGrant() *Grant {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutGrant); ok {
+			return x.PutGrant
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutSource() *PutSource {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutSource); ok {
@@ -581,6 +591,11 @@ type Command_PutAwsSdk struct {
 	PutAwsSdk *AwsSdk `protobuf:"bytes,61,opt,name=put_aws_sdk,json=putAwsSdk,proto3,oneof"`
 }
 
+type Command_PutGrant struct {
+	// Replaces a grant. One without rules is deleted.
+	PutGrant *Grant `protobuf:"bytes,130,opt,name=put_grant,json=putGrant,proto3,oneof"`
+}
+
 type Command_PutSource struct {
 	PutSource *PutSource `protobuf:"bytes,40,opt,name=put_source,json=putSource,proto3,oneof"`
 }
@@ -660,6 +675,8 @@ func (*Command_PutReservations) isCommand_Op() {}
 func (*Command_PutNetworkRules) isCommand_Op() {}
 
 func (*Command_PutAwsSdk) isCommand_Op() {}
+
+func (*Command_PutGrant) isCommand_Op() {}
 
 func (*Command_PutSource) isCommand_Op() {}
 
@@ -2556,7 +2573,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x91\x11\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xca\x11\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2584,7 +2601,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x13raise_feature_level\x18  \x01(\v2#.covey.cluster.v1.RaiseFeatureLevelH\x00R\x11raiseFeatureLevel\x12N\n" +
 	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12L\n" +
 	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12:\n" +
-	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12<\n" +
+	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x127\n" +
+	"\tput_grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\bputGrant\x12<\n" +
 	"\n" +
 	"put_source\x18( \x01(\v2\x1b.covey.cluster.v1.PutSourceH\x00R\tputSource\x12E\n" +
 	"\rdelete_source\x18) \x01(\v2\x1e.covey.cluster.v1.DeleteSourceH\x00R\fdeleteSource\x12B\n" +
@@ -2786,19 +2804,20 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*Result)(nil),            // 33: covey.cluster.v1.Result
 	(*NetworkRules)(nil),      // 34: covey.cluster.v1.NetworkRules
 	(*AwsSdk)(nil),            // 35: covey.cluster.v1.AwsSdk
-	(*Member)(nil),            // 36: covey.cluster.v1.Member
-	(Role)(0),                 // 37: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 38: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 39: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 40: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 41: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 42: covey.cluster.v1.Token
-	(*Limits)(nil),            // 43: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 44: covey.cluster.v1.Usage
-	(*Source)(nil),            // 45: covey.cluster.v1.Source
-	(*Endpoint)(nil),          // 46: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 47: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 48: covey.cluster.v1.Domain
+	(*Grant)(nil),             // 36: covey.cluster.v1.Grant
+	(*Member)(nil),            // 37: covey.cluster.v1.Member
+	(Role)(0),                 // 38: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 39: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 40: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 41: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 42: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 43: covey.cluster.v1.Token
+	(*Limits)(nil),            // 44: covey.cluster.v1.Limits
+	(*Usage)(nil),             // 45: covey.cluster.v1.Usage
+	(*Source)(nil),            // 46: covey.cluster.v1.Source
+	(*Endpoint)(nil),          // 47: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 48: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 49: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	2,  // 0: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
@@ -2821,39 +2840,40 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	13, // 17: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
 	34, // 18: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
 	35, // 19: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	21, // 20: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	22, // 21: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	23, // 22: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	24, // 23: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	25, // 24: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	26, // 25: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	30, // 26: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	27, // 27: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	28, // 28: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	29, // 29: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	36, // 30: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	37, // 31: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	38, // 32: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	39, // 33: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	40, // 34: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	41, // 35: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	39, // 36: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 37: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 38: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	42, // 39: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	43, // 40: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	44, // 41: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	45, // 42: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	46, // 43: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	47, // 44: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	48, // 45: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 46: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	32, // 47: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	48, // [48:48] is the sub-list for method output_type
-	48, // [48:48] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	36, // 20: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
+	21, // 21: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	22, // 22: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	23, // 23: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	24, // 24: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	25, // 25: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	26, // 26: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	30, // 27: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	27, // 28: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	28, // 29: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	29, // 30: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	37, // 31: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	38, // 32: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	39, // 33: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	40, // 34: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	41, // 35: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	42, // 36: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	40, // 37: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 38: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 39: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	43, // 40: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	44, // 41: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	45, // 42: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	46, // 43: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	47, // 44: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	48, // 45: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	49, // 46: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 47: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	32, // 48: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -2884,6 +2904,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PutReservations)(nil),
 		(*Command_PutNetworkRules)(nil),
 		(*Command_PutAwsSdk)(nil),
+		(*Command_PutGrant)(nil),
 		(*Command_PutSource)(nil),
 		(*Command_DeleteSource)(nil),
 		(*Command_PutEndpoint)(nil),

@@ -628,8 +628,10 @@ type VersionConfig struct {
 	// The version needs a node that enforces network rules. The state machine sets this, and
 	// updates it when the rules change.
 	NetworkRestricted bool `protobuf:"varint,62,opt,name=network_restricted,json=networkRestricted,proto3" json:"network_restricted,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// What the version may do. If it is absent, the version may use its own app.
+	Permissions   *Permissions `protobuf:"bytes,130,opt,name=permissions,proto3" json:"permissions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VersionConfig) Reset() {
@@ -830,6 +832,120 @@ func (x *VersionConfig) GetNetworkRestricted() bool {
 	return false
 }
 
+func (x *VersionConfig) GetPermissions() *Permissions {
+	if x != nil {
+		return x.Permissions
+	}
+	return nil
+}
+
+// Permissions holds rules in the notation of internal/permission.
+type Permissions struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rules         []string               `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Permissions) Reset() {
+	*x = Permissions{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Permissions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Permissions) ProtoMessage() {}
+
+func (x *Permissions) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Permissions.ProtoReflect.Descriptor instead.
+func (*Permissions) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Permissions) GetRules() []string {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+// Grant lets the functions of another app list some of an app's resources.
+type Grant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The app that owns the resources, and the one that may use them.
+	App           string   `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	To            string   `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	Rules         []string `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Grant) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Grant) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *Grant) GetRules() []string {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
 // Provision keeps instances warm during a weekly time window.
 type Provision struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -850,7 +966,7 @@ type Provision struct {
 
 func (x *Provision) Reset() {
 	*x = Provision{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +978,7 @@ func (x *Provision) String() string {
 func (*Provision) ProtoMessage() {}
 
 func (x *Provision) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +991,7 @@ func (x *Provision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provision.ProtoReflect.Descriptor instead.
 func (*Provision) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{4}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Provision) GetCount() uint32 {
@@ -925,7 +1041,7 @@ type Rate struct {
 
 func (x *Rate) Reset() {
 	*x = Rate{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1053,7 @@ func (x *Rate) String() string {
 func (*Rate) ProtoMessage() {}
 
 func (x *Rate) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1066,7 @@ func (x *Rate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rate.ProtoReflect.Descriptor instead.
 func (*Rate) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Rate) GetPerSecond() uint32 {
@@ -979,7 +1095,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -991,7 +1107,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1004,7 +1120,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Version) GetNumber() uint64 {
@@ -1050,7 +1166,7 @@ type Alias struct {
 
 func (x *Alias) Reset() {
 	*x = Alias{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1062,7 +1178,7 @@ func (x *Alias) String() string {
 func (*Alias) ProtoMessage() {}
 
 func (x *Alias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1075,7 +1191,7 @@ func (x *Alias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alias.ProtoReflect.Descriptor instead.
 func (*Alias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Alias) GetName() string {
@@ -1153,7 +1269,7 @@ type Function struct {
 
 func (x *Function) Reset() {
 	*x = Function{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1281,7 @@ func (x *Function) String() string {
 func (*Function) ProtoMessage() {}
 
 func (x *Function) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1294,7 @@ func (x *Function) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Function.ProtoReflect.Descriptor instead.
 func (*Function) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Function) GetApp() string {
@@ -1243,15 +1359,17 @@ type Limits struct {
 	Concurrency          uint32 `protobuf:"varint,6,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	BodyBytes            uint64 `protobuf:"varint,7,opt,name=body_bytes,json=bodyBytes,proto3" json:"body_bytes,omitempty"`
 	// The storage quota. 0 means the default, which depends on the disk.
-	StorageBytes  uint64        `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
-	Network       *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StorageBytes uint64        `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	Network      *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
+	// A version without a list of permissions may do nothing.
+	RequirePermissions bool `protobuf:"varint,130,opt,name=require_permissions,json=requirePermissions,proto3" json:"require_permissions,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1263,7 +1381,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1276,7 +1394,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Limits) GetFunctions() uint32 {
@@ -1342,6 +1460,13 @@ func (x *Limits) GetNetwork() *NetworkRules {
 	return nil
 }
 
+func (x *Limits) GetRequirePermissions() bool {
+	if x != nil {
+		return x.RequirePermissions
+	}
+	return false
+}
+
 // App is a namespace and its limits.
 type App struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1355,7 +1480,7 @@ type App struct {
 
 func (x *App) Reset() {
 	*x = App{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1367,7 +1492,7 @@ func (x *App) String() string {
 func (*App) ProtoMessage() {}
 
 func (x *App) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1380,7 +1505,7 @@ func (x *App) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use App.ProtoReflect.Descriptor instead.
 func (*App) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *App) GetName() string {
@@ -1423,7 +1548,7 @@ type VersionRef struct {
 
 func (x *VersionRef) Reset() {
 	*x = VersionRef{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1435,7 +1560,7 @@ func (x *VersionRef) String() string {
 func (*VersionRef) ProtoMessage() {}
 
 func (x *VersionRef) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1448,7 +1573,7 @@ func (x *VersionRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRef.ProtoReflect.Descriptor instead.
 func (*VersionRef) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *VersionRef) GetApp() string {
@@ -1489,7 +1614,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1626,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1639,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Place) GetNode() string {
@@ -1559,7 +1684,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1696,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1709,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Assignment) GetVersion() *VersionRef {
@@ -1636,7 +1761,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1773,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1786,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Token) GetId() string {
@@ -1764,7 +1889,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1901,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1914,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Usage) GetApp() string {
@@ -1899,7 +2024,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2036,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2049,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Reservation) GetApp() string {
@@ -1971,7 +2096,7 @@ type ReservedPlace struct {
 
 func (x *ReservedPlace) Reset() {
 	*x = ReservedPlace{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2108,7 @@ func (x *ReservedPlace) String() string {
 func (*ReservedPlace) ProtoMessage() {}
 
 func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2121,7 @@ func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservedPlace.ProtoReflect.Descriptor instead.
 func (*ReservedPlace) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReservedPlace) GetNode() string {
@@ -2040,7 +2165,7 @@ type AwsSdk struct {
 
 func (x *AwsSdk) Reset() {
 	*x = AwsSdk{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2177,7 @@ func (x *AwsSdk) String() string {
 func (*AwsSdk) ProtoMessage() {}
 
 func (x *AwsSdk) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2190,7 @@ func (x *AwsSdk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwsSdk.ProtoReflect.Descriptor instead.
 func (*AwsSdk) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AwsSdk) GetDigest() string {
@@ -2123,7 +2248,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\x8a\t\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\"\xcc\t\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -2154,7 +2279,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\baffinity\x18\x15 \x01(\bR\baffinity\x12\x18\n" +
 	"\anetwork\x18< \x03(\tR\anetwork\x12*\n" +
 	"\x11deployed_by_admin\x18= \x01(\bR\x0fdeployedByAdmin\x12-\n" +
-	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x1a6\n" +
+	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x12@\n" +
+	"\vpermissions\x18\x82\x01 \x01(\v2\x1d.covey.cluster.v1.PermissionsR\vpermissions\x1a6\n" +
 	"\bEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -2164,7 +2290,13 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x11NodeSelectorEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
-	"\v_max_queued\"\x87\x01\n" +
+	"\v_max_queued\"#\n" +
+	"\vPermissions\x12\x14\n" +
+	"\x05rules\x18\x01 \x03(\tR\x05rules\"?\n" +
+	"\x05Grant\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\tR\x02to\x12\x14\n" +
+	"\x05rules\x18\x03 \x03(\tR\x05rules\"\x87\x01\n" +
 	"\tProvision\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1f\n" +
 	"\vfrom_minute\x18\x02 \x01(\rR\n" +
@@ -2196,7 +2328,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aaliases\x18\x04 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliases\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x05 \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x06 \x01(\x03R\rupdatedUnixMs\x12!\n" +
-	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xd4\x02\n" +
+	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\x86\x03\n" +
 	"\x06Limits\x12\x1c\n" +
 	"\tfunctions\x18\x01 \x01(\rR\tfunctions\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
@@ -2208,7 +2340,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
 	"body_bytes\x18\a \x01(\x04R\tbodyBytes\x12#\n" +
 	"\rstorage_bytes\x18\b \x01(\x04R\fstorageBytes\x128\n" +
-	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\"\x91\x01\n" +
+	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\x120\n" +
+	"\x13require_permissions\x18\x82\x01 \x01(\bR\x12requirePermissions\"\x91\x01\n" +
 	"\x03App\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.covey.cluster.v1.LimitsR\x06limits\x12&\n" +
@@ -2310,7 +2443,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),             // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),      // 1: covey.cluster.v1.NetworkMode
@@ -2320,53 +2453,56 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*NetworkRules)(nil),  // 5: covey.cluster.v1.NetworkRules
 	(*Artifact)(nil),      // 6: covey.cluster.v1.Artifact
 	(*VersionConfig)(nil), // 7: covey.cluster.v1.VersionConfig
-	(*Provision)(nil),     // 8: covey.cluster.v1.Provision
-	(*Rate)(nil),          // 9: covey.cluster.v1.Rate
-	(*Version)(nil),       // 10: covey.cluster.v1.Version
-	(*Alias)(nil),         // 11: covey.cluster.v1.Alias
-	(*Function)(nil),      // 12: covey.cluster.v1.Function
-	(*Limits)(nil),        // 13: covey.cluster.v1.Limits
-	(*App)(nil),           // 14: covey.cluster.v1.App
-	(*VersionRef)(nil),    // 15: covey.cluster.v1.VersionRef
-	(*Place)(nil),         // 16: covey.cluster.v1.Place
-	(*Assignment)(nil),    // 17: covey.cluster.v1.Assignment
-	(*Token)(nil),         // 18: covey.cluster.v1.Token
-	(*Usage)(nil),         // 19: covey.cluster.v1.Usage
-	(*Reservation)(nil),   // 20: covey.cluster.v1.Reservation
-	(*ReservedPlace)(nil), // 21: covey.cluster.v1.ReservedPlace
-	(*AwsSdk)(nil),        // 22: covey.cluster.v1.AwsSdk
-	nil,                   // 23: covey.cluster.v1.Member.VersionsEntry
-	nil,                   // 24: covey.cluster.v1.Member.LabelsEntry
-	nil,                   // 25: covey.cluster.v1.VersionConfig.EnvEntry
-	nil,                   // 26: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                   // 27: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*Permissions)(nil),   // 8: covey.cluster.v1.Permissions
+	(*Grant)(nil),         // 9: covey.cluster.v1.Grant
+	(*Provision)(nil),     // 10: covey.cluster.v1.Provision
+	(*Rate)(nil),          // 11: covey.cluster.v1.Rate
+	(*Version)(nil),       // 12: covey.cluster.v1.Version
+	(*Alias)(nil),         // 13: covey.cluster.v1.Alias
+	(*Function)(nil),      // 14: covey.cluster.v1.Function
+	(*Limits)(nil),        // 15: covey.cluster.v1.Limits
+	(*App)(nil),           // 16: covey.cluster.v1.App
+	(*VersionRef)(nil),    // 17: covey.cluster.v1.VersionRef
+	(*Place)(nil),         // 18: covey.cluster.v1.Place
+	(*Assignment)(nil),    // 19: covey.cluster.v1.Assignment
+	(*Token)(nil),         // 20: covey.cluster.v1.Token
+	(*Usage)(nil),         // 21: covey.cluster.v1.Usage
+	(*Reservation)(nil),   // 22: covey.cluster.v1.Reservation
+	(*ReservedPlace)(nil), // 23: covey.cluster.v1.ReservedPlace
+	(*AwsSdk)(nil),        // 24: covey.cluster.v1.AwsSdk
+	nil,                   // 25: covey.cluster.v1.Member.VersionsEntry
+	nil,                   // 26: covey.cluster.v1.Member.LabelsEntry
+	nil,                   // 27: covey.cluster.v1.VersionConfig.EnvEntry
+	nil,                   // 28: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                   // 29: covey.cluster.v1.VersionConfig.NodeSelectorEntry
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	23, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	25, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	24, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	26, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
-	25, // 4: covey.cluster.v1.VersionConfig.env:type_name -> covey.cluster.v1.VersionConfig.EnvEntry
-	26, // 5: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	27, // 4: covey.cluster.v1.VersionConfig.env:type_name -> covey.cluster.v1.VersionConfig.EnvEntry
+	28, // 5: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
 	6,  // 6: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
-	8,  // 7: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
-	9,  // 8: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	27, // 9: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	7,  // 10: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
-	10, // 11: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
-	11, // 12: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	5,  // 13: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
-	13, // 14: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	15, // 15: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	16, // 16: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
-	2,  // 17: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 18: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	21, // 19: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	10, // 7: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
+	11, // 8: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
+	29, // 9: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	8,  // 10: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
+	7,  // 11: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
+	12, // 12: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
+	13, // 13: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
+	5,  // 14: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
+	15, // 15: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
+	17, // 16: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	18, // 17: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
+	2,  // 18: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 19: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	23, // 20: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }
@@ -2381,7 +2517,7 @@ func file_cluster_clusterpb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -47,6 +47,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Trailer
 	//	*SnapshotRecord_Domain
 	//	*SnapshotRecord_Sealed
+	//	*SnapshotRecord_Grant
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -251,6 +252,15 @@ func (x *SnapshotRecord) GetSealed() *Sealed {
 	return nil
 }
 
+func (x *SnapshotRecord) GetGrant() *Grant {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Grant); ok {
+			return x.Grant
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -327,6 +337,10 @@ type SnapshotRecord_Sealed struct {
 	Sealed *Sealed `protobuf:"bytes,81,opt,name=sealed,proto3,oneof"`
 }
 
+type SnapshotRecord_Grant struct {
+	Grant *Grant `protobuf:"bytes,130,opt,name=grant,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Member) isSnapshotRecord_Record() {}
@@ -362,6 +376,8 @@ func (*SnapshotRecord_Trailer) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Domain) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Sealed) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Grant) isSnapshotRecord_Record() {}
 
 // SnapshotHeader starts a stream.
 type SnapshotHeader struct {
@@ -833,7 +849,7 @@ var File_cluster_clusterpb_snapshot_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x95\b\n" +
+	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xc7\b\n" +
 	"\x0eSnapshotRecord\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .covey.cluster.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.covey.cluster.v1.MemberH\x00R\x06member\x12;\n" +
@@ -856,7 +872,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\atrigger\x18\x0e \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailer\x122\n" +
 	"\x06domain\x18P \x01(\v2\x18.covey.cluster.v1.DomainH\x00R\x06domain\x122\n" +
-	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealedB\b\n" +
+	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealed\x120\n" +
+	"\x05grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\x05grantB\b\n" +
 	"\x06record\"\xc5\x02\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
@@ -927,10 +944,11 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Trigger)(nil),         // 16: covey.cluster.v1.Trigger
 	(*Domain)(nil),          // 17: covey.cluster.v1.Domain
 	(*Sealed)(nil),          // 18: covey.cluster.v1.Sealed
-	(*NetworkRules)(nil),    // 19: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),          // 20: covey.cluster.v1.AwsSdk
-	(*Usage)(nil),           // 21: covey.cluster.v1.Usage
-	(*Result)(nil),          // 22: covey.cluster.v1.Result
+	(*Grant)(nil),           // 19: covey.cluster.v1.Grant
+	(*NetworkRules)(nil),    // 20: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),          // 21: covey.cluster.v1.AwsSdk
+	(*Usage)(nil),           // 22: covey.cluster.v1.Usage
+	(*Result)(nil),          // 23: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -951,15 +969,16 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	2,  // 15: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
 	17, // 16: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
 	18, // 17: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
-	19, // 18: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
-	20, // 19: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	21, // 20: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	22, // 21: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	19, // 18: covey.cluster.v1.SnapshotRecord.grant:type_name -> covey.cluster.v1.Grant
+	20, // 19: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
+	21, // 20: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	22, // 21: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	23, // 22: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }
@@ -989,6 +1008,7 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_Domain)(nil),
 		(*SnapshotRecord_Sealed)(nil),
+		(*SnapshotRecord_Grant)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

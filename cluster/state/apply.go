@@ -131,6 +131,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putNetworkRules(op.PutNetworkRules)
 	case *clusterpb.Command_PutAwsSdk:
 		return d.putAWSSDK(op.PutAwsSdk)
+	case *clusterpb.Command_PutGrant:
+		return d.putGrant(op.PutGrant)
 	case *clusterpb.Command_RecordUsage:
 		return d.recordUsage(op.RecordUsage, res)
 	case *clusterpb.Command_RaiseFeatureLevel:

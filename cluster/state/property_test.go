@@ -101,7 +101,10 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 		func(t *clusterpb.Trigger) { t.OnFailure = &clusterpb.Destination{Kind: string(kind), Name: source} },
 		func(t *clusterpb.Trigger) { t.OnSuccess = &clusterpb.Destination{Kind: "function", Name: "b:live"} },
 	}[number]
-	switch rapid.IntRange(0, 10).Draw(t, "change") {
+	switch rapid.IntRange(0, 11).Draw(t, "change") {
+	case 11:
+		grant := &clusterpb.Grant{App: "shop", To: source, Rules: []string{"queue/s: send", "table/*: get", "bad"}[:number%4]}
+		return &clusterpb.Command{Op: &clusterpb.Command_PutGrant{PutGrant: grant}}
 	case 10:
 		sdk := &clusterpb.AwsSdk{Digest: rapid.SampledFrom([]string{"", "bad", fmt.Sprintf("sha256:%064d", number)}).Draw(t, "sdk")}
 		return &clusterpb.Command{Op: &clusterpb.Command_PutAwsSdk{PutAwsSdk: sdk}}

@@ -47,7 +47,7 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
 	next.timeMs, next.clusterID, next.level, next.network = v.timeMs, id, v.level, v.network
 	next.endpoints = v.endpoints // their templates survive, but their credentials must be set again
-	next.apps, next.functions, next.retired, next.usage = v.apps, v.functions, v.retired, v.usage
+	next.apps, next.functions, next.retired, next.usage, next.grants = v.apps, v.functions, v.retired, v.usage, v.grants
 	next.sources, next.triggers, next.bound, next.awsSDK = v.sources, v.triggers, v.bound, v.awsSDK
 	for d := range v.Domains() {
 		txn{next}.setDomain(&clusterpb.Domain{Name: d.GetName(), App: d.GetApp(), Manual: d.GetManual(), Revision: d.GetRevision()})
@@ -190,6 +190,8 @@ func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 		d.setSource(r.Source)
 	case *clusterpb.SnapshotRecord_Trigger:
 		d.setTrigger(r.Trigger)
+	case *clusterpb.SnapshotRecord_Grant:
+		d.setGrant(r.Grant)
 	case *clusterpb.SnapshotRecord_Domain:
 		d.setDomain(r.Domain)
 	case *clusterpb.SnapshotRecord_Sealed:

@@ -132,6 +132,11 @@ func (v *View) smallRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 			return
 		}
 	}
+	for g := range all(v.grants, "") {
+		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Grant{Grant: g}}) {
+			return
+		}
+	}
 	for d := range all(v.domains, "") {
 		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Domain{Domain: d}}) {
 			return

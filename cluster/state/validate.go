@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/permission"
 )
 
 // Limits on commands and on the size of the state.
@@ -121,6 +122,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.guarantees(cfg)
 	p.nodeLabels("node_selector", cfg.GetNodeSelector())
 	p.network("--network", cfg.GetNetwork())
+	p.add(permission.List(cfg.GetPermissions().GetRules()).Validate())
 	p.env(cfg.GetEnv())
 	p.labels(cfg.GetLabels())
 	p.artifacts(cfg.GetArtifacts())

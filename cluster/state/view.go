@@ -43,6 +43,8 @@ type View struct {
 	sources  *iradix.Tree[*clusterpb.Source]
 	triggers *iradix.Tree[*clusterpb.Trigger]
 	bound    *iradix.Tree[*clusterpb.Trigger]
+	// grants is keyed by the owning app and the grantee.
+	grants *iradix.Tree[*clusterpb.Grant]
 	// domains and sealed are keyed by name.
 	domains *iradix.Tree[*clusterpb.Domain]
 	sealed  *iradix.Tree[*clusterpb.Sealed]
@@ -77,6 +79,7 @@ func newView() *View {
 		sources:      iradix.New[*clusterpb.Source](),
 		triggers:     iradix.New[*clusterpb.Trigger](),
 		bound:        iradix.New[*clusterpb.Trigger](),
+		grants:       iradix.New[*clusterpb.Grant](),
 		domains:      iradix.New[*clusterpb.Domain](),
 		sealed:       iradix.New[*clusterpb.Sealed](),
 		tokens:       iradix.New[*Token](),

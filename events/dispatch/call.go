@@ -19,6 +19,8 @@ const (
 	// The kind and name of an outgoing message's destination.
 	attrToKind = "covey-to-kind"
 	attrTo     = "covey-to"
+	// attrSender names the function that needs the permission to send.
+	attrSender = "covey-to-sender"
 	// attrHeader is the prefix for HTTP headers to send.
 	attrHeader = "covey-header-"
 )

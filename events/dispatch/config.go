@@ -47,6 +47,9 @@ type Config struct {
 	// Rules returns the rule for a queue, or nil if it was deleted or has not reached
 	// this node. It must be fast.
 	Rules func(queue string) *Rule
+	// Permit returns an error unless a function, given as NAME:QUALIFIER, may send to a
+	// destination. If it is nil, all may.
+	Permit func(app, function string, to Destination) error
 	// Exists reports whether a destination exists in an app. It is not called for URLs.
 	Exists func(app string, to Destination) bool
 	// Ordered reports whether a queue orders all its messages, including those without

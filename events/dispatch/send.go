@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,15 +18,27 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 )
 
-// forward returns the append that sends m to a destination. Messages for URLs,
-// endpoints and missing destinations go through the function's send queue, so they are
+// forward returns the append that sends m to a destination. Messages for URLs, endpoints,
+// and missing or forbidden destinations go through the function's send queue, so they are
 // retried and dead-lettered instead of lost.
-func (d *Dispatcher) forward(app, function string, to Destination, m *eventspb.Message) *eventspb.Append {
-	if to.Kind != ToURL && to.Kind != ToEndpoint && d.cfg.Exists(app, to) {
+func (d *Dispatcher) forward(from *Rule, to Destination, m *eventspb.Message) *eventspb.Append {
+	app, function, sender := from.App, cmp.Or(from.Function, from.Endpoint), ""
+	if from.Function != "" {
+		sender = from.Function + ":" + from.Qualifier
+	}
+	if to.Kind != ToURL && to.Kind != ToEndpoint && d.cfg.Exists(app, to) && d.permit(app, sender, to) == nil {
 		return d.direct(app, to, m)
 	}
+	m.Attributes[attrSender] = sender
 	m.Attributes[attrToKind], m.Attributes[attrTo] = to.Kind, to.Name
 	return &eventspb.Append{Queue: events.Name(events.KindSend, app, function), Message: events.Encode(m)}
+}
+
+func (d *Dispatcher) permit(app, sender string, to Destination) error {
+	if sender == "" || d.cfg.Permit == nil {
+		return nil
+	}
+	return d.cfg.Permit(app, sender, to)
 }
 
 // direct returns the append for a destination inside the cluster.
@@ -90,6 +103,9 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 	if !d.cfg.Exists(app, to) {
 		return outcome{kind: failed, reason: fmt.Sprintf("the destination %s %s does not exist", to.Kind, to.Name)}
 	}
+	if err := d.permit(app, m.GetAttributes()[attrSender], to); err != nil {
+		return outcome{kind: failed, reason: err.Error()}
+	}
 	if to.Kind == ToEndpoint {
 		return d.notify(ctx, app, to.Name, notify.EventOf(m))
 	}
@@ -101,7 +117,7 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 		next.Body = nil
 	}
 	for name, value := range m.GetAttributes() {
-		if name != attrTo && name != attrToKind {
+		if name != attrTo && name != attrToKind && name != attrSender {
 			next.Attributes[name] = value
 		}
 	}

@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -169,7 +168,7 @@ func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery,
 	if o.kind == succeeded {
 		m.Attributes[events.AttrType] = "Lambda Function Invocation Result - Success"
 	}
-	c.appends = append(c.appends, j.d.forward(j.rule.App, cmp.Or(j.rule.Function, j.rule.Endpoint), *to, m))
+	c.appends = append(c.appends, j.d.forward(j.rule, *to, m))
 	return nil
 }
 
@@ -224,7 +223,7 @@ func (j *job) callback(ctx context.Context, url string, t *eventspb.Delivery, o 
 	} {
 		m.Attributes[attrHeader+name] = value
 	}
-	return j.d.forward(j.rule.App, j.rule.Function, Destination{Kind: ToURL, Name: url}, m), nil
+	return j.d.forward(j.rule, Destination{Kind: ToURL, Name: url}, m), nil
 }
 
 // message creates a follow-up message. A large payload goes to the blob store.

@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -172,6 +173,12 @@ func Warnings(view *state.View, t *clusterpb.Trigger) []string {
 		if !destinationExists(view, app, at.to) {
 			all = append(all, fmt.Sprintf("%s: there is no %s %s yet", at.field, at.to.GetKind(), at.to.GetName()))
 		}
+		v, err := view.Resolve(app, state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
+		if to := destination(at.to); err == nil && to != nil && to.Kind != dispatch.ToURL {
+			if err := view.Permits(app, state.PermissionsOf(v.Config), SendRequest(t.GetApp(), *to)); err != nil {
+				all = append(all, fmt.Sprintf("%s: the function may not send there: %v", at.field, err))
+			}
+		}
 	}
 	if name, _, _ := strings.Cut(t.GetRoute().GetFiles().GetBucket(), "/"); name != "" && view.Source(state.SourceKey{Kind: state.BucketSource, App: app, Name: name}) == nil {
 		all = append(all, fmt.Sprintf("static_bucket: there is no bucket %s yet", name))
@@ -200,4 +207,12 @@ func destinationExists(view *state.View, app state.AppName, to *clusterpb.Destin
 		return view.Function(app, state.FunctionName(name)) != nil
 	}
 	return view.Source(state.SourceKey{Kind: state.SourceKind(to.GetKind()), App: app, Name: to.GetName()}) != nil
+}
+
+// SendRequest returns the permission that a function of app needs for a destination other than a URL.
+func SendRequest(app string, to dispatch.Destination) permission.Request {
+	if name, _, _ := strings.Cut(to.Name, ":"); to.Kind == dispatch.ToFunction {
+		return permission.Request{Kind: to.Kind, App: app, Name: name, Action: permission.Invoke}
+	}
+	return permission.Request{Kind: to.Kind, App: app, Name: to.Name, Action: permission.Send}
 }

@@ -22,6 +22,9 @@ type Config struct {
 	ClusterPort func(netip.AddrPort) bool
 	// Meter receives the payload bytes of a function as they pass. It must not block.
 	Meter func(app, function string, sent, received int64)
+	// Observe, if set, is told of each new connection, with the entry that allows it or "".
+	// It must not block.
+	Observe func(app, function, destination, entry string)
 
 	Registerer prometheus.Registerer
 }

@@ -214,7 +214,11 @@ func (l *Link) admit(p packet) *flow {
 		l.fail(p, f, "limited", err)
 		return nil
 	}
-	if err := l.check(f); err != nil {
+	err := l.check(f)
+	if o := l.owner.Load(); g.cfg.Observe != nil && !f.local && !isNameServer(p.to) {
+		g.cfg.Observe(o.App, o.Function, f.to.String(), o.Policy().Entry(f.to))
+	}
+	if err != nil {
 		l.release(f)
 		l.fail(p, f, "refused", err)
 		return nil

@@ -95,6 +95,19 @@ func (p *Policy) Check(d Destination) error {
 	return nil
 }
 
+// Entry returns the first entry of Allow that lets a function reach d, or "" if p refuses d.
+func (p *Policy) Entry(d Destination) string {
+	if p.Check(d) != nil {
+		return ""
+	}
+	for _, text := range p.Allow {
+		if e, ok := parse(text); ok && !e.internet && d.matches(e) {
+			return text
+		}
+	}
+	return Internet
+}
+
 // Lists reports whether Allow has an entry for a name. The entry "internet" does not count.
 func (p *Policy) Lists(name string) bool {
 	return p.Allow.has(func(e entry) bool { return e.matchesName(name) })

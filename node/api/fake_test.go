@@ -24,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -98,6 +99,10 @@ func (n *fakeNode) Open(context.Context, string) (io.ReadSeekCloser, error) {
 }
 
 func (n *fakeNode) PrepareSDK(context.Context, string) error { return nil }
+
+func (n *fakeNode) Access(context.Context, state.FunctionKey) map[state.NodeID]access.Record {
+	return nil
+}
 
 func (n *fakeNode) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
 

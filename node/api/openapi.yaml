@@ -920,6 +920,63 @@ paths:
         "409": {$ref: "#/components/responses/Conflict"}
         "412": {$ref: "#/components/responses/Precondition"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/apps/{app}/functions/{name}/permissions:
+    get:
+      operationId: suggestPermissions
+      summary: Suggest a function's permissions and network list from what it has used
+      tags: [functions]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Name"
+        - $ref: "#/components/parameters/LogSince"
+      responses:
+        "200":
+          description: The lists
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Suggestion"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+  /v1/apps/{app}/grants:
+    get:
+      operationId: listGrants
+      summary: List the grants that an app has given or received
+      tags: [apps]
+      parameters:
+        - $ref: "#/components/parameters/App"
+      responses:
+        "200":
+          description: The grants
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Grant"}}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+  /v1/apps/{app}/grants/{to}:
+    put:
+      operationId: putGrant
+      summary: Replace what an app grants another; no permissions revoke the grant
+      tags: [apps]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Grantee"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Grant"}
+      responses:
+        "204":
+          description: Set
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/aws-sdk:
     get:
       operationId: getAWSSDK
@@ -2390,6 +2447,11 @@ components:
       required: true
       description: The app.
       schema: {type: string}
+    Grantee:
+      name: to
+      in: path
+      required: true
+      schema: {type: string}
     Name:
       name: name
       in: path
@@ -2958,6 +3020,7 @@ components:
         env: {type: object, additionalProperties: {type: string}}
         idempotent: {type: boolean}
         network: {type: array, maxItems: 64, items: {type: string}}
+        permissions: {type: array, items: {type: string}, description: "Such as \"queue/orders: send\". Without it, the function may use its own app."}
         min_sandbox: {type: integer, minimum: 0}
         node_selector: {type: object, additionalProperties: {type: string}}
         affinity: {type: boolean}
@@ -3011,6 +3074,7 @@ components:
         env: {type: object, additionalProperties: {type: string}}
         idempotent: {type: boolean}
         network: {type: array, maxItems: 64, items: {type: string}}
+        permissions: {type: array, items: {type: string}, description: "Such as \"queue/orders: send\". Without it, the function may use its own app."}
         min_sandbox: {type: integer, minimum: 0}
         node_selector: {type: object, additionalProperties: {type: string}}
         affinity: {type: boolean}
@@ -3039,6 +3103,23 @@ components:
         body_bytes: {type: integer, minimum: 0}
         storage_bytes: {type: integer, minimum: 0, description: The storage quota. 0 selects the default.}
         network: {$ref: "#/components/schemas/NetworkRules"}
+        require_permissions: {type: boolean}
+    Suggestion:
+      type: object
+      required: [permissions]
+      properties:
+        permissions: {type: array, items: {type: string}}
+        network: {type: array, items: {type: string}}
+        denied: {type: array, items: {type: string}, description: What the function tried without being allowed to.}
+        unused: {type: array, items: {type: string}, description: What the live version lists but never needed.}
+        warnings: {type: array, items: {type: string}}
+    Grant:
+      type: object
+      required: [permissions]
+      properties:
+        app: {type: string}
+        to: {type: string}
+        permissions: {type: array, items: {type: string}}
     NetworkRules:
       type: object
       description: The list of functions that have none, a ceiling, and the private destinations that need no deploy by an admin.

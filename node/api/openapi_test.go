@@ -151,6 +151,8 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.EndpointTestResult{},
 		wire.Artifact{},
 		wire.AWSSDK{},
+		wire.Suggestion{},
+		wire.Grant{},
 		wire.FunctionSpec{},
 		wire.DeployRequest{},
 		wire.Version{},

@@ -23,25 +23,11 @@ const functionKeyPrefix = "CVKF."
 // without it, because calls must not depend on voters.
 const rootWait = 2 * time.Second
 
-// Caller is the function behind a request.
-type Caller struct {
-	Version state.VersionKey
-	// Depth and Trace apply to the invocations and events that the request causes.
-	Depth uint8
-	Trace string
-}
-
-// Function returns the principal of a function, which may read and invoke within its own app.
-func Function(c Caller) Principal {
-	id := fmt.Sprintf("%s/%s:%d", c.Version.App, c.Version.Function, c.Version.Number)
-	return Principal{ID: state.TokenID(id), App: c.Version.App, Function: &c, allowed: 1<<Read | 1<<Invoke}
-}
-
 // FunctionKeys issues an access key to each instance. A key signs requests only on its own
 // node, and only while the instance runs. Its presigned URLs work on every node until the
 // version is deleted, because the secret derives from the ID. It is safe for concurrent use.
 type FunctionKeys struct {
-	view    func() *state.View
+	guard   *Guard
 	root    atomic.Pointer[[]byte]
 	settled chan struct{} // closed when Issue no longer waits for root
 	settle  func()
@@ -54,9 +40,9 @@ type instanceKey struct {
 }
 
 // NewFunctionKeys returns a FunctionKeys that has no root key yet.
-func NewFunctionKeys(view func() *state.View) *FunctionKeys {
+func NewFunctionKeys(guard *Guard) *FunctionKeys {
 	settled := make(chan struct{})
-	return &FunctionKeys{view: view, settled: settled, settle: sync.OnceFunc(func() { close(settled) })}
+	return &FunctionKeys{guard: guard, settled: settled, settle: sync.OnceFunc(func() { close(settled) })}
 }
 
 // SetRoot sets the key that all nodes derive secrets from. Keys that were issued without it
@@ -99,18 +85,22 @@ func (k *FunctionKeys) Running(id string) (Caller, bool) {
 // find returns the principal and the secret of a key.
 func (k *FunctionKeys) find(id string, presigned bool) (Principal, string, error) {
 	if key, ok := k.running.Load(id); ok {
-		return Function(key.(instanceKey).caller()), key.(instanceKey).secret, nil
+		return k.guard.Principal(key.(instanceKey).caller()), key.(instanceKey).secret, nil
 	}
 	version, ok := versionOfKey(id)
 	if !ok || !presigned {
 		return Principal{}, "", ErrUnknownKey
 	}
 	secret, err := k.derive(id, version)
-	return Function(Caller{Version: version}), secret, err
+	stored := k.guard.View().Version(version)
+	if stored == nil {
+		return Principal{}, "", ErrUnknownKey
+	}
+	return k.guard.Principal(Caller{Version: version, Permissions: state.PermissionsOf(stored.Config)}), secret, err
 }
 
 func (k *FunctionKeys) derive(id string, key state.VersionKey) (secret string, err error) {
-	root, version := k.root.Load(), k.view().Version(key)
+	root, version := k.root.Load(), k.guard.View().Version(key)
 	switch {
 	case version == nil:
 		return "", ErrUnknownKey

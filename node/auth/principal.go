@@ -138,8 +138,8 @@ func (p Principal) Allows(action Action, app state.AppName) error {
 	return nil
 }
 
-// IsFunction reports whether the caller is a function. The ID of a token has no slash.
-func (p Principal) IsFunction() bool { return strings.Contains(string(p.ID), "/") }
+// IsFunction reports whether the caller is a function.
+func (p Principal) IsFunction() bool { return p.Function != nil }
 
 // Sees reports whether the app's resources are visible to the caller.
 func (p Principal) Sees(app state.AppName) bool { return p.App == "" || p.App == app }

@@ -122,6 +122,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Concurrency:  int(c.GetConcurrency()),
 		Env:          c.GetEnv(),
 		Network:      view.NetworkPolicy(ver.Key.App, c),
+		Permissions:  state.PermissionsOf(c),
 		MinLevel:     sandbox.Level(c.GetMinSandbox()),
 	}, true
 }

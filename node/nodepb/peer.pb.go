@@ -691,6 +691,103 @@ func (x *UsageRow) GetInitMs() uint64 {
 	return 0
 }
 
+type AccessRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AccessRequest) Reset() {
+	*x = AccessRequest{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccessRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccessRequest) ProtoMessage() {}
+
+func (x *AccessRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccessRequest.ProtoReflect.Descriptor instead.
+func (*AccessRequest) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *AccessRequest) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *AccessRequest) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+type AccessReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The JSON form of access.Record.
+	Record        []byte `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AccessReply) Reset() {
+	*x = AccessReply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccessReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccessReply) ProtoMessage() {}
+
+func (x *AccessReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccessReply.ProtoReflect.Descriptor instead.
+func (*AccessReply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *AccessReply) GetRecord() []byte {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
 type ExplainRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -700,7 +797,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +809,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +822,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExplainRequest) GetRequestId() string {
@@ -746,7 +843,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +855,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +868,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExplainReply) GetFound() bool {
@@ -802,7 +899,7 @@ type CheckStartRequest struct {
 
 func (x *CheckStartRequest) Reset() {
 	*x = CheckStartRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +911,7 @@ func (x *CheckStartRequest) String() string {
 func (*CheckStartRequest) ProtoMessage() {}
 
 func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +924,7 @@ func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartRequest.ProtoReflect.Descriptor instead.
 func (*CheckStartRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CheckStartRequest) GetApp() string {
@@ -875,7 +972,7 @@ type CheckStartReply struct {
 
 func (x *CheckStartReply) Reset() {
 	*x = CheckStartReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +984,7 @@ func (x *CheckStartReply) String() string {
 func (*CheckStartReply) ProtoMessage() {}
 
 func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +997,7 @@ func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartReply.ProtoReflect.Descriptor instead.
 func (*CheckStartReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CheckStartReply) GetFailure() string {
@@ -923,7 +1020,7 @@ type WarmRequest struct {
 
 func (x *WarmRequest) Reset() {
 	*x = WarmRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1032,7 @@ func (x *WarmRequest) String() string {
 func (*WarmRequest) ProtoMessage() {}
 
 func (x *WarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1045,7 @@ func (x *WarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmRequest.ProtoReflect.Descriptor instead.
 func (*WarmRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WarmRequest) GetApp() string {
@@ -995,7 +1092,7 @@ type WarmReply struct {
 
 func (x *WarmReply) Reset() {
 	*x = WarmReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1104,7 @@ func (x *WarmReply) String() string {
 func (*WarmReply) ProtoMessage() {}
 
 func (x *WarmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1117,7 @@ func (x *WarmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmReply.ProtoReflect.Descriptor instead.
 func (*WarmReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WarmReply) GetWanted() int64 {
@@ -1066,7 +1163,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1175,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1188,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 type DiagnoseRequest struct {
@@ -1102,7 +1199,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1211,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1127,7 +1224,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 type DiagnoseReply struct {
@@ -1140,7 +1237,7 @@ type DiagnoseReply struct {
 
 func (x *DiagnoseReply) Reset() {
 	*x = DiagnoseReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1249,7 @@ func (x *DiagnoseReply) String() string {
 func (*DiagnoseReply) ProtoMessage() {}
 
 func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1262,7 @@ func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseReply.ProtoReflect.Descriptor instead.
 func (*DiagnoseReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DiagnoseReply) GetFindings() []byte {
@@ -1183,7 +1280,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1292,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1305,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 type PingReply struct {
@@ -1221,7 +1318,7 @@ type PingReply struct {
 
 func (x *PingReply) Reset() {
 	*x = PingReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1330,7 @@ func (x *PingReply) String() string {
 func (*PingReply) ProtoMessage() {}
 
 func (x *PingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1343,7 @@ func (x *PingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingReply.ProtoReflect.Descriptor instead.
 func (*PingReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PingReply) GetSettled() []*SettledShare {
@@ -1268,7 +1365,7 @@ type SettledShare struct {
 
 func (x *SettledShare) Reset() {
 	*x = SettledShare{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1377,7 @@ func (x *SettledShare) String() string {
 func (*SettledShare) ProtoMessage() {}
 
 func (x *SettledShare) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1390,7 @@ func (x *SettledShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledShare.ProtoReflect.Descriptor instead.
 func (*SettledShare) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SettledShare) GetApp() string {
@@ -1336,7 +1433,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1348,7 +1445,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1361,7 +1458,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StatusReply) GetInstances() int64 {
@@ -1450,7 +1547,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1559,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1572,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *InstanceStatus) GetApp() string {
@@ -1546,7 +1643,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1655,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1668,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TrafficRequest) GetSince() uint64 {
@@ -1609,7 +1706,7 @@ type TrafficReply struct {
 
 func (x *TrafficReply) Reset() {
 	*x = TrafficReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1621,7 +1718,7 @@ func (x *TrafficReply) String() string {
 func (*TrafficReply) ProtoMessage() {}
 
 func (x *TrafficReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1634,7 +1731,7 @@ func (x *TrafficReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficReply.ProtoReflect.Descriptor instead.
 func (*TrafficReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TrafficReply) GetBoot() uint64 {
@@ -1724,7 +1821,7 @@ type VersionTraffic struct {
 
 func (x *VersionTraffic) Reset() {
 	*x = VersionTraffic{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1833,7 @@ func (x *VersionTraffic) String() string {
 func (*VersionTraffic) ProtoMessage() {}
 
 func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1846,7 @@ func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionTraffic.ProtoReflect.Descriptor instead.
 func (*VersionTraffic) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *VersionTraffic) GetApp() string {
@@ -1843,7 +1940,7 @@ type BlobPutRequest struct {
 
 func (x *BlobPutRequest) Reset() {
 	*x = BlobPutRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +1952,7 @@ func (x *BlobPutRequest) String() string {
 func (*BlobPutRequest) ProtoMessage() {}
 
 func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +1965,7 @@ func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutRequest.ProtoReflect.Descriptor instead.
 func (*BlobPutRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BlobPutRequest) GetDigest() []byte {
@@ -1909,7 +2006,7 @@ type BlobPutReply struct {
 
 func (x *BlobPutReply) Reset() {
 	*x = BlobPutReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +2018,7 @@ func (x *BlobPutReply) String() string {
 func (*BlobPutReply) ProtoMessage() {}
 
 func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2031,7 @@ func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutReply.ProtoReflect.Descriptor instead.
 func (*BlobPutReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BlobPutReply) GetNext() int64 {
@@ -1955,7 +2052,7 @@ type BlobGetRequest struct {
 
 func (x *BlobGetRequest) Reset() {
 	*x = BlobGetRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2064,7 @@ func (x *BlobGetRequest) String() string {
 func (*BlobGetRequest) ProtoMessage() {}
 
 func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2077,7 @@ func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetRequest.ProtoReflect.Descriptor instead.
 func (*BlobGetRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BlobGetRequest) GetDigest() []byte {
@@ -2015,7 +2112,7 @@ type BlobGetReply struct {
 
 func (x *BlobGetReply) Reset() {
 	*x = BlobGetReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2027,7 +2124,7 @@ func (x *BlobGetReply) String() string {
 func (*BlobGetReply) ProtoMessage() {}
 
 func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2040,7 +2137,7 @@ func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetReply.ProtoReflect.Descriptor instead.
 func (*BlobGetReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BlobGetReply) GetData() []byte {
@@ -2066,7 +2163,7 @@ type BlobHasRequest struct {
 
 func (x *BlobHasRequest) Reset() {
 	*x = BlobHasRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2175,7 @@ func (x *BlobHasRequest) String() string {
 func (*BlobHasRequest) ProtoMessage() {}
 
 func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2188,7 @@ func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasRequest.ProtoReflect.Descriptor instead.
 func (*BlobHasRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BlobHasRequest) GetDigests() [][]byte {
@@ -2110,7 +2207,7 @@ type BlobHasReply struct {
 
 func (x *BlobHasReply) Reset() {
 	*x = BlobHasReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2219,7 @@ func (x *BlobHasReply) String() string {
 func (*BlobHasReply) ProtoMessage() {}
 
 func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2232,7 @@ func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasReply.ProtoReflect.Descriptor instead.
 func (*BlobHasReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BlobHasReply) GetHas() []bool {
@@ -2156,7 +2253,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2265,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2278,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SealRequest) GetName() string {
@@ -2207,7 +2304,7 @@ type SealReply struct {
 
 func (x *SealReply) Reset() {
 	*x = SealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2316,7 @@ func (x *SealReply) String() string {
 func (*SealReply) ProtoMessage() {}
 
 func (x *SealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2329,7 @@ func (x *SealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReply.ProtoReflect.Descriptor instead.
 func (*SealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SealReply) GetSealed() []byte {
@@ -2252,7 +2349,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2361,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2374,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UnsealRequest) GetName() string {
@@ -2303,7 +2400,7 @@ type UnsealReply struct {
 
 func (x *UnsealReply) Reset() {
 	*x = UnsealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2412,7 @@ func (x *UnsealReply) String() string {
 func (*UnsealReply) ProtoMessage() {}
 
 func (x *UnsealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2425,7 @@ func (x *UnsealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealReply.ProtoReflect.Descriptor instead.
 func (*UnsealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UnsealReply) GetSecret() []byte {
@@ -2350,7 +2447,7 @@ type DayRequest struct {
 
 func (x *DayRequest) Reset() {
 	*x = DayRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2459,7 @@ func (x *DayRequest) String() string {
 func (*DayRequest) ProtoMessage() {}
 
 func (x *DayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2472,7 @@ func (x *DayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayRequest.ProtoReflect.Descriptor instead.
 func (*DayRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DayRequest) GetId() string {
@@ -2402,7 +2499,7 @@ type DayReply struct {
 
 func (x *DayReply) Reset() {
 	*x = DayReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2511,7 @@ func (x *DayReply) String() string {
 func (*DayReply) ProtoMessage() {}
 
 func (x *DayReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2427,7 +2524,7 @@ func (x *DayReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayReply.ProtoReflect.Descriptor instead.
 func (*DayReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DayReply) GetOutcome() DayOutcome {
@@ -2498,7 +2595,12 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x11network_bytes_out\x18= \x01(\x04R\x0fnetworkBytesOut\x12\x1f\n" +
 	"\vcold_starts\x18\v \x01(\x04R\n" +
 	"coldStarts\x12\x17\n" +
-	"\ainit_ms\x18\f \x01(\x04R\x06initMs\"/\n" +
+	"\ainit_ms\x18\f \x01(\x04R\x06initMs\"=\n" +
+	"\rAccessRequest\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
+	"\bfunction\x18\x02 \x01(\tR\bfunction\"%\n" +
+	"\vAccessReply\x12\x16\n" +
+	"\x06record\x18\x01 \x01(\fR\x06record\"/\n" +
 	"\x0eExplainRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\"<\n" +
@@ -2622,11 +2724,12 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x17DAY_OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDAY_OUTCOME_KEY\x10\x01\x12\x17\n" +
 	"\x13DAY_OUTCOME_UNKNOWN\x10\x02\x12\x14\n" +
-	"\x10DAY_OUTCOME_LOST\x10\x032\xe0\x03\n" +
+	"\x10DAY_OUTCOME_LOST\x10\x032\xa4\x04\n" +
 	"\x05Query\x12<\n" +
 	"\x04Logs\x12\x1a.covey.node.v1.LogsRequest\x1a\x16.covey.node.v1.LogLine0\x01\x12?\n" +
 	"\x05Usage\x12\x1b.covey.node.v1.UsageRequest\x1a\x19.covey.node.v1.UsageReply\x12E\n" +
 	"\aExplain\x12\x1d.covey.node.v1.ExplainRequest\x1a\x1b.covey.node.v1.ExplainReply\x12B\n" +
+	"\x06Access\x12\x1c.covey.node.v1.AccessRequest\x1a\x1a.covey.node.v1.AccessReply\x12B\n" +
 	"\x06Status\x12\x1c.covey.node.v1.StatusRequest\x1a\x1a.covey.node.v1.StatusReply\x12E\n" +
 	"\aTraffic\x12\x1d.covey.node.v1.TrafficRequest\x1a\x1b.covey.node.v1.TrafficReply\x12H\n" +
 	"\bDiagnose\x12\x1e.covey.node.v1.DiagnoseRequest\x1a\x1c.covey.node.v1.DiagnoseReply\x12<\n" +
@@ -2659,7 +2762,7 @@ func file_node_nodepb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_node_nodepb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_node_nodepb_peer_proto_goTypes = []any{
 	(DayOutcome)(0),             // 0: covey.node.v1.DayOutcome
 	(*MatchV2Request)(nil),      // 1: covey.node.v1.MatchV2Request
@@ -2671,79 +2774,83 @@ var file_node_nodepb_peer_proto_goTypes = []any{
 	(*UsageRequest)(nil),        // 7: covey.node.v1.UsageRequest
 	(*UsageReply)(nil),          // 8: covey.node.v1.UsageReply
 	(*UsageRow)(nil),            // 9: covey.node.v1.UsageRow
-	(*ExplainRequest)(nil),      // 10: covey.node.v1.ExplainRequest
-	(*ExplainReply)(nil),        // 11: covey.node.v1.ExplainReply
-	(*CheckStartRequest)(nil),   // 12: covey.node.v1.CheckStartRequest
-	(*CheckStartReply)(nil),     // 13: covey.node.v1.CheckStartReply
-	(*WarmRequest)(nil),         // 14: covey.node.v1.WarmRequest
-	(*WarmReply)(nil),           // 15: covey.node.v1.WarmReply
-	(*StatusRequest)(nil),       // 16: covey.node.v1.StatusRequest
-	(*DiagnoseRequest)(nil),     // 17: covey.node.v1.DiagnoseRequest
-	(*DiagnoseReply)(nil),       // 18: covey.node.v1.DiagnoseReply
-	(*PingRequest)(nil),         // 19: covey.node.v1.PingRequest
-	(*PingReply)(nil),           // 20: covey.node.v1.PingReply
-	(*SettledShare)(nil),        // 21: covey.node.v1.SettledShare
-	(*StatusReply)(nil),         // 22: covey.node.v1.StatusReply
-	(*InstanceStatus)(nil),      // 23: covey.node.v1.InstanceStatus
-	(*TrafficRequest)(nil),      // 24: covey.node.v1.TrafficRequest
-	(*TrafficReply)(nil),        // 25: covey.node.v1.TrafficReply
-	(*VersionTraffic)(nil),      // 26: covey.node.v1.VersionTraffic
-	(*BlobPutRequest)(nil),      // 27: covey.node.v1.BlobPutRequest
-	(*BlobPutReply)(nil),        // 28: covey.node.v1.BlobPutReply
-	(*BlobGetRequest)(nil),      // 29: covey.node.v1.BlobGetRequest
-	(*BlobGetReply)(nil),        // 30: covey.node.v1.BlobGetReply
-	(*BlobHasRequest)(nil),      // 31: covey.node.v1.BlobHasRequest
-	(*BlobHasReply)(nil),        // 32: covey.node.v1.BlobHasReply
-	(*SealRequest)(nil),         // 33: covey.node.v1.SealRequest
-	(*SealReply)(nil),           // 34: covey.node.v1.SealReply
-	(*UnsealRequest)(nil),       // 35: covey.node.v1.UnsealRequest
-	(*UnsealReply)(nil),         // 36: covey.node.v1.UnsealReply
-	(*DayRequest)(nil),          // 37: covey.node.v1.DayRequest
-	(*DayReply)(nil),            // 38: covey.node.v1.DayReply
+	(*AccessRequest)(nil),       // 10: covey.node.v1.AccessRequest
+	(*AccessReply)(nil),         // 11: covey.node.v1.AccessReply
+	(*ExplainRequest)(nil),      // 12: covey.node.v1.ExplainRequest
+	(*ExplainReply)(nil),        // 13: covey.node.v1.ExplainReply
+	(*CheckStartRequest)(nil),   // 14: covey.node.v1.CheckStartRequest
+	(*CheckStartReply)(nil),     // 15: covey.node.v1.CheckStartReply
+	(*WarmRequest)(nil),         // 16: covey.node.v1.WarmRequest
+	(*WarmReply)(nil),           // 17: covey.node.v1.WarmReply
+	(*StatusRequest)(nil),       // 18: covey.node.v1.StatusRequest
+	(*DiagnoseRequest)(nil),     // 19: covey.node.v1.DiagnoseRequest
+	(*DiagnoseReply)(nil),       // 20: covey.node.v1.DiagnoseReply
+	(*PingRequest)(nil),         // 21: covey.node.v1.PingRequest
+	(*PingReply)(nil),           // 22: covey.node.v1.PingReply
+	(*SettledShare)(nil),        // 23: covey.node.v1.SettledShare
+	(*StatusReply)(nil),         // 24: covey.node.v1.StatusReply
+	(*InstanceStatus)(nil),      // 25: covey.node.v1.InstanceStatus
+	(*TrafficRequest)(nil),      // 26: covey.node.v1.TrafficRequest
+	(*TrafficReply)(nil),        // 27: covey.node.v1.TrafficReply
+	(*VersionTraffic)(nil),      // 28: covey.node.v1.VersionTraffic
+	(*BlobPutRequest)(nil),      // 29: covey.node.v1.BlobPutRequest
+	(*BlobPutReply)(nil),        // 30: covey.node.v1.BlobPutReply
+	(*BlobGetRequest)(nil),      // 31: covey.node.v1.BlobGetRequest
+	(*BlobGetReply)(nil),        // 32: covey.node.v1.BlobGetReply
+	(*BlobHasRequest)(nil),      // 33: covey.node.v1.BlobHasRequest
+	(*BlobHasReply)(nil),        // 34: covey.node.v1.BlobHasReply
+	(*SealRequest)(nil),         // 35: covey.node.v1.SealRequest
+	(*SealReply)(nil),           // 36: covey.node.v1.SealReply
+	(*UnsealRequest)(nil),       // 37: covey.node.v1.UnsealRequest
+	(*UnsealReply)(nil),         // 38: covey.node.v1.UnsealReply
+	(*DayRequest)(nil),          // 39: covey.node.v1.DayRequest
+	(*DayReply)(nil),            // 40: covey.node.v1.DayReply
 }
 var file_node_nodepb_peer_proto_depIdxs = []int32{
 	9,  // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
-	21, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
-	23, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
-	22, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
-	26, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
+	23, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
+	25, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
+	24, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
+	28, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
 	0,  // 5: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
 	5,  // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
 	7,  // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
-	10, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
-	16, // 9: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
-	24, // 10: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
-	17, // 11: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
-	19, // 12: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
-	14, // 13: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
-	12, // 14: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
-	27, // 15: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
-	29, // 16: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
-	31, // 17: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
-	33, // 18: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
-	35, // 19: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
-	37, // 20: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
-	1,  // 21: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
-	3,  // 22: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
-	6,  // 23: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
-	8,  // 24: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
-	11, // 25: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
-	22, // 26: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
-	25, // 27: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
-	18, // 28: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
-	20, // 29: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
-	15, // 30: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
-	13, // 31: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
-	28, // 32: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
-	30, // 33: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
-	32, // 34: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
-	34, // 35: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
-	36, // 36: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
-	38, // 37: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
-	2,  // 38: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
-	4,  // 39: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
-	23, // [23:40] is the sub-list for method output_type
-	6,  // [6:23] is the sub-list for method input_type
+	12, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
+	10, // 9: covey.node.v1.Query.Access:input_type -> covey.node.v1.AccessRequest
+	18, // 10: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
+	26, // 11: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
+	19, // 12: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
+	21, // 13: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
+	16, // 14: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
+	14, // 15: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
+	29, // 16: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
+	31, // 17: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
+	33, // 18: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
+	35, // 19: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
+	37, // 20: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
+	39, // 21: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
+	1,  // 22: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
+	3,  // 23: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
+	6,  // 24: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	8,  // 25: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	13, // 26: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	11, // 27: covey.node.v1.Query.Access:output_type -> covey.node.v1.AccessReply
+	24, // 28: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	27, // 29: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	20, // 30: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
+	22, // 31: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
+	17, // 32: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
+	15, // 33: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
+	30, // 34: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
+	32, // 35: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
+	34, // 36: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
+	36, // 37: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
+	38, // 38: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
+	40, // 39: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
+	2,  // 40: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
+	4,  // 41: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
+	24, // [24:42] is the sub-list for method output_type
+	6,  // [6:24] is the sub-list for method input_type
 	6,  // [6:6] is the sub-list for extension type_name
 	6,  // [6:6] is the sub-list for extension extendee
 	0,  // [0:6] is the sub-list for field type_name
@@ -2760,7 +2867,7 @@ func file_node_nodepb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_nodepb_peer_proto_rawDesc), len(file_node_nodepb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -25,6 +25,7 @@ const (
 	Query_Logs_FullMethodName     = "/covey.node.v1.Query/Logs"
 	Query_Usage_FullMethodName    = "/covey.node.v1.Query/Usage"
 	Query_Explain_FullMethodName  = "/covey.node.v1.Query/Explain"
+	Query_Access_FullMethodName   = "/covey.node.v1.Query/Access"
 	Query_Status_FullMethodName   = "/covey.node.v1.Query/Status"
 	Query_Traffic_FullMethodName  = "/covey.node.v1.Query/Traffic"
 	Query_Diagnose_FullMethodName = "/covey.node.v1.Query/Diagnose"
@@ -43,6 +44,8 @@ type QueryClient interface {
 	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageReply, error)
 	// Explain returns the record of an invocation that entered here.
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error)
+	// Access returns what a function has used on this node.
+	Access(ctx context.Context, in *AccessRequest, opts ...grpc.CallOption) (*AccessReply, error)
 	// Status returns the load of this node.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
 	// Traffic returns this node's call counters and load, for covey top.
@@ -94,6 +97,16 @@ func (c *queryClient) Explain(ctx context.Context, in *ExplainRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExplainReply)
 	err := c.cc.Invoke(ctx, Query_Explain_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queryClient) Access(ctx context.Context, in *AccessRequest, opts ...grpc.CallOption) (*AccessReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AccessReply)
+	err := c.cc.Invoke(ctx, Query_Access_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -152,6 +165,8 @@ type QueryServer interface {
 	Usage(context.Context, *UsageRequest) (*UsageReply, error)
 	// Explain returns the record of an invocation that entered here.
 	Explain(context.Context, *ExplainRequest) (*ExplainReply, error)
+	// Access returns what a function has used on this node.
+	Access(context.Context, *AccessRequest) (*AccessReply, error)
 	// Status returns the load of this node.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
 	// Traffic returns this node's call counters and load, for covey top.
@@ -178,6 +193,9 @@ func (UnimplementedQueryServer) Usage(context.Context, *UsageRequest) (*UsageRep
 }
 func (UnimplementedQueryServer) Explain(context.Context, *ExplainRequest) (*ExplainReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Explain not implemented")
+}
+func (UnimplementedQueryServer) Access(context.Context, *AccessRequest) (*AccessReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Access not implemented")
 }
 func (UnimplementedQueryServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
@@ -255,6 +273,24 @@ func _Query_Explain_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(QueryServer).Explain(ctx, req.(*ExplainRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Query_Access_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AccessRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).Access(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_Access_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).Access(ctx, req.(*AccessRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -345,6 +381,10 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Explain",
 			Handler:    _Query_Explain_Handler,
+		},
+		{
+			MethodName: "Access",
+			Handler:    _Query_Access_Handler,
 		},
 		{
 			MethodName: "Status",

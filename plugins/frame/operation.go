@@ -1,7 +1,7 @@
 package frame
 
-// Host call operations. A function can access only its own app, which the node
-// determines from the connection.
+// Host call operations. A name refers to the function's own app, unless it is followed by
+// @APP. The node checks each call against the function's permissions.
 //
 // An operation's meaning never changes; an incompatible change needs a new name.
 // Options may be added, and a node ignores unknown ones. An unknown operation fails
@@ -89,6 +89,8 @@ const (
 	ErrorInvalid = "InvalidRequest"
 	// ErrorNotFound means that there is no such function, source or item.
 	ErrorNotFound = "NotFound"
+	// ErrorDenied means that the function lacks a permission, which the message names.
+	ErrorDenied = "AccessDenied"
 	// ErrorConflict means that an item's revision does not match the condition.
 	ErrorConflict = "Conflict"
 	// ErrorTooLarge means that a payload exceeds its limit.

@@ -44,8 +44,9 @@ func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	c.covey("deploy", "thumbnail", examples+"thumbnail", "--data-dir", node.dir)
-	for _, name := range []string{"invoice", "parcel", "stock", "sensor-totals", "price-alert", "nightly-report", "github-webhook", "photo-thumbnail"} {
+	c.covey("deploy", "thumbnail", examples+"thumbnail", "--permissions", "bucket/photos: get", "--data-dir", node.dir)
+	names := []string{"invoice", "parcel", "stock", "sensor-totals", "price-alert", "nightly-report", "github-webhook", "photo-thumbnail"}
+	for _, name := range names {
 		c.covey("deploy", examples+"events/"+name, "--data-dir", node.dir)
 	}
 	put := func(table, key, value string) {
@@ -74,8 +75,10 @@ func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s3.PutObject(ctx, "photos", "trip/1.jpg", bytes.NewReader(photo), int64(len(photo)), minio.PutObjectOptions{ContentType: "image/jpeg"}); err != nil {
-		t.Fatal(err)
+	for _, key := range []string{"cover.jpg", "trip/1.jpg"} {
+		if _, err := s3.PutObject(ctx, "photos", key, bytes.NewReader(photo), int64(len(photo)), minio.PutObjectOptions{ContentType: "image/jpeg"}); err != nil {
+			t.Fatal(err)
+		}
 	}
 	push(ctx, t, node, mustRead(t, examples+"events/testdata/push.json"))
 	soon := time.Now().Add(2 * time.Second).UTC().Format("2006-01-02T15:04:05")
@@ -118,6 +121,7 @@ func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 		"totals":    item("sensors", "roof", `"sum":150`),
 		"build":     queued("builds", "birds/nest"),
 		"report":    object("reports", "stock/"+soon[:10]+".csv", "nest box,"),
+		"cover":     object("thumbnails", "cover.jpg", ""),
 		"thumbnail": func() error { return smallPicture(ctx, cl) },
 		"alert": func() error {
 			page, err := cl.Read(ctx, "default", "topic", "price-drops", client.ReadQuery{})
@@ -128,6 +132,13 @@ func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 		},
 	} {
 		await(t, 2*time.Minute, what, check)
+	}
+	for _, name := range names {
+		suggested := c.covey("permissions", "suggest", name, "--data-dir", node.dir)
+		suggested = strings.TrimSuffix(suggested, "network: [none]\n") // nodes without root cannot enforce that
+		if !strings.Contains(string(mustRead(t, examples+"events/"+name+"/covey.yaml")), suggested) {
+			t.Errorf("%s does not run under its suggested lists:\n%s", name, suggested)
+		}
 	}
 }
 

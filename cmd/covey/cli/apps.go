@@ -86,6 +86,7 @@ func limitSettings(l *wire.Limits) setting.List {
 		{Name: "maxCalls", Value: &l.Concurrency, Help: "maximum number of concurrent calls that each node accepts"},
 		{Name: "rate", Value: &l.InvocationsPerSecond, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &l.Burst, Help: "number of calls that the rate limit admits at once"},
+		{Name: "requirePermissions", Value: &l.RequirePermissions, Help: "allow a function nothing unless it has a list of permissions"},
 	}, networkSettings(&l.Network)...)
 }
 

@@ -99,7 +99,7 @@ COVEY_ADDR and COVEY_TOKEN select the cluster. On a node, root can omit both.
 	add("functions", newCommand(sess), sdkCommand(sess), runCommand(sess), deployCommand(sess))
 	add("functions", invocationCommands{sess}.commands()...)
 	add("functions", functionCommands{sess}.command(), aliasCommands{sess}.command(), aliasCommands{sess}.rollbackCommand(), appCommands{sess}.command())
-	add("functions", domainCommands{sess}.command(), networkCommand(sess), awsSDKCommand(sess))
+	add("functions", domainCommands{sess}.command(), networkCommand(sess), permissionCommands{sess}.command(), awsSDKCommand(sess))
 	add("events", endpointCommands{sess}.command())
 	add("events", triggerCommands{sess}.commands()...)
 	add("events", sourceCommands{sess}.commands()...)

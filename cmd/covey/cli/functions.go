@@ -141,6 +141,9 @@ func specRows(t *table, s *wire.FunctionSpec) {
 		t.row("max queued", *s.MaxQueued)
 	}
 	t.row("idempotent", s.Idempotent)
+	if s.Permissions != nil {
+		t.row("permissions", cmp.Or(strings.Join(*s.Permissions, "; "), "none"))
+	}
 	if len(s.Network) > 0 {
 		t.row("network", strings.Join(s.Network, ", "))
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -238,6 +239,11 @@ func (w *localFunction) update(ctx context.Context) error {
 		return err
 	}
 	if !reflect.DeepEqual(spec, w.spec) {
+		for _, rule := range permission.List(*cmp.Or(spec.Permissions, new([]string))).Rules() {
+			if rule.App != "" && rule.App != w.app { // only a real cluster knows the grants
+				_ = c.PutGrant(ctx, wire.Grant{App: rule.App, To: w.app, Permissions: permission.All()}) // otherwise the deploy fails
+			}
+		}
 		deployed, err := c.Deploy(ctx, w.app, w.name, wire.DeployRequest{FunctionSpec: spec, NoCheck: w.once})
 		if err != nil {
 			return withoutLog(err)

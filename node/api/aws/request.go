@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -35,11 +36,16 @@ func App(caller auth.Principal, account string) state.AppName {
 	return cmp.Or(caller.App, state.DefaultApp)
 }
 
-// Source authorizes the caller to use a source, which need not exist, and returns its key.
+// Source authorizes the operation on a source, which need not exist, and returns its key.
 // Every operation finds its sources this way.
 func (r *Request) Source(kind state.SourceKind, account, name string) (state.SourceKey, error) {
 	key := state.SourceKey{Kind: kind, App: App(r.Caller, account), Name: name}
-	return key, r.Caller.Allows(auth.Invoke, key.App)
+	return key, r.May(r.service.Needs[r.Operation], key)
+}
+
+// May authorizes an action on a source. A caller other than a function needs the invoke scope.
+func (r *Request) May(action permission.Action, key state.SourceKey) error {
+	return r.Caller.May(auth.Invoke, permission.Request{Kind: string(key.Kind), App: string(key.App), Name: key.Name, Action: action})
 }
 
 // SourceByARN is like Source for a name, or an ARN whose resource is prefix and a name.

@@ -18,6 +18,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 )
@@ -47,6 +48,9 @@ type Service struct {
 	// The service's codes for a bad parameter, a missing resource and a lack of permission.
 	// The last two default to the codes that most services use.
 	Invalid, NotFound, Denied Code
+	// Needs has an entry for each operation: the action that a function needs on its source, or
+	// "" if it has none.
+	Needs map[string]permission.Action
 	// CBOR accepts that encoding too. It suits only inputs without nested collections,
 	// because the decoder limits each collection separately.
 	CBOR bool
@@ -107,6 +111,13 @@ type Server struct {
 
 // NewServer returns a server and registers its metric.
 func NewServer(log zerolog.Logger, reg prometheus.Registerer, services ...*Service) (*Server, error) {
+	for _, service := range services {
+		for name := range service.Operations {
+			if _, ok := service.Needs[name]; !ok {
+				return nil, fmt.Errorf("the %s operation %s has no permission rule", service.Name, name)
+			}
+		}
+	}
 	s := &Server{Services: services, log: log.With().Str("component", "aws").Logger()}
 	s.requests = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "covey_aws_requests_total", Help: "Requests to AWS services other than S3 and Lambda, by operation and HTTP status.",

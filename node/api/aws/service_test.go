@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -27,7 +28,7 @@ func (e echo) Validate(c *Check) { c.Length("List", len(e.List), 0, 2) }
 // post sends a request to the service "echo", or to one that is not supported.
 func post(t *testing.T, service, contentType, target, body string) *httptest.ResponseRecorder {
 	t.Helper()
-	s, err := NewServer(zerolog.Nop(), prometheus.NewRegistry(), &Service{Invalid: ErrValidation, CBOR: true, Model: Model{
+	s, err := NewServer(zerolog.Nop(), prometheus.NewRegistry(), &Service{Needs: map[string]permission.Action{"Echo": ""}, Invalid: ErrValidation, CBOR: true, Model: Model{
 		Name: "echo", Target: "V1", Namespace: "ns",
 		Operations: map[string]Operation{"Echo": Bind(func(_ context.Context, _ *Request, in *echo) (*echo, error) { return in, nil })},
 	}})

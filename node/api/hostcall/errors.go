@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -18,6 +19,7 @@ var failures = []struct {
 	err  error
 	kind string
 }{
+	{auth.ErrDenied, frame.ErrorDenied},
 	{plugins.ErrNotFound, frame.ErrorNotFound},
 	{publish.ErrNoSource, frame.ErrorNotFound},
 	{table.ErrNotFound, frame.ErrorNotFound},

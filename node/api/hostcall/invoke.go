@@ -2,7 +2,6 @@ package hostcall
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/events/dispatch"
@@ -12,25 +11,18 @@ import (
 )
 
 // requestOf builds the invocation that r requests.
-func requestOf(r *request) (*plugins.Call, error) {
-	name, qualifier, _ := strings.Cut(r.Target, ":")
-	if strings.Contains(name, "/") {
-		return nil, problem(frame.ErrorInvalid, "a function can only call functions in its own app %s", r.caller.App)
-	}
+func requestOf(r *request) *plugins.Call {
 	// The body stays valid until Serve returns, which is after the call finishes.
-	call := plugins.NewCall("", r.caller.App, name, r.ContentType, r.Body)
-	call.Qualifier, call.Caller, call.Depth = qualifier, r.caller.String(), r.depth
+	call := plugins.NewCall("", r.on.App, r.on.Name, r.ContentType, r.Body)
+	call.Qualifier, call.Caller, call.Depth = r.qualifier, r.caller.String(), r.depth
 	call.Key, call.Trace = r.options[frame.OptionKey], r.options[frame.OptionTrace]
 	call.SetAttributes(r.attributes)
-	return &call, nil
+	return &call
 }
 
 // invoke calls another function and waits for its response.
 func (s *Server) invoke(ctx context.Context, r *request) (*plugins.HostReply, error) {
-	req, err := requestOf(r)
-	if err != nil {
-		return nil, err
-	}
+	req := requestOf(r)
 	if r.Remaining > 0 {
 		req.Deadline = time.Now().Add(r.Remaining)
 	}
@@ -60,10 +52,7 @@ func (s *Server) invoke(ctx context.Context, r *request) (*plugins.HostReply, er
 
 // submit enqueues an asynchronous invocation.
 func (s *Server) submit(ctx context.Context, r *request) (*plugins.HostReply, error) {
-	req, err := requestOf(r)
-	if err != nil {
-		return nil, err
-	}
+	req := requestOf(r)
 	id, err := s.cfg.Calls.Accept(ctx, &dispatch.Submission{Call: *req, Dedup: r.options[frame.OptionDedup]})
 	if err != nil {
 		return nil, err

@@ -14,10 +14,7 @@ import (
 
 // item serves the operations on tables and buckets.
 func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, error) {
-	in, key, err := r.source(state.TableSource, state.BucketSource)
-	if err != nil {
-		return nil, err
-	}
+	in := r.source()
 	if s.cfg.View().Source(in) == nil {
 		return nil, problem(frame.ErrorNotFound, "app %s has no %s %s", in.App, in.Kind, in.Name)
 	}
@@ -32,13 +29,10 @@ func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, erro
 			frame.OpUpload: s.uploadPart, frame.OpAbort: s.abortUpload,
 		}[r.Op]
 	}
-	if serve == nil {
-		return nil, problem(frame.ErrorInvalid, "%s applies only to buckets", r.Op)
-	}
-	return serve(ctx, r, in.Name, key)
+	return serve(ctx, r, in.Name, r.on.Key)
 }
 
-func (r *request) table(name string) table.Table { return table.Table{App: r.caller.App, Name: name} }
+func (r *request) table(name string) table.Table { return table.Table{App: r.on.App, Name: name} }
 
 // expected returns the revision that a conditional write requires, or nil.
 func (r *request) expected() (*uint64, error) {

@@ -18,7 +18,7 @@ import (
 const headerType = "Content-Type"
 
 func (r *request) bucket(name string) bucket.Bucket {
-	return bucket.Bucket{App: r.caller.App, Name: name}
+	return bucket.Bucket{App: r.on.App, Name: name}
 }
 
 // condition returns the precondition of a write, or nil.

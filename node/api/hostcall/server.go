@@ -1,9 +1,11 @@
 package hostcall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +19,8 @@ import (
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -44,7 +48,8 @@ type Config struct {
 	Tables    *table.Store
 	Buckets   *bucket.Store
 	// View returns the cluster state, which defines the tables and buckets.
-	View func() *state.View
+	View  func() *state.View
+	Guard *auth.Guard
 	// MaxBody limits a response body, in bytes.
 	MaxBody int64
 	// Budget bounds the memory of replies. Nil means unlimited.
@@ -56,7 +61,7 @@ type Server struct{ cfg Config }
 
 // New returns a Server.
 func New(cfg Config) (*Server, error) {
-	if cfg.Invoker == nil || cfg.Calls == nil || cfg.Publisher == nil || cfg.Tables == nil || cfg.Buckets == nil || cfg.View == nil || cfg.MaxBody <= 0 {
+	if cfg.Invoker == nil || cfg.Calls == nil || cfg.Publisher == nil || cfg.Tables == nil || cfg.Buckets == nil || cfg.View == nil || cfg.Guard == nil || cfg.MaxBody <= 0 {
 		return nil, errors.New("configure host calls: every field but Budget is required")
 	}
 	return &Server{cfg: cfg}, nil
@@ -65,7 +70,11 @@ func New(cfg Config) (*Server, error) {
 // request is a parsed host call.
 type request struct {
 	*plugins.HostCall
-	caller executor.Key
+	caller executor.Guest
+	// on is the parsed and authorized target.
+	on permission.Request
+	// qualifier follows the name of a function.
+	qualifier string
 	// options control the operation. attributes are user data.
 	options, attributes map[string]string
 	// depth applies to the invocations and events that this call causes.
@@ -73,7 +82,7 @@ type request struct {
 }
 
 // Serve handles one host call. It implements executor.Config.Host.
-func (s *Server) Serve(ctx context.Context, caller executor.Key, call *plugins.HostCall) (*plugins.HostReply, error) {
+func (s *Server) Serve(ctx context.Context, caller executor.Guest, call *plugins.HostCall) (*plugins.HostReply, error) {
 	r := &request{HostCall: call, caller: caller, options: map[string]string{}, depth: call.Depth + 1}
 	for _, a := range call.Attributes {
 		if strings.HasPrefix(a.Name, frame.OptionPrefix) {
@@ -113,18 +122,57 @@ func (s *Server) serveBudgeted(ctx context.Context, r *request) (*plugins.HostRe
 	return reply, nil
 }
 
+// operation describes a host call.
+type operation struct {
+	// kinds lists what its target may be, and action the permission that it needs there.
+	kinds  []string
+	action permission.Action
+	serve  func(*Server, context.Context, *request) (*plugins.HostReply, error)
+}
+
+var operations = map[string]operation{
+	frame.OpInvoke: {[]string{"function"}, permission.Invoke, (*Server).invoke},
+	frame.OpSubmit: {[]string{"function"}, permission.Invoke, (*Server).submit},
+	frame.OpSend:   {[]string{"queue", "topic", "bus", "stream"}, permission.Send, (*Server).send},
+	frame.OpGet:    {[]string{"table", "bucket"}, permission.Get, (*Server).item},
+	frame.OpPut:    {[]string{"table", "bucket"}, permission.Put, (*Server).item},
+	frame.OpDelete: {[]string{"table", "bucket"}, permission.Delete, (*Server).item},
+	frame.OpList:   {[]string{"table", "bucket"}, permission.Scan, (*Server).item},
+	frame.OpUpload: {[]string{"bucket"}, permission.Put, (*Server).item},
+	frame.OpAbort:  {[]string{"bucket"}, permission.Put, (*Server).item},
+}
+
+// route parses the target, which is KIND/NAME[@APP][/KEY] or a function's NAME[@APP][:QUALIFIER],
+// and authorizes the call.
 func (s *Server) route(ctx context.Context, r *request) (*plugins.HostReply, error) {
-	switch r.Op {
-	case frame.OpInvoke:
-		return s.invoke(ctx, r)
-	case frame.OpSubmit:
-		return s.submit(ctx, r)
-	case frame.OpSend:
-		return s.send(ctx, r)
-	case frame.OpGet, frame.OpPut, frame.OpDelete, frame.OpList, frame.OpUpload, frame.OpAbort:
-		return s.item(ctx, r)
+	op, ok := operations[r.Op]
+	if !ok {
+		return nil, problem(frame.ErrorUnknownOperation, "there is no host call %q here", r.Op)
 	}
-	return nil, problem(frame.ErrorUnknownOperation, "there is no host call %q here", r.Op)
+	target := r.Target
+	if r.on.Kind = "function"; op.action == permission.Invoke {
+		target, r.qualifier, _ = strings.Cut(target, ":")
+	} else {
+		r.on.Kind, target, _ = strings.Cut(target, "/")
+	}
+	target, key, hasKey := strings.Cut(target, "/")
+	name, app, _ := strings.Cut(target, "@")
+	switch {
+	case !slices.Contains(op.kinds, r.on.Kind) || name == "":
+		return nil, problem(frame.ErrorInvalid, "%s takes a name of one of the kinds %v, not %q", r.Op, op.kinds, r.Target)
+	case hasKey && (op.action == permission.Invoke || op.action == permission.Send):
+		return nil, problem(frame.ErrorInvalid, "a name cannot contain a slash; for another app, write NAME@APP")
+	}
+	r.on.Name, r.on.App, r.on.Key, r.on.Action = name, cmp.Or(app, r.caller.App), key, op.action
+	if err := s.cfg.Guard.Check(auth.CallerOf(r.caller), r.on); err != nil {
+		return nil, err
+	}
+	return op.serve(s, ctx, r)
+}
+
+// source returns the source that the call targets.
+func (r *request) source() state.SourceKey {
+	return state.SourceKey{Kind: state.SourceKind(r.on.Kind), App: state.AppName(r.on.App), Name: r.on.Name}
 }
 
 // cause returns the attributes attached to every event that the call produces.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -23,6 +25,8 @@ import (
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -34,6 +38,8 @@ type fixture struct {
 	store *statetest.Cluster
 	plane eventstest.Broker
 	calls []*dispatch.Submission
+
+	permissions *permission.List
 }
 
 // depth is reported for every local call.
@@ -56,7 +62,7 @@ func open(t *testing.T) *fixture {
 	n.Server, err = New(Config{
 		Invoker: n, Calls: n, Publisher: publish.New(n.plane, noBlobs{}, store, clock.System{}),
 		Tables:  table.New(n.plane),
-		Buckets: bucket.New(n.plane, buckettest.NewBlobs(), clock.System{}), View: store.View, MaxBody: 6 << 20,
+		Buckets: bucket.New(n.plane, buckettest.NewBlobs(), clock.System{}), View: store.View, Guard: &auth.Guard{View: store.View}, MaxBody: 6 << 20,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +98,7 @@ func (n *fixture) ask(op, target, body string, options ...string) (*plugins.Host
 		call.Attributes = append(call.Attributes, frame.Attribute{Name: options[i], Value: options[i+1]})
 	}
 	call.Depth = depth
-	return n.Serve(n.t.Context(), executor.Key{App: "shop", Function: "f", Version: 1}, call)
+	return n.Serve(n.t.Context(), executor.Guest{Spec: &executor.Spec{Key: executor.Key{App: "shop", Function: "f", Version: 1}, Permissions: n.permissions}}, call)
 }
 
 func (n *fixture) must(op, target, body string, options ...string) *plugins.HostReply {
@@ -224,4 +230,37 @@ func TestFunctionsReachNothingElse(t *testing.T) {
 	}
 	_, err := n.ask(frame.OpList, "table/totals/", "", frame.OptionMax, "many")
 	n.wantFailure(frame.ErrorInvalid, err)
+}
+
+// The test reads the operations from the protocol's source, so a new one cannot be missed.
+func TestEveryOperationObeysPermissions(t *testing.T) {
+	t.Parallel()
+	source, err := os.ReadFile("../../../plugins/frame/operation.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := open(t)
+	n.must(frame.OpPut, "bucket/pictures/in/1", "picture")
+	n.permissions = &permission.List{"bucket/pictures/in/: get"}
+	declared := regexp.MustCompile(`\tOp[A-Z]\w+ += "(\w+)"`).FindAllSubmatch(source, -1)
+	if len(declared) != len(operations) {
+		t.Fatalf("the protocol has %d operations, and %d have a rule", len(declared), len(operations))
+	}
+	for _, m := range declared {
+		op := string(m[1])
+		for _, kind := range operations[op].kinds {
+			for _, target := range map[string][]string{
+				"function": {"other", "other:live", "other@bank"},
+				"bucket":   {"bucket/pictures/in/1", "bucket/pictures/out", "bucket/pictures/", "bucket/more/in/1", "bucket/pictures@bank/in/1"},
+				"table":    {"table/totals/in/1", "table/pictures/in/1", "table/accounts@bank/1"},
+				"queue":    {"queue/orders"}, "topic": {"topic/news"}, "bus": {"bus/default"}, "stream": {"stream/pictures"},
+			}[kind] {
+				if _, err := n.ask(op, target, ""); op != frame.OpGet || target != "bucket/pictures/in/1" {
+					n.wantFailure(frame.ErrorDenied, err)
+				} else if err != nil {
+					t.Error(err)
+				}
+			}
+		}
+	}
 }

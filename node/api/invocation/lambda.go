@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -260,7 +261,11 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 		return caller, plugins.ErrDraining
 	}
 	in.app = aws.App(caller, string(in.app))
-	if err := caller.Allows(auth.Invoke, in.app); err != nil {
+	q := permission.Request{Kind: "function", App: string(in.app), Name: string(in.name), Action: permission.Invoke}
+	if in.name == "" && caller.IsFunction() {
+		return caller, in.hold().Assign(budget.App, string(in.app)) // GetAccountSettings names no resource
+	}
+	if err := caller.May(auth.Invoke, q); err != nil {
 		return caller, err
 	}
 	return caller, in.hold().Assign(budget.App, string(in.app))

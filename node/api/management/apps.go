@@ -94,6 +94,7 @@ func (s *Apps) putLimits(c *rest.Request) error {
 			Functions: in.Functions, MemoryBytes: in.MemoryBytes, TimeoutMs: in.TimeoutMS,
 			InvocationsPerSecond: in.InvocationsPerSecond, Burst: in.Burst,
 			Concurrency: in.Concurrency, BodyBytes: in.BodyBytes, StorageBytes: in.StorageBytes, Network: networkRulesOf(in.Network),
+			RequirePermissions: in.RequirePermissions,
 		},
 	}}})
 	if err != nil {
@@ -160,6 +161,9 @@ func deletions(view *state.View, name state.AppName) (all []*clusterpb.Command) 
 		if t.App == name {
 			all = append(all, &clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: string(t.ID)}}})
 		}
+	}
+	for _, g := range view.Grants(name) {
+		all = append(all, putGrant(g.GetApp(), g.GetTo(), nil))
 	}
 	for _, t := range view.Triggers(name) {
 		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteTrigger{DeleteTrigger: &clusterpb.DeleteTrigger{App: app, Name: t.GetName()}}})

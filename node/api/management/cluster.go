@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/node/telemetry/access"
 )
 
 // Operations provides the cluster operations that need more than the replicated state.
@@ -42,6 +43,8 @@ type Operations interface {
 	// Explain fetches an invocation's record from its entry node, or returns
 	// [plugins.ErrNotFound].
 	Explain(ctx context.Context, requestID string) (*invoke.Record, error)
+	// Access returns what a function has used on each node that responds.
+	Access(ctx context.Context, function state.FunctionKey) map[state.NodeID]access.Record
 	// JoinToken creates a join token for that many nodes.
 	JoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
 	// Backup writes a consistent copy of the state and the code.

@@ -26,6 +26,9 @@ func configOf(spec *wire.FunctionSpec) *clusterpb.VersionConfig {
 	if cfg.GetRuntime() == "" {
 		cfg.Runtime = "go"
 	}
+	if spec.Permissions != nil {
+		cfg.Permissions = &clusterpb.Permissions{Rules: *spec.Permissions}
+	}
 	for _, p := range spec.Provisioned {
 		cfg.Provisioned = append(cfg.Provisioned, provisionOf(p))
 	}
@@ -47,6 +50,9 @@ func specOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 		IdleTTLMS: cfg.GetIdleTtlMs(), Idempotent: cfg.GetIdempotent(), MinSandbox: cfg.GetMinSandbox(), Network: slices.Clone(cfg.GetNetwork()),
 		NodeSelector: maps.Clone(cfg.GetNodeSelector()), Affinity: cfg.GetAffinity(), Labels: maps.Clone(cfg.GetLabels()),
 		Description: cfg.GetDescription(), Artifacts: []wire.Artifact{}, Reserved: cfg.GetReserved(),
+	}
+	if p := cfg.GetPermissions(); p != nil {
+		spec.Permissions = new(append([]string{}, p.GetRules()...))
 	}
 	queue := cfg.GetMaxQueued()
 	spec.MaxQueued = &queue
@@ -163,7 +169,7 @@ func appView(a *state.App) wire.App {
 			Functions: l.GetFunctions(), MemoryBytes: l.GetMemoryBytes(), TimeoutMS: l.GetTimeoutMs(),
 			InvocationsPerSecond: l.GetInvocationsPerSecond(), Burst: l.GetBurst(),
 			Concurrency: l.GetConcurrency(), BodyBytes: l.GetBodyBytes(), StorageBytes: l.GetStorageBytes(),
-			Network: networkRulesView(l.GetNetwork()),
+			Network: networkRulesView(l.GetNetwork()), RequirePermissions: l.GetRequirePermissions(),
 		},
 	}
 }

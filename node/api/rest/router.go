@@ -145,7 +145,7 @@ func (s *Router) Share(r *http.Request) budget.Share {
 	}
 	if claim, err := sigv4.Parse(r, sigv4.Service(r), now); err == nil {
 		if caller, ok := s.FunctionKeys.Running(claim.KeyID); ok {
-			return budget.Share{Kind: budget.Key, Name: string(auth.Function(caller).ID)}
+			return budget.Share{Kind: budget.Key, Name: string(caller.ID())}
 		}
 		if key, err := auth.FindKey(s.Control.View(), claim.KeyID, now); err == nil {
 			return budget.Share{Kind: budget.Key, Name: string(key.ID)}

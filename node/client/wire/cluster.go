@@ -232,6 +232,9 @@ type Limits struct {
 	StorageBytes         uint64 `json:"storage_bytes,omitempty"`
 
 	Network NetworkRules `json:"network,omitzero"`
+	// RequirePermissions refuses deploys without a list of permissions, and denies existing
+	// versions without one everything.
+	RequirePermissions bool `json:"require_permissions,omitempty"`
 }
 
 // NetworkRules govern the network lists of an app's functions, or of all functions. An empty

@@ -75,6 +75,9 @@ type FunctionSpec struct {
 	// Network lists what the function may connect to. If it is empty, the default of the app
 	// or the cluster applies, or else "internet".
 	Network []string `json:"network,omitempty"`
+	// Permissions lists what the function may do, such as "table/carts: [get, put]". If it is nil,
+	// the function may use its own app.
+	Permissions *[]string `json:"permissions,omitzero"`
 	// MinSandbox is the minimum sandbox level that a node must provide.
 	MinSandbox uint32 `json:"min_sandbox,omitempty"`
 	// NodeSelector lists the labels that a node must have to run the version.

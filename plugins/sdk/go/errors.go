@@ -13,6 +13,8 @@ var ErrNotStarted = frame.ErrNotStarted
 
 // Platform errors, for use with errors.Is.
 var (
+	// ErrDenied means that the function lacks a permission, which the message names.
+	ErrDenied = &Error{Type: frame.ErrorDenied, Message: "access denied", Platform: true}
 	// ErrNotFound means that there is no such function, source or item.
 	ErrNotFound = &Error{Type: frame.ErrorNotFound, Message: "not found", Platform: true}
 	// ErrConflict means that an item's revision does not match [IfRevision].

@@ -17,6 +17,7 @@ import (
 const (
 	provisionedHelp = "Instances to keep warm: a number, or a list of windows for certain times of the week."
 	triggersHelp    = "The function's triggers, by name. `covey deploy` creates them and any missing sources that they refer to."
+	permissionsHelp = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app."
 	sourcesHelp     = "Settings of event sources, keyed by KIND/NAME."
 	sourceName      = "[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?$"
 )
@@ -46,6 +47,7 @@ func fileSchema() schema {
 			sources["^"+k.Name+"/"+sourceName] = objectSchema(k.SourceSettings(), nil)
 		}
 	}
+	action := schema{"enum": []string{"send", "receive", "manage", "describe", "get", "put", "delete", "list", "invoke"}}
 	window := windowSettings(new(wire.Provision))
 	file := objectSchema(new(Manifest).Settings(), schema{
 		"$schema":           "https://json-schema.org/draft/2020-12/schema",
@@ -55,6 +57,10 @@ func fileSchema() schema {
 		"dependentRequired": map[string][]string{"burst": {"rate"}},
 	})
 	maps.Copy(file["properties"].(schema), schema{
+		"permissions": schema{"description": permissionsHelp, "type": "array", "items": schema{
+			"type": "object", "propertyNames": schema{"pattern": "^(queue|topic|bus|stream|table|bucket|function|endpoint)/."},
+			"additionalProperties": schema{"oneOf": []schema{action, {"type": "array", "minItems": 1, "items": action}}},
+		}},
 		"provisioned": schema{"description": provisionedHelp, "oneOf": []schema{
 			window[0].FileSchema(),
 			{"type": "array", "items": objectSchema(window, schema{
@@ -114,6 +120,7 @@ func TestGeneratedReference(t *testing.T) {
 	}
 	b.WriteString(referenceIntro + "\n```yaml\n" + referenceExample + "```\n")
 	section("## Function", "These keys are at the top level. Without `runtime`, Covey detects it from the files.", new(Manifest).Settings())
+	b.WriteString("\n## permissions\n\n" + permissionsHelp + " See [permissions](../guides/permissions.md).\n")
 	section("## provisioned", provisionedHelp, windowSettings(new(wire.Provision)))
 
 	// Group the trigger keys by the kinds that accept them.

@@ -99,6 +99,9 @@ func (m *Manifest) Override(flags setting.Input) error {
 	if flags.Has(m.provisioned()) {
 		m.Provisioned = nil
 	}
+	if flags.Has(m.permissions()) {
+		m.Permissions = nil
+	}
 	if flags.Has(setting.Setting{Name: "domains"}) {
 		m.Domains = nil
 	}

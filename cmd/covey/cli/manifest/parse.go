@@ -100,12 +100,15 @@ func follow(n *yaml.Node) *yaml.Node {
 // function reads the top level of the file.
 func (p *parser) function(n *yaml.Node) {
 	settings := p.m.Settings()
-	top, _ := p.section(n, "", settings, "provisioned", "triggers", "sources")
+	top, _ := p.section(n, "", settings, "permissions", "provisioned", "triggers", "sources")
 	if err := p.m.check(); err != nil {
 		p.bad(n, "%v", err)
 	}
 	if err := p.m.checkNodeSelector(); err != nil {
 		p.bad(top["nodeSelector"], "%v", err)
+	}
+	if n := top["permissions"]; n != nil {
+		p.permissions(n)
 	}
 	if n := top["provisioned"]; n != nil {
 		p.provisioned(n)
@@ -117,6 +120,23 @@ func (p *parser) function(n *yaml.Node) {
 	if n := top["sources"]; n != nil {
 		p.m.Sources = map[string]wire.SourceSpec{}
 		p.mapping(n, "sources", p.source)
+	}
+}
+
+// permissions reads a list whose items map resources to actions.
+func (p *parser) permissions(n *yaml.Node) {
+	p.m.Permissions = &[]string{}
+	if n.Kind != yaml.SequenceNode {
+		p.bad(n, "permissions: must be a list of lines such as - queue/orders: send, or [] for none")
+		return
+	}
+	for _, item := range n.Content {
+		p.mapping(item, "a permission, such as queue/orders: send,", func(key, value *yaml.Node) {
+			var actions []string
+			if err := cmp.Or(decodeList(&actions, value), p.m.addPermission(key.Value+": "+strings.Join(actions, ", "))); err != nil {
+				p.bad(key, "permissions: %v", err)
+			}
+		})
 	}
 }
 

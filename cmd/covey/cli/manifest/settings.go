@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path"
@@ -13,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/netpolicy"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -61,6 +63,7 @@ func (m *Manifest) Settings() setting.List {
 			Keywords: setting.Schema{"pattern": networkEntry, "items": setting.Schema{"pattern": networkEntry}},
 			Help:     "what the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another)",
 		},
+		m.permissions(),
 
 		{Name: "memory", Value: (*setting.Bytes)(&m.MemoryBytes), Min: state.MinMemory, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
 		{Name: "timeout", Value: (*setting.Millis)(&m.TimeoutMS), Max: uint64(state.MaxTimeout.Milliseconds()), Default: millis(state.DefaultTimeout), Help: "maximum run time of a call"},
@@ -127,6 +130,25 @@ func (m *Manifest) provisioned() setting.Setting {
 		Name: "provisioned", Value: setting.Text{Get: func() string { return "" }, Set: add}, NoFile: true,
 		Help: "instances to keep warm on a schedule: COUNT[,from=08:00,to=18:00,days=mon-fri,zone=UTC] (repeatable)",
 	}
+}
+
+// permissions declares the command-line form of the list. parser.permissions reads the YAML form.
+func (m *Manifest) permissions() setting.Setting {
+	return setting.Setting{
+		Name: "permissions", Value: setting.Text{Get: func() string { return "" }, Set: m.addPermission}, NoFile: true,
+		Help: "what the function may do, such as 'table/carts: get,put', or none (repeatable; default all of its app)",
+	}
+}
+
+// addPermission adds a rule. "none" only makes sure that there is a list.
+func (m *Manifest) addPermission(text string) error {
+	m.Permissions = cmp.Or(m.Permissions, &[]string{})
+	if text == "none" {
+		return nil
+	}
+	rule, err := permission.Parse(text)
+	*m.Permissions = append(*m.Permissions, rule.String())
+	return err
 }
 
 func (m *Manifest) sandboxLevel() setting.Text {

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/rest"
 )
@@ -31,9 +32,11 @@ var (
 	errMalformedDetail = aws.Code{Name: "MalformedDetail", Status: http.StatusBadRequest}
 )
 
+var needs = map[string]permission.Action{"PutEvents": permission.Send}
+
 // New returns the service.
 func New(publisher *publish.Publisher) *aws.Service {
-	return &aws.Service{Model: describe(service{publisher}), Invalid: aws.ErrValidation}
+	return &aws.Service{Model: describe(service{publisher}), Needs: needs, Invalid: aws.ErrValidation}
 }
 
 type service struct{ publisher *publish.Publisher }

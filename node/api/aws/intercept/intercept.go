@@ -47,10 +47,11 @@ func (i *Interceptor) Attach(g executor.Guest) executor.Attachment {
 			return executor.Attachment{}
 		}
 	}
-	version := state.VersionKey{App: state.AppName(g.App), Function: state.FunctionName(g.Function), Number: state.VersionNumber(g.Version)}
 	id, secret, release := i.Keys.Issue(func() auth.Caller {
+		caller := auth.CallerOf(g)
 		depth, trace := g.Call()
-		return auth.Caller{Version: version, Depth: depth + 1, Trace: trace}
+		caller.Depth, caller.Trace = depth+1, trace
+		return caller
 	})
 	region := cmp.Or(g.Env["AWS_REGION"], g.Env["AWS_DEFAULT_REGION"], arn.Region)
 	return executor.Attachment{Local: instance{i, g}, Release: release, Env: map[string]string{
@@ -65,7 +66,7 @@ func (i *Interceptor) WithCause(service http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id, _ := sigv4.Scope(r)
 		if caller, ok := i.Keys.Running(id); ok && len(r.Header["Authorization"]) > 0 {
-			cause := map[string]string{events.AttrDepth: strconv.Itoa(int(caller.Depth)), events.AttrCaller: string(auth.Function(caller).ID)}
+			cause := map[string]string{events.AttrDepth: strconv.Itoa(int(caller.Depth)), events.AttrCaller: string(caller.ID())}
 			if caller.Trace != "" {
 				cause[events.AttrTrace] = caller.Trace
 			}

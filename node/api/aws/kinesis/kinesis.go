@@ -10,15 +10,18 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
 )
 
 // maxRecord is Kinesis's default limit. A larger record might not fit into an invocation.
 const maxRecord = 1 << 20
 
+var needs = map[string]permission.Action{"PutRecord": permission.Send, "PutRecords": permission.Send}
+
 // New returns the service.
 func New(publisher *publish.Publisher) *aws.Service {
-	return &aws.Service{Model: describe(service{publisher}), Invalid: errInvalidArgument, NotFound: errResourceNotFound, Denied: errAccessDenied, CBOR: true}
+	return &aws.Service{Model: describe(service{publisher}), Needs: needs, Invalid: errInvalidArgument, NotFound: errResourceNotFound, Denied: errAccessDenied, CBOR: true}
 }
 
 type service struct{ publisher *publish.Publisher }

@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -43,7 +44,9 @@ func (c *call) owner() owner { return owner{ID: arn.Account, DisplayName: c.at.A
 func (c *call) listBuckets() error {
 	out := bucketsBody{Owner: c.owner()}
 	for _, b := range c.cfg.Buckets.List(c.at.App) {
-		out.Buckets = append(out.Buckets, bucketEntry{Name: b.Name, CreationDate: formatTime(b.Created)})
+		if c.principal.Lists("bucket", c.at.App, b.Name) {
+			out.Buckets = append(out.Buckets, bucketEntry{Name: b.Name, CreationDate: formatTime(b.Created)})
+		}
 	}
 	c.reply(http.StatusOK, out)
 	return nil
@@ -154,6 +157,10 @@ func (c *call) deleteObjects() error {
 			out.Errors = append(out.Errors, keyError{o.Key, "NotImplemented", "Object versions are not supported."})
 			continue
 		}
+		if err := c.may(auth.Invoke, permission.Delete, c.at.Name, o.Key); err != nil {
+			out.Errors = append(out.Errors, keyError{o.Key, "AccessDenied", err.Error()})
+			continue
+		}
 		keys = append(keys, o.Key)
 	}
 	if err := c.cfg.Objects.Delete(c.ctx(), c.at, keys...); err != nil {
@@ -182,12 +189,4 @@ func (c *call) deleteObject() error {
 		return err
 	}
 	return c.empty(http.StatusNoContent)
-}
-
-// mayRead checks the read scope, which a copy needs for its source.
-func (c *call) mayRead() error {
-	if err := c.principal.Allows(auth.Read, appName(c.at.App)); err != nil {
-		return errors.Join(err)
-	}
-	return nil
 }

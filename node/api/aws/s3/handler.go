@@ -139,7 +139,7 @@ func (c *call) serve() (name string, err error) {
 	if err != nil {
 		return name, err
 	}
-	if err := c.principal.Allows(op.action, appName(c.at.App)); err != nil {
+	if err := c.authorize(op); err != nil {
 		return op.name, err
 	}
 	hold := budget.From(c.ctx())

@@ -11,14 +11,18 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/auth"
 )
 
 // operation is an S3 API operation.
 type operation struct {
-	name   string
-	action auth.Action
-	run    func(*call) error
+	name string
+	// scope is what a token or access key needs, and need what a function does. Functions
+	// cannot use an operation whose need is empty.
+	scope auth.Action
+	need  permission.Action
+	run   func(*call) error
 }
 
 // copyBuffer is the size of the buffer through which an object is streamed.
@@ -34,8 +38,6 @@ func (op operation) memory() int64 {
 
 // Prefix begins the paths that name an app: /s3/APP/BUCKET/KEY.
 const Prefix = "/s3/"
-
-func appName(app string) state.AppName { return state.AppName(app) }
 
 // locate determines the request's app, bucket and key. app is the caller's own, if any.
 func (c *call) locate(app state.AppName) {
@@ -73,39 +75,57 @@ func (c *call) has(name string) bool { return c.query[name] != nil }
 
 func (c *call) param(name string) string { return url.Values(c.query).Get(name) }
 
+// authorize checks the caller's scope or permissions.
+func (c *call) authorize(op operation) error {
+	key, need := c.key, op.need
+	switch {
+	case c.at.Name == "" && c.principal.IsFunction():
+		return nil // ListBuckets filters its result
+	case need == permission.Scan:
+		key = c.param("prefix")
+	case need == permission.Describe && key != "": // the response tells whether the object exists
+		need = permission.Get
+	}
+	return c.may(op.scope, need, c.at.Name, key)
+}
+
+func (c *call) may(scope auth.Action, need permission.Action, bucket, key string) error {
+	return c.principal.May(scope, permission.Request{Kind: "bucket", App: c.at.App, Name: bucket, Key: key, Action: need})
+}
+
 // operations maps routes to the supported operations. A route is a method, a target and
 // the subresource, if any.
 var operations = map[string]operation{
-	"GET service": {"ListBuckets", auth.Read, (*call).listBuckets},
+	"GET service": {"ListBuckets", auth.Read, permission.Describe, (*call).listBuckets},
 
-	"PUT bucket":           {"CreateBucket", auth.Deploy, (*call).createBucket},
-	"DELETE bucket":        {"DeleteBucket", auth.Deploy, (*call).deleteBucket},
-	"HEAD bucket":          {"HeadBucket", auth.Read, (*call).headBucket},
-	"GET bucket":           {"ListObjects", auth.Read, (*call).listObjects},
-	"GET bucket?list-type": {"ListObjectsV2", auth.Read, (*call).listObjects},
-	"GET bucket?versions":  {"ListObjectVersions", auth.Read, (*call).listVersions},
-	"GET bucket?uploads":   {"ListMultipartUploads", auth.Read, (*call).listUploads},
-	"POST bucket?delete":   {"DeleteObjects", auth.Invoke, (*call).deleteObjects},
-	"GET bucket?cors":      {"GetBucketCors", auth.Read, (*call).getCORS},
-	"PUT bucket?cors":      {"PutBucketCors", auth.Deploy, (*call).putCORS},
-	"DELETE bucket?cors":   {"DeleteBucketCors", auth.Deploy, (*call).deleteCORS},
+	"PUT bucket":           {"CreateBucket", auth.Deploy, "", (*call).createBucket},
+	"DELETE bucket":        {"DeleteBucket", auth.Deploy, "", (*call).deleteBucket},
+	"HEAD bucket":          {"HeadBucket", auth.Read, permission.Describe, (*call).headBucket},
+	"GET bucket":           {"ListObjects", auth.Read, permission.Scan, (*call).listObjects},
+	"GET bucket?list-type": {"ListObjectsV2", auth.Read, permission.Scan, (*call).listObjects},
+	"GET bucket?versions":  {"ListObjectVersions", auth.Read, permission.Scan, (*call).listVersions},
+	"GET bucket?uploads":   {"ListMultipartUploads", auth.Read, permission.Scan, (*call).listUploads},
+	"POST bucket?delete":   {"DeleteObjects", auth.Invoke, permission.Describe, (*call).deleteObjects}, // it checks each key
+	"GET bucket?cors":      {"GetBucketCors", auth.Read, permission.Describe, (*call).getCORS},
+	"PUT bucket?cors":      {"PutBucketCors", auth.Deploy, "", (*call).putCORS},
+	"DELETE bucket?cors":   {"DeleteBucketCors", auth.Deploy, "", (*call).deleteCORS},
 
-	"GET object":             {"GetObject", auth.Read, (*call).getObject},
-	"HEAD object":            {"HeadObject", auth.Read, (*call).getObject},
-	"GET object?attributes":  {"GetObjectAttributes", auth.Read, (*call).getAttributes},
-	"PUT object":             {"PutObject", auth.Invoke, (*call).putObject},
-	"POST form":              {"PostObject", auth.Invoke, (*call).postObject},
-	"PUT copy":               {"CopyObject", auth.Invoke, (*call).copyObject},
-	"DELETE object":          {"DeleteObject", auth.Invoke, (*call).deleteObject},
-	"GET object?tagging":     {"GetObjectTagging", auth.Read, (*call).getTags},
-	"PUT object?tagging":     {"PutObjectTagging", auth.Invoke, (*call).putTags},
-	"DELETE object?tagging":  {"DeleteObjectTagging", auth.Invoke, (*call).deleteTags},
-	"POST object?uploads":    {"CreateMultipartUpload", auth.Invoke, (*call).createUpload},
-	"PUT object?uploadId":    {"UploadPart", auth.Invoke, (*call).uploadPart},
-	"PUT copy?uploadId":      {"UploadPartCopy", auth.Invoke, (*call).copyPart},
-	"GET object?uploadId":    {"ListParts", auth.Read, (*call).listParts},
-	"POST object?uploadId":   {"CompleteMultipartUpload", auth.Invoke, (*call).completeUpload},
-	"DELETE object?uploadId": {"AbortMultipartUpload", auth.Invoke, (*call).abortUpload},
+	"GET object":             {"GetObject", auth.Read, permission.Get, (*call).getObject},
+	"HEAD object":            {"HeadObject", auth.Read, permission.Get, (*call).getObject},
+	"GET object?attributes":  {"GetObjectAttributes", auth.Read, permission.Get, (*call).getAttributes},
+	"PUT object":             {"PutObject", auth.Invoke, permission.Put, (*call).putObject},
+	"POST form":              {"PostObject", auth.Invoke, permission.Put, (*call).postObject},
+	"PUT copy":               {"CopyObject", auth.Invoke, permission.Put, (*call).copyObject},
+	"DELETE object":          {"DeleteObject", auth.Invoke, permission.Delete, (*call).deleteObject},
+	"GET object?tagging":     {"GetObjectTagging", auth.Read, permission.Get, (*call).getTags},
+	"PUT object?tagging":     {"PutObjectTagging", auth.Invoke, permission.Put, (*call).putTags},
+	"DELETE object?tagging":  {"DeleteObjectTagging", auth.Invoke, permission.Put, (*call).deleteTags},
+	"POST object?uploads":    {"CreateMultipartUpload", auth.Invoke, permission.Put, (*call).createUpload},
+	"PUT object?uploadId":    {"UploadPart", auth.Invoke, permission.Put, (*call).uploadPart},
+	"PUT copy?uploadId":      {"UploadPartCopy", auth.Invoke, permission.Put, (*call).copyPart},
+	"GET object?uploadId":    {"ListParts", auth.Read, permission.Put, (*call).listParts},
+	"POST object?uploadId":   {"CompleteMultipartUpload", auth.Invoke, permission.Put, (*call).completeUpload},
+	"DELETE object?uploadId": {"AbortMultipartUpload", auth.Invoke, permission.Put, (*call).abortUpload},
 
 	// Clients ask about these features on their own, and get S3's answer for "not in use".
 	"GET bucket?acl":               constant("GetBucketAcl", "AccessControlPolicy", ownerOnly),
@@ -224,7 +244,7 @@ const ownerOnly = `<Owner><ID>` + arn.Account + `</ID></Owner><AccessControlList
 
 // constant returns an operation that always responds with the same XML element.
 func constant(name, element, content string) operation {
-	return operation{name, auth.Read, func(c *call) error {
+	return operation{name, auth.Read, permission.Describe, func(c *call) error {
 		if c.key != "" {
 			if _, err := c.cfg.Objects.Get(c.ctx(), c.at, c.key); err != nil {
 				return err
@@ -240,7 +260,7 @@ func constant(name, element, content string) operation {
 
 // absent returns an operation that reports a missing configuration.
 func absent(name, code string) operation {
-	return operation{name, auth.Read, func(*call) error {
+	return operation{name, auth.Read, permission.Describe, func(*call) error {
 		return refuse(http.StatusNotFound, code, name+" found no configuration. Covey does not support this feature.")
 	}}
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/node/auth"
 )
 
 // metadataPrefix starts the names of user metadata headers.
@@ -82,14 +84,14 @@ func (c *call) setChecksumHeaders(o *bucket.Object) {
 
 // source looks up the copy source, given as BUCKET/KEY in the same app.
 func (c *call) source() (*bucket.Object, error) {
-	if err := c.mayRead(); err != nil {
-		return nil, err
-	}
 	path, query, _ := strings.Cut(c.r.Header.Get("X-Amz-Copy-Source"), "?")
 	path, err := url.PathUnescape(strings.TrimPrefix(path, "/"))
 	name, key, ok := strings.Cut(path, "/")
 	if err != nil || !ok || query != "" && query != "versionId=null" {
 		return nil, invalidArgument("Copy Source must mention the source bucket and key: sourcebucket/sourcekey")
+	}
+	if err := c.may(auth.Read, permission.Get, name, key); err != nil {
+		return nil, err
 	}
 	from := bucket.Bucket{App: c.at.App, Name: name}
 	if ok, err := c.cfg.Buckets.Has(c.ctx(), from.App, from.Name); err != nil || !ok {

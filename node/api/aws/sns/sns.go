@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
 )
 
@@ -18,9 +19,11 @@ const maxMessage = 1 << 20
 
 var batch = aws.BatchCodes{Empty: errEmptyBatchRequest, TooMany: errTooManyEntriesInBatchRequest, NotDistinct: errBatchEntryIdsNotDistinct}
 
+var needs = map[string]permission.Action{"Publish": permission.Send, "PublishBatch": permission.Send}
+
 // New returns the service.
 func New(publisher *publish.Publisher) *aws.Service {
-	return &aws.Service{Model: describe(service{publisher}), Invalid: errInvalidParameter, NotFound: errNotFound, Denied: errAuthorizationError}
+	return &aws.Service{Model: describe(service{publisher}), Needs: needs, Invalid: errInvalidParameter, NotFound: errNotFound, Denied: errAuthorizationError}
 }
 
 type service struct{ publisher *publish.Publisher }

@@ -12,9 +12,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
 )
 
@@ -126,11 +128,14 @@ func (s service) checkRedrive(ctx context.Context, r *aws.Request, q queue, text
 	if !ok || len(p.Target) > 256 || limit < 1 || limit >= trigger.MaxReceives {
 		return "", errInvalidAttributeValue.New("RedrivePolicy needs a deadLetterTargetArn, and a maxReceiveCount of 1 to %d.", trigger.MaxReceives-1)
 	}
-	target, err := s.find(ctx, r, account, name)
-	if err != nil {
+	target := state.SourceKey{Kind: state.QueueSource, App: aws.App(r.Caller, account), Name: name}
+	if err := r.May(permission.Send, target); err != nil {
 		return "", err
 	}
-	if target.key.App != q.key.App || target.key == q.key {
+	if _, err := s.publisher.Source(ctx, target); err != nil {
+		return "", err
+	}
+	if target.App != q.key.App || target == q.key {
 		return "", errInvalidAttributeValue.New("The deadLetterTargetArn must be another queue of the app %s.", q.key.App)
 	}
 	canonical, err := json.Marshal(p)

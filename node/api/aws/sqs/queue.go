@@ -1,8 +1,8 @@
 // Package sqs serves queues through the Amazon SQS API.
 //
 // A queue's URL is http://ADDRESS/ACCOUNT/QUEUE; see [aws.App]. Using a queue needs the
-// invoke scope, and creating, changing, purging or deleting one needs deploy. Functions may
-// create queues in their app, and manage only those.
+// invoke scope, and creating, changing, purging or deleting one needs deploy. A function without a
+// list of permissions may create queues in its app, and manage only those.
 package sqs
 
 import (
@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -52,9 +53,20 @@ type Broker interface {
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 }
 
+var needs = map[string]permission.Action{
+	"SendMessage": permission.Send, "SendMessageBatch": permission.Send,
+	"ReceiveMessage": permission.Receive, "DeleteMessage": permission.Receive, "DeleteMessageBatch": permission.Receive,
+	"ChangeMessageVisibility": permission.Receive, "ChangeMessageVisibilityBatch": permission.Receive,
+	"GetQueueUrl": permission.Describe, "GetQueueAttributes": permission.Describe, "ListQueueTags": permission.Describe,
+	"SetQueueAttributes": permission.Manage, "TagQueue": permission.Manage, "UntagQueue": permission.Manage,
+	"PurgeQueue": permission.Manage, "DeleteQueue": permission.Manage,
+	"CreateQueue": permission.Describe, // and Manage if the queue is new
+	"ListQueues":  "",                  // lists those that the function may describe
+}
+
 // New returns the service.
 func New(broker Broker, publisher *publish.Publisher, control rest.Control) *aws.Service {
-	return &aws.Service{Model: describe(service{broker, publisher, control}), Invalid: errInvalid, NotFound: errQueueDoesNotExist}
+	return &aws.Service{Model: describe(service{broker, publisher, control}), Needs: needs, Invalid: errInvalid, NotFound: errQueueDoesNotExist}
 }
 
 type service struct {
@@ -103,10 +115,10 @@ func (q queue) mayManage(r *aws.Request) error {
 	switch {
 	case !r.Caller.IsFunction():
 		return r.Caller.Allows(auth.Deploy, q.key.App)
-	case !q.GetCreatedByFunction():
+	case r.Caller.Function.Permissions == nil && !q.GetCreatedByFunction():
 		return aws.ErrDenied.New("A function may call %s only for queues that a function created; use `covey queue` for %s.", r.Operation, q.key.Name)
 	}
-	return nil
+	return r.May(permission.Manage, q.key)
 }
 
 func (s service) getQueueURL(ctx context.Context, r *aws.Request, in *getQueueURLRequest) (*getQueueURLResult, error) {
@@ -115,14 +127,18 @@ func (s service) getQueueURL(ctx context.Context, r *aws.Request, in *getQueueUR
 }
 
 func (s service) listQueues(_ context.Context, r *aws.Request, in *listQueuesRequest) (*listQueuesResult, error) {
-	key, err := r.Source(state.QueueSource, "", "")
+	key := state.SourceKey{Kind: state.QueueSource, App: aws.App(r.Caller, "")}
+	var err error
+	if !r.Caller.IsFunction() {
+		err = r.Caller.Allows(auth.Invoke, key.App)
+	}
 	limit := *cmp.Or(in.MaxResults, new(int64(maxQueues)))
 	if err := cmp.Or(err, within("MaxResults", limit, 1, maxQueues)); err != nil {
 		return nil, err
 	}
 	out := new(listQueuesResult)
 	for _, source := range s.control.View().Sources(key.App, key.Kind) {
-		if key.Name = source.GetName(); key.Name < in.NextToken || !strings.HasPrefix(key.Name, in.QueueNamePrefix) {
+		if key.Name = source.GetName(); key.Name < in.NextToken || !strings.HasPrefix(key.Name, in.QueueNamePrefix) || !r.Caller.Lists("queue", string(key.App), key.Name) {
 			continue
 		}
 		if len(out.QueueUrls) == int(limit) {
@@ -206,7 +222,10 @@ func refused(err error, code clusterpb.RefusalCode) bool {
 // manage is open for the operations that change or discard a queue.
 func (s service) manage(ctx context.Context, r *aws.Request, url string) (queue, error) {
 	q, err := s.open(ctx, r, url)
-	return q, cmp.Or(err, q.mayManage(r))
+	if err != nil {
+		return q, err
+	}
+	return q, q.mayManage(r)
 }
 
 // update saves the changes that edit makes to a copy of the queue.

@@ -82,7 +82,7 @@ func startWithin(t testing.TB, open bool, b *budget.Budget) (string, *eventstest
 	if open {
 		admit = func(_ *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
 			body, err := read()
-			return auth.Function(auth.Caller{Version: state.VersionKey{App: "default", Function: "f", Number: 1}}), body, err
+			return (&auth.Guard{View: store.View}).Principal(auth.Caller{Version: state.VersionKey{App: "default", Function: "f", Number: 1}}), body, err
 		}
 	}
 	server, err := aws.NewServer(zerolog.New(zerolog.NewTestWriter(t)), prometheus.NewRegistry(), sqs.New(plane, publish.New(plane, lost{}, store, clock.System{}), store))

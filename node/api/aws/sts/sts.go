@@ -7,11 +7,16 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
 )
 
+var needs = map[string]permission.Action{"GetCallerIdentity": ""}
+
 // New returns the service.
-func New() *aws.Service { return &aws.Service{Model: describe(service{}), Invalid: aws.ErrValidation} }
+func New() *aws.Service {
+	return &aws.Service{Model: describe(service{}), Needs: needs, Invalid: aws.ErrValidation}
+}
 
 type service struct{}
 

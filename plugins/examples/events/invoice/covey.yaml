@@ -1,5 +1,7 @@
 name: invoice
 runtime: python
+permissions:
+  - bucket/invoices: put
 triggers:
   order-invoice: {topic: orders}
 sources:

@@ -1,5 +1,8 @@
 name: nightly-report
 runtime: python
+permissions:
+  - bucket/reports/stock/: put
+  - table/stock: list
 triggers:
   nightly: {schedule: 0 2 * * *, zone: Europe/Berlin, noOverlap: true}
 sources:

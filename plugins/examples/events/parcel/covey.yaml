@@ -1,5 +1,7 @@
 name: parcel
 runtime: python
+permissions:
+  - queue/shipping: send
 triggers:
   order-parcel: {topic: orders}
 sources:

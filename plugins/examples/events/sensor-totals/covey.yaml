@@ -1,5 +1,7 @@
 name: sensor-totals
 runtime: python
+permissions:
+  - table/sensors: [get, put]
 triggers:
   readings: {stream: readings, start: all, batch: 100, window: 1s}
 sources:

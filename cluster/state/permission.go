@@ -1,0 +1,111 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/permission"
+)
+
+// maxGrants and maxAppGrants bound the grants in the cluster and those that one app gives.
+const (
+	maxGrants    = 5_000
+	maxAppGrants = 100
+)
+
+// PermissionsOf returns a version's list, or nil if it has none.
+func PermissionsOf(cfg *clusterpb.VersionConfig) *permission.List {
+	if cfg.GetPermissions() == nil {
+		return nil
+	}
+	return (*permission.List)(&cfg.Permissions.Rules)
+}
+
+// Permits decides whether a function of app, whose version has the given list, may do q. It is
+// the one decision for every way in. The error says what to change.
+func (v *View) Permits(app AppName, list *permission.List, q permission.Request) error {
+	if q.App == string(app) {
+		q.App = ""
+	}
+	if q.Action != permission.Describe && !slices.Contains(permission.Actions(q.Kind), q.Action) {
+		return fmt.Errorf("functions cannot do this with a %s", q.Kind)
+	}
+	listed := q.App == "" && !v.limits(app).GetRequirePermissions()
+	if list != nil {
+		own := q
+		own.App = string(app) // a list may name its own app
+		if _, listed = list.Match(q); !listed && q.App == "" {
+			_, listed = list.Match(own)
+		}
+	}
+	if !listed {
+		return fmt.Errorf("add this line under permissions in covey.yaml: - %.300s", permission.List(nil).Generalize(q).Rule())
+	}
+	return v.checkGrant(app, q)
+}
+
+// checkGrant checks that a resource's owner lets app use it.
+func (v *View) checkGrant(app AppName, q permission.Request) error {
+	owner := q.App
+	if owner == "" || owner == string(app) {
+		return nil
+	}
+	q.App = ""
+	grant, _ := v.grants.Get([]byte(owner + "/" + string(app)))
+	if _, ok := permission.List(grant.GetRules()).Match(q); !ok {
+		return fmt.Errorf("app %s has not granted it; a deployer of that app can run: covey permissions grant %[1]s --to %s '%.300s'", clip(owner), app, q.Rule())
+	}
+	return nil
+}
+
+// Grants returns the grants that an app has given or received.
+func (v *View) Grants(app AppName) []*clusterpb.Grant {
+	return slices.DeleteFunc(slices.Collect(all(v.grants, "")), func(g *clusterpb.Grant) bool {
+		return g.GetApp() != string(app) && g.GetTo() != string(app)
+	})
+}
+
+// checkPermissions keeps a deployer from giving a function more than its app has.
+func (d txn) checkPermissions(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
+	list := PermissionsOf(cfg)
+	if list == nil && d.limits(app).GetRequirePermissions() {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "app %s requires a list of permissions; start with `permissions: []` in covey.yaml, or see `covey permissions suggest`", app)
+	} else if list == nil {
+		return nil
+	}
+	for _, rule := range list.Rules() {
+		for _, q := range rule.Requests() {
+			if err := d.checkGrant(app, q); err != nil {
+				return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "permission %s: %v", q.Rule(), err)
+			}
+		}
+	}
+	return nil
+}
+
+// putGrant takes ownership of g. Narrowing a grant affects deployed functions at once.
+func (d txn) putGrant(g *clusterpb.Grant) *clusterpb.Refusal {
+	p, list, key := new(problems), permission.List(g.GetRules()), []byte(g.GetApp()+"/"+g.GetTo())
+	p.add(checkApp(g.GetApp()))
+	p.add(checkApp(g.GetTo()))
+	p.add(list.Validate())
+	p.check(g.GetApp() != g.GetTo(), "an app needs no grant for its own resources")
+	p.check(!slices.ContainsFunc(list.Rules(), func(r permission.Rule) bool { return r.App != "" }), "an app can grant only its own resources; leave out @APP")
+	if err := p.err(); err != nil {
+		return invalid("%v", err)
+	}
+	if len(list) == 0 {
+		d.grants, _, _ = d.grants.Delete(key)
+		return nil
+	}
+	if _, exists := d.grants.Get(key); !exists && (d.grants.Len() >= maxGrants || len(slices.Collect(all(d.grants, g.GetApp()+"/"))) >= maxAppGrants) {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d grants per app and %d per cluster", maxAppGrants, maxGrants)
+	}
+	d.setGrant(g)
+	return nil
+}
+
+func (d txn) setGrant(g *clusterpb.Grant) {
+	d.grants, _, _ = d.grants.Insert([]byte(g.GetApp()+"/"+g.GetTo()), g)
+}

@@ -1,0 +1,92 @@
+package auth
+
+import (
+	"fmt"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/permission"
+)
+
+// Caller is the function behind a request.
+type Caller struct {
+	Version state.VersionKey
+	// Permissions is the version's list, or nil. It travels with the caller, because an
+	// instance can run before its version is committed and after it is deleted.
+	Permissions *permission.List
+	// Depth and Trace apply to the invocations and events that the request causes.
+	Depth uint8
+	Trace string
+	// Log, if set, writes to the function's log.
+	Log func(message string)
+
+	guard *Guard
+}
+
+// CallerOf returns the caller that an instance is.
+func CallerOf(g executor.Guest) Caller {
+	version := state.VersionKey{App: state.AppName(g.App), Function: state.FunctionName(g.Function), Number: state.VersionNumber(g.Version)}
+	return Caller{Version: version, Permissions: g.Permissions, Log: g.Log}
+}
+
+// ID returns "app/function:version".
+func (c Caller) ID() state.TokenID {
+	return state.TokenID(fmt.Sprintf("%s/%s:%d", c.Version.App, c.Version.Function, c.Version.Number))
+}
+
+// Guard enforces the permissions of functions. It is safe for concurrent use.
+type Guard struct {
+	View func() *state.View
+	// Observe, if set, is told of each generalized request and must not block.
+	Observe func(function state.FunctionKey, q permission.Request, allowed bool)
+}
+
+// Check returns an error that wraps [ErrDenied] unless the function may do q. q.App must be set.
+func (g *Guard) Check(c Caller, q permission.Request) error {
+	err := g.View().Permits(c.Version.App, c.Permissions, q)
+	if g.Observe != nil {
+		var list permission.List
+		if c.Permissions != nil {
+			list = *c.Permissions
+		}
+		if q.App == string(c.Version.App) {
+			q.App = ""
+		}
+		g.Observe(c.Version.FunctionKey(), list.Generalize(q), err == nil)
+	}
+	if err == nil {
+		return nil
+	}
+	err = permissionError(fmt.Sprintf("%s may not %s %s %.100s: %v", c.ID(), q.Action, q.Kind, q.Name, err))
+	if c.Log != nil { // the response to a HEAD request has no message
+		c.Log(err.Error())
+	}
+	return err
+}
+
+type permissionError string
+
+func (e permissionError) Error() string      { return string(e) }
+func (permissionError) Is(target error) bool { return target == ErrDenied }
+
+// Principal returns the principal of a function. It has no scopes, so only [Principal.May]
+// allows it anything.
+func (g *Guard) Principal(c Caller) Principal {
+	c.guard = g
+	return Principal{ID: c.ID(), App: c.Version.App, Function: &c}
+}
+
+// May authorizes an operation on a resource: a function by its permissions, and any other
+// caller by the scope. q.App must be set.
+func (p Principal) May(scope Action, q permission.Request) error {
+	if f := p.Function; f != nil {
+		return f.guard.Check(*f, q)
+	}
+	return p.Allows(scope, state.AppName(q.App))
+}
+
+// Lists reports whether a listing of an app's resources includes this one. It records nothing.
+func (p Principal) Lists(kind, app, name string) bool {
+	f, q := p.Function, permission.Request{Kind: kind, App: app, Name: name, Action: permission.Describe}
+	return f == nil || f.guard.View().Permits(f.Version.App, f.Permissions, q) == nil
+}

@@ -1,0 +1,31 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Suggest returns the lists that cover what a function has done within the given time, or
+// with 0 as far back as the nodes remember.
+func (c *Client) Suggest(ctx context.Context, app, name string, within time.Duration) (*wire.Suggestion, error) {
+	var out wire.Suggestion
+	values := url.Values{}
+	if within > 0 {
+		values.Set("since", within.String())
+	}
+	return &out, c.fetch(ctx, http.MethodGet, withQuery(appPath(app, "functions", name, "permissions"), values), nil, &out, true)
+}
+
+// Grants lists the grants that an app has given or received.
+func (c *Client) Grants(ctx context.Context, app string) ([]wire.Grant, error) {
+	return list[wire.Grant](ctx, c, appPath(app, "grants"))
+}
+
+// PutGrant replaces what one app grants another. No permissions revoke the grant.
+func (c *Client) PutGrant(ctx context.Context, g wire.Grant) error {
+	return c.fetch(ctx, http.MethodPut, appPath(g.App, "grants", g.To), g, nil, true)
+}

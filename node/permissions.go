@@ -1,0 +1,72 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/nodepb"
+	"github.com/covey-dev/covey/node/telemetry/access"
+)
+
+// openGuard prepares the enforcement of permissions, and the record of their use.
+func (n *Node) openGuard(context.Context) error {
+	n.access = &access.Log{
+		Path: filepath.Join(n.cfg.DataDir, "access.json"), Now: n.cfg.Clock.Now, Logger: n.log,
+		Exists: func(f state.FunctionKey) bool { return n.cluster.View().Function(f.App, f.Name) != nil },
+	}
+	n.access.Load()
+	n.guard = &auth.Guard{View: n.cluster.View, Observe: n.access.Observe}
+	return nil
+}
+
+// observeConnection implements network.Config.Observe.
+func (n *Node) observeConnection(app, function, destination, entry string) {
+	key := state.FunctionKey{App: state.AppName(app), Name: state.FunctionName(function)}
+	n.access.Observe(key, permission.Request{Kind: access.Network, Name: destination, Key: entry}, entry != "")
+}
+
+// permitDestination implements dispatch.Config.Permit, with the list of the version that the
+// trigger calls now. The records of a deleted function are still delivered.
+func (n *Node) permitDestination(app, function string, to dispatch.Destination) error {
+	name, qualifier, _ := strings.Cut(function, ":")
+	v, err := n.cluster.View().Resolve(state.AppName(app), state.FunctionName(name), qualifier, 1)
+	if errors.Is(err, state.ErrNoFunction) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return n.guard.Check(auth.Caller{Version: v.Key, Permissions: state.PermissionsOf(v.Config)}, trigger.SendRequest(app, to))
+}
+
+// Access implements nodepb.QueryServer.
+func (q *peerServer) Access(_ context.Context, req *nodepb.AccessRequest) (*nodepb.AccessReply, error) {
+	record, err := json.Marshal(q.node.access.Of(state.FunctionKey{App: state.AppName(req.GetApp()), Name: state.FunctionName(req.GetFunction())}))
+	return &nodepb.AccessReply{Record: record}, err
+}
+
+// Access implements management.Operations.
+func (o operations) Access(ctx context.Context, f state.FunctionKey) map[state.NodeID]access.Record {
+	var mu sync.Mutex // guards records
+	records := map[state.NodeID]access.Record{}
+	o.node.ask(ctx, func(ctx context.Context, m *state.Member, q peerClient) error {
+		var record access.Record
+		reply, err := q.Access(ctx, &nodepb.AccessRequest{App: string(f.App), Function: string(f.Name)})
+		if err := errors.Join(err, json.Unmarshal(reply.GetRecord(), &record)); err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		records[m.ID] = record
+		return nil
+	})
+	return records
+}
