@@ -150,10 +150,11 @@ func bootstrapKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error
 
 // firstCommands returns the commands for the first leader to commit, and stores the
 // token secrets in result.
-func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) ([]*clusterpb.Command, error) {
-	result.AdminToken = cfg.AdminToken
-	if result.AdminToken == "" {
+func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) (_ []*clusterpb.Command, err error) {
+	if cfg.AdminToken == nil {
 		result.AdminToken = "covey_" + pki.NewSecret()
+	} else if result.AdminToken, err = cfg.AdminToken(authority.Hash()); err != nil {
+		return nil, err
 	}
 	commands := []*clusterpb.Command{
 		{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{

@@ -15,6 +15,9 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
+// Authority returns the cluster's CA. It can sign only on a voter.
+func (c *Cluster) Authority() *pki.Authority { return c.creds.Authority() }
+
 // renewLoop renews the node's certificate whenever it is due, until ctx is done.
 func (c *Cluster) renewLoop(ctx context.Context) error {
 	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.Renew)

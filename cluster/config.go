@@ -35,9 +35,9 @@ type Config struct {
 	APIAdvertise string
 	// Info describes this machine's capabilities.
 	Info NodeInfo
-	// AdminToken is the secret of the first API token. Only Init and Restore use it. If
-	// it is empty, they generate one.
-	AdminToken string
+	// AdminToken returns the secret of the first API token, given the hash of the new CA. Init
+	// and Restore call it before the cluster exists. If it is nil, they generate a secret.
+	AdminToken func(caHash string) (string, error)
 
 	// OnWarm, if set, is called for every change to another node's warm set. OnPeers is
 	// called with all peers when any of them changes. Each is called from a single

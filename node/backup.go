@@ -170,14 +170,12 @@ func Restore(ctx context.Context, cfg Config, r io.Reader) (*Restored, error) {
 	if _, err := scratch.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("restore state: %w", err)
 	}
-	if ccfg.AdminToken, err = adminTokenFor(cfg.DataDir); err != nil {
-		return nil, err
-	}
+	ccfg.AdminToken = adminTokenFor(cfg.DataDir)
 	result, err := cluster.Restore(ctx, ccfg, scratch)
 	if err != nil {
 		return nil, err
 	}
-	return &Restored{AdminToken: ccfg.AdminToken, LostKeys: result.LostKeys}, nil
+	return &Restored{AdminToken: result.AdminToken, LostKeys: result.LostKeys}, nil
 }
 
 // restoreRest restores the event store and the blobs, and requires the end marker.

@@ -62,8 +62,14 @@ type Config struct {
 	Seeds []string
 
 	// TLSCert and TLSKey are PEM files for the API. Set both or neither. Without them
-	// the API uses plain HTTP. The node reloads them when they change.
+	// the cluster's CA issues a certificate. The node reloads them when they change.
 	TLSCert, TLSKey string
+	// TLSNames are host names and addresses that the CA's certificate needs besides the node's
+	// own, such as those of a load balancer.
+	TLSNames []string
+	// AllowPlainHTTP lists the addresses and networks that may send credentials without TLS.
+	// The node's own machine always may.
+	AllowPlainHTTP []string
 
 	// PublicURL is where browsers reach buckets, and so the start of the URLs that functions
 	// presign. It defaults to this node's API. All nodes need the same value.
@@ -208,6 +214,14 @@ func (c *Config) Validate() error {
 	}
 	if (c.TLSCert == "") != (c.TLSKey == "") {
 		bad("tls-cert", "must be given together with tls-key")
+	}
+	for _, name := range c.TLSNames {
+		if certificateName(name) == "" {
+			bad("tls-name", "%q is neither a host name nor an IP address", name)
+		}
+	}
+	if _, err := proxy.ParseTrusted(c.AllowPlainHTTP); err != nil {
+		bad("allow-plain-http", "%v", err)
 	}
 	for _, a := range []struct{ field, addr string }{{"http", c.HTTP}, {"https", c.HTTPS}} {
 		if _, _, err := net.SplitHostPort(a.addr); err != nil && a.addr != "" {

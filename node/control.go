@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
@@ -105,23 +106,16 @@ func (n *Node) commitUsage(ctx context.Context, h usage.Hour) error {
 // data directory. Commands that run on the node read it from there.
 const AdminTokenFile = "admin.token"
 
-// adminTokenFor returns the admin token for a new cluster. It syncs the token to disk
-// first, because losing it would lock the operator out. It reuses the file of an
-// interrupted start.
-func adminTokenFor(dataDir string) (string, error) {
-	if token, err := ReadAdminToken(dataDir); err == nil && token != "" {
+// adminTokenFor returns the source of a new cluster's admin token. It syncs the token to disk
+// first, because losing it would lock the operator out.
+func adminTokenFor(dataDir string) func(caHash string) (string, error) {
+	return func(caHash string) (string, error) {
+		token := auth.NewToken(caHash)
+		if err := fsync.WriteFile(filepath.Join(dataDir, AdminTokenFile), []byte(token+"\n")); err != nil {
+			return "", fmt.Errorf("write admin token: %w", err)
+		}
 		return token, nil
 	}
-	token := auth.NewSecret()
-	f, err := os.OpenFile(filepath.Join(dataDir, AdminTokenFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return "", fmt.Errorf("write admin token: %w", err)
-	}
-	_, err = fmt.Fprintln(f, token)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return "", fmt.Errorf("write admin token: %w", err)
-	}
-	return token, nil
 }
 
 // ReadAdminToken returns the admin token in a data directory. The error wraps
@@ -144,8 +138,8 @@ func (n *Node) openCredentials(context.Context) error {
 	path := filepath.Join(n.cfg.DataDir, LocalTokenFile)
 	raw, _ := os.ReadFile(path)
 	secret := strings.TrimSpace(string(raw))
-	if !auth.WellFormed(secret) {
-		secret = auth.NewSecret()
+	if caHash := n.cluster.Authority().Hash(); !auth.WellFormed(secret) || wire.CAHash(secret) != caHash {
+		secret = auth.NewToken(caHash)
 		if err := fsync.WriteFile(path, []byte(secret+"\n")); err != nil {
 			return fmt.Errorf("write local token: %w", err)
 		}

@@ -105,6 +105,8 @@ type Node struct {
 	// ready is closed once the scheduler and the executor have the cluster's state.
 	ready chan struct{}
 
+	apiCertificate apiCertificate
+
 	gateway      *network.Gateway
 	proxy        *egress.Proxy
 	clusterPorts atomic.Pointer[clusterPorts]
@@ -144,7 +146,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With().Str("component", "node").Logger(), started: cfg.Clock.Now(), booted: time.Now(),
 		registry: cfg.Registry, records: invoke.NewRecords(recordsKept), meter: usage.NewMeter(), lease: newLease(),
-		changed: make(chan struct{}, 1), ready: make(chan struct{}),
+		changed: make(chan struct{}, 1), ready: make(chan struct{}), apiCertificate: apiCertificate{first: make(chan struct{})},
 	}
 	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})
@@ -300,9 +302,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	}
 	switch {
 	case n.cfg.Init:
-		if cfg.AdminToken, err = adminTokenFor(cfg.DataDir); err != nil {
-			return err
-		}
+		cfg.AdminToken = adminTokenFor(cfg.DataDir)
 		switch _, err := cluster.Init(ctx, cfg); {
 		case errors.Is(err, cluster.ErrUnfinished): // Open finishes it, with the same admin token
 		case errors.Is(err, cluster.ErrExists):
@@ -310,7 +310,9 @@ func (n *Node) openCluster(ctx context.Context) error {
 		case err != nil:
 			return err
 		}
-		n.AdminToken = cfg.AdminToken
+		if n.AdminToken, err = ReadAdminToken(cfg.DataDir); err != nil {
+			return err
+		}
 	case n.cfg.Join != "":
 		if err := cluster.Join(ctx, cfg, n.cfg.Join); err != nil {
 			return err
@@ -432,6 +434,8 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Tables, cfg.Storage = n.services.tables, n.quotas
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
+	cfg.AllowPlain, _ = proxy.ParseTrusted(n.cfg.AllowPlainHTTP)
+	cfg.CA, cfg.ClusterTLS = n.cluster.Authority().Certificate(), &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: n.apiCertificate.get}
 	cfg.Tokens, cfg.Fresh = n.credentials, n.checkFresh
 	cfg.Services = n.services.handlers()
 	inside := n.services.interceptor

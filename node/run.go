@@ -79,6 +79,8 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("code", n.prefetchLoop)
 	work.run("access keys", n.sweepKeys)
 	work.run("function keys", n.fetchFunctionRoot)
+	work.run("token uses", n.commitTokenUses)
+	work.run("api certificate", n.renewAPICertificate)
 	work.run("certificates", n.domains.certificates.Run)
 	front := newLayer(fail)
 	front.run("dispatch", n.whenReady(n.dispatch.Run))

@@ -51,7 +51,7 @@ func (n *Node) openInterceptor(context.Context) error {
 		address = n.cfg.PublicURL
 	case n.cfg.TLSCert != "":
 		address = "https://" + address
-	default:
+	default: // browsers would reject a certificate from the cluster's CA in a presigned URL
 		address = "http://" + address
 	}
 	s := &n.services

@@ -139,6 +139,7 @@ type Command struct {
 	//	*Command_PutToken
 	//	*Command_RevokeToken
 	//	*Command_UseJoinToken
+	//	*Command_TouchTokens
 	//	*Command_PutLimits
 	//	*Command_RecordUsage
 	//	*Command_RaiseFeatureLevel
@@ -347,6 +348,15 @@ func (x *Command) GetUseJoinToken() *UseJoinToken {
 	if x != nil {
 		if x, ok := x.Op.(*Command_UseJoinToken); ok {
 			return x.UseJoinToken
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetTouchTokens() *TouchTokens {
+	if x != nil {
+		if x, ok := x.Op.(*Command_TouchTokens); ok {
+			return x.TouchTokens
 		}
 	}
 	return nil
@@ -565,6 +575,10 @@ type Command_UseJoinToken struct {
 	UseJoinToken *UseJoinToken `protobuf:"bytes,29,opt,name=use_join_token,json=useJoinToken,proto3,oneof"`
 }
 
+type Command_TouchTokens struct {
+	TouchTokens *TouchTokens `protobuf:"bytes,160,opt,name=touch_tokens,json=touchTokens,proto3,oneof"`
+}
+
 type Command_PutLimits struct {
 	PutLimits *PutLimits `protobuf:"bytes,30,opt,name=put_limits,json=putLimits,proto3,oneof"`
 }
@@ -663,6 +677,8 @@ func (*Command_PutToken) isCommand_Op() {}
 func (*Command_RevokeToken) isCommand_Op() {}
 
 func (*Command_UseJoinToken) isCommand_Op() {}
+
+func (*Command_TouchTokens) isCommand_Op() {}
 
 func (*Command_PutLimits) isCommand_Op() {}
 
@@ -1618,6 +1634,104 @@ func (x *RevokeToken) GetId() string {
 	return ""
 }
 
+// TouchTokens records when tokens were last used. It ignores unknown tokens.
+type TouchTokens struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uses          []*TokenUse            `protobuf:"bytes,1,rep,name=uses,proto3" json:"uses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TouchTokens) Reset() {
+	*x = TouchTokens{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TouchTokens) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TouchTokens) ProtoMessage() {}
+
+func (x *TouchTokens) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TouchTokens.ProtoReflect.Descriptor instead.
+func (*TouchTokens) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *TouchTokens) GetUses() []*TokenUse {
+	if x != nil {
+		return x.Uses
+	}
+	return nil
+}
+
+// TokenUse is the time at which a node accepted a token.
+type TokenUse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	UnixMs        int64                  `protobuf:"varint,2,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenUse) Reset() {
+	*x = TokenUse{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenUse) ProtoMessage() {}
+
+func (x *TokenUse) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
+func (*TokenUse) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *TokenUse) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TokenUse) GetUnixMs() int64 {
+	if x != nil {
+		return x.UnixMs
+	}
+	return 0
+}
+
 // UseJoinToken consumes one use of a join token. It is idempotent per node.
 type UseJoinToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1629,7 +1743,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1641,7 +1755,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1654,7 +1768,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -1684,7 +1798,7 @@ type PutLimits struct {
 
 func (x *PutLimits) Reset() {
 	*x = PutLimits{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1696,7 +1810,7 @@ func (x *PutLimits) String() string {
 func (*PutLimits) ProtoMessage() {}
 
 func (x *PutLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,7 +1823,7 @@ func (x *PutLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLimits.ProtoReflect.Descriptor instead.
 func (*PutLimits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PutLimits) GetApp() string {
@@ -1750,7 +1864,7 @@ type RecordUsage struct {
 
 func (x *RecordUsage) Reset() {
 	*x = RecordUsage{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1876,7 @@ func (x *RecordUsage) String() string {
 func (*RecordUsage) ProtoMessage() {}
 
 func (x *RecordUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1889,7 @@ func (x *RecordUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordUsage.ProtoReflect.Descriptor instead.
 func (*RecordUsage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RecordUsage) GetNode() string {
@@ -1828,7 +1942,7 @@ type PutSource struct {
 
 func (x *PutSource) Reset() {
 	*x = PutSource{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +1954,7 @@ func (x *PutSource) String() string {
 func (*PutSource) ProtoMessage() {}
 
 func (x *PutSource) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +1967,7 @@ func (x *PutSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSource.ProtoReflect.Descriptor instead.
 func (*PutSource) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PutSource) GetSource() *Source {
@@ -1892,7 +2006,7 @@ type DeleteSource struct {
 
 func (x *DeleteSource) Reset() {
 	*x = DeleteSource{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2018,7 @@ func (x *DeleteSource) String() string {
 func (*DeleteSource) ProtoMessage() {}
 
 func (x *DeleteSource) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2031,7 @@ func (x *DeleteSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSource.ProtoReflect.Descriptor instead.
 func (*DeleteSource) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeleteSource) GetKind() string {
@@ -1958,7 +2072,7 @@ type PutEndpoint struct {
 
 func (x *PutEndpoint) Reset() {
 	*x = PutEndpoint{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1970,7 +2084,7 @@ func (x *PutEndpoint) String() string {
 func (*PutEndpoint) ProtoMessage() {}
 
 func (x *PutEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1983,7 +2097,7 @@ func (x *PutEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutEndpoint.ProtoReflect.Descriptor instead.
 func (*PutEndpoint) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PutEndpoint) GetEndpoint() *Endpoint {
@@ -2004,7 +2118,7 @@ type DeleteEndpoint struct {
 
 func (x *DeleteEndpoint) Reset() {
 	*x = DeleteEndpoint{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2016,7 +2130,7 @@ func (x *DeleteEndpoint) String() string {
 func (*DeleteEndpoint) ProtoMessage() {}
 
 func (x *DeleteEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2029,7 +2143,7 @@ func (x *DeleteEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEndpoint.ProtoReflect.Descriptor instead.
 func (*DeleteEndpoint) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteEndpoint) GetApp() string {
@@ -2061,7 +2175,7 @@ type PutTrigger struct {
 
 func (x *PutTrigger) Reset() {
 	*x = PutTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2073,7 +2187,7 @@ func (x *PutTrigger) String() string {
 func (*PutTrigger) ProtoMessage() {}
 
 func (x *PutTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2086,7 +2200,7 @@ func (x *PutTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrigger.ProtoReflect.Descriptor instead.
 func (*PutTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PutTrigger) GetTrigger() *Trigger {
@@ -2122,7 +2236,7 @@ type DeleteTrigger struct {
 
 func (x *DeleteTrigger) Reset() {
 	*x = DeleteTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2134,7 +2248,7 @@ func (x *DeleteTrigger) String() string {
 func (*DeleteTrigger) ProtoMessage() {}
 
 func (x *DeleteTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2147,7 +2261,7 @@ func (x *DeleteTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTrigger.ProtoReflect.Descriptor instead.
 func (*DeleteTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeleteTrigger) GetApp() string {
@@ -2185,7 +2299,7 @@ type PutDomain struct {
 
 func (x *PutDomain) Reset() {
 	*x = PutDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2311,7 @@ func (x *PutDomain) String() string {
 func (*PutDomain) ProtoMessage() {}
 
 func (x *PutDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2324,7 @@ func (x *PutDomain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutDomain.ProtoReflect.Descriptor instead.
 func (*PutDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PutDomain) GetDomain() *Domain {
@@ -2244,7 +2358,7 @@ type DeleteDomain struct {
 
 func (x *DeleteDomain) Reset() {
 	*x = DeleteDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2256,7 +2370,7 @@ func (x *DeleteDomain) String() string {
 func (*DeleteDomain) ProtoMessage() {}
 
 func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2269,7 +2383,7 @@ func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDomain.ProtoReflect.Descriptor instead.
 func (*DeleteDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeleteDomain) GetName() string {
@@ -2291,7 +2405,7 @@ type Sealed struct {
 
 func (x *Sealed) Reset() {
 	*x = Sealed{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2303,7 +2417,7 @@ func (x *Sealed) String() string {
 func (*Sealed) ProtoMessage() {}
 
 func (x *Sealed) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2316,7 +2430,7 @@ func (x *Sealed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sealed.ProtoReflect.Descriptor instead.
 func (*Sealed) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Sealed) GetName() string {
@@ -2344,7 +2458,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2356,7 +2470,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2369,7 +2483,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2389,7 +2503,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2515,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2528,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2436,7 +2550,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2448,7 +2562,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2461,7 +2575,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2499,7 +2613,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2625,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2638,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2573,7 +2687,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xca\x11\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x8f\x12\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2594,7 +2708,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x0fput_assignments\x18\x1a \x01(\v2 .covey.cluster.v1.PutAssignmentsH\x00R\x0eputAssignments\x129\n" +
 	"\tput_token\x18\x1b \x01(\v2\x1a.covey.cluster.v1.PutTokenH\x00R\bputToken\x12B\n" +
 	"\frevoke_token\x18\x1c \x01(\v2\x1d.covey.cluster.v1.RevokeTokenH\x00R\vrevokeToken\x12F\n" +
-	"\x0euse_join_token\x18\x1d \x01(\v2\x1e.covey.cluster.v1.UseJoinTokenH\x00R\fuseJoinToken\x12<\n" +
+	"\x0euse_join_token\x18\x1d \x01(\v2\x1e.covey.cluster.v1.UseJoinTokenH\x00R\fuseJoinToken\x12C\n" +
+	"\ftouch_tokens\x18\xa0\x01 \x01(\v2\x1d.covey.cluster.v1.TouchTokensH\x00R\vtouchTokens\x12<\n" +
 	"\n" +
 	"put_limits\x18\x1e \x01(\v2\x1b.covey.cluster.v1.PutLimitsH\x00R\tputLimits\x12B\n" +
 	"\frecord_usage\x18\x1f \x01(\v2\x1d.covey.cluster.v1.RecordUsageH\x00R\vrecordUsage\x12U\n" +
@@ -2674,7 +2789,12 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\bPutToken\x12-\n" +
 	"\x05token\x18\x01 \x01(\v2\x17.covey.cluster.v1.TokenR\x05token\"\x1d\n" +
 	"\vRevokeToken\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"2\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"=\n" +
+	"\vTouchTokens\x12.\n" +
+	"\x04uses\x18\x01 \x03(\v2\x1a.covey.cluster.v1.TokenUseR\x04uses\"3\n" +
+	"\bTokenUse\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
+	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\"2\n" +
 	"\fUseJoinToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"|\n" +
@@ -2766,7 +2886,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -2786,38 +2906,40 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*ShareChange)(nil),       // 15: covey.cluster.v1.ShareChange
 	(*PutToken)(nil),          // 16: covey.cluster.v1.PutToken
 	(*RevokeToken)(nil),       // 17: covey.cluster.v1.RevokeToken
-	(*UseJoinToken)(nil),      // 18: covey.cluster.v1.UseJoinToken
-	(*PutLimits)(nil),         // 19: covey.cluster.v1.PutLimits
-	(*RecordUsage)(nil),       // 20: covey.cluster.v1.RecordUsage
-	(*PutSource)(nil),         // 21: covey.cluster.v1.PutSource
-	(*DeleteSource)(nil),      // 22: covey.cluster.v1.DeleteSource
-	(*PutEndpoint)(nil),       // 23: covey.cluster.v1.PutEndpoint
-	(*DeleteEndpoint)(nil),    // 24: covey.cluster.v1.DeleteEndpoint
-	(*PutTrigger)(nil),        // 25: covey.cluster.v1.PutTrigger
-	(*DeleteTrigger)(nil),     // 26: covey.cluster.v1.DeleteTrigger
-	(*PutDomain)(nil),         // 27: covey.cluster.v1.PutDomain
-	(*DeleteDomain)(nil),      // 28: covey.cluster.v1.DeleteDomain
-	(*Sealed)(nil),            // 29: covey.cluster.v1.Sealed
-	(*BootstrapEvents)(nil),   // 30: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 31: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 32: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 33: covey.cluster.v1.Result
-	(*NetworkRules)(nil),      // 34: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 35: covey.cluster.v1.AwsSdk
-	(*Grant)(nil),             // 36: covey.cluster.v1.Grant
-	(*Member)(nil),            // 37: covey.cluster.v1.Member
-	(Role)(0),                 // 38: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 39: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 40: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 41: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 42: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 43: covey.cluster.v1.Token
-	(*Limits)(nil),            // 44: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 45: covey.cluster.v1.Usage
-	(*Source)(nil),            // 46: covey.cluster.v1.Source
-	(*Endpoint)(nil),          // 47: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 48: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 49: covey.cluster.v1.Domain
+	(*TouchTokens)(nil),       // 18: covey.cluster.v1.TouchTokens
+	(*TokenUse)(nil),          // 19: covey.cluster.v1.TokenUse
+	(*UseJoinToken)(nil),      // 20: covey.cluster.v1.UseJoinToken
+	(*PutLimits)(nil),         // 21: covey.cluster.v1.PutLimits
+	(*RecordUsage)(nil),       // 22: covey.cluster.v1.RecordUsage
+	(*PutSource)(nil),         // 23: covey.cluster.v1.PutSource
+	(*DeleteSource)(nil),      // 24: covey.cluster.v1.DeleteSource
+	(*PutEndpoint)(nil),       // 25: covey.cluster.v1.PutEndpoint
+	(*DeleteEndpoint)(nil),    // 26: covey.cluster.v1.DeleteEndpoint
+	(*PutTrigger)(nil),        // 27: covey.cluster.v1.PutTrigger
+	(*DeleteTrigger)(nil),     // 28: covey.cluster.v1.DeleteTrigger
+	(*PutDomain)(nil),         // 29: covey.cluster.v1.PutDomain
+	(*DeleteDomain)(nil),      // 30: covey.cluster.v1.DeleteDomain
+	(*Sealed)(nil),            // 31: covey.cluster.v1.Sealed
+	(*BootstrapEvents)(nil),   // 32: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 33: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 34: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 35: covey.cluster.v1.Result
+	(*NetworkRules)(nil),      // 36: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 37: covey.cluster.v1.AwsSdk
+	(*Grant)(nil),             // 38: covey.cluster.v1.Grant
+	(*Member)(nil),            // 39: covey.cluster.v1.Member
+	(Role)(0),                 // 40: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 41: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 42: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 43: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 44: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 45: covey.cluster.v1.Token
+	(*Limits)(nil),            // 46: covey.cluster.v1.Limits
+	(*Usage)(nil),             // 47: covey.cluster.v1.Usage
+	(*Source)(nil),            // 48: covey.cluster.v1.Source
+	(*Endpoint)(nil),          // 49: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 50: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 51: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	2,  // 0: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
@@ -2833,47 +2955,49 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	12, // 10: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
 	16, // 11: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
 	17, // 12: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
-	18, // 13: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
-	19, // 14: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
-	20, // 15: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	31, // 16: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
-	13, // 17: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	34, // 18: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	35, // 19: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	36, // 20: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
-	21, // 21: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	22, // 22: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	23, // 23: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	24, // 24: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	25, // 25: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	26, // 26: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	30, // 27: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	27, // 28: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	28, // 29: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	29, // 30: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	37, // 31: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	38, // 32: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	39, // 33: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	40, // 34: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	41, // 35: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	42, // 36: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	40, // 37: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 38: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 39: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	43, // 40: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	44, // 41: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	45, // 42: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	46, // 43: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	47, // 44: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	48, // 45: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	49, // 46: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 47: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	32, // 48: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	20, // 13: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
+	18, // 14: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
+	21, // 15: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
+	22, // 16: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
+	33, // 17: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	13, // 18: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
+	36, // 19: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	37, // 20: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	38, // 21: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
+	23, // 22: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	24, // 23: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	25, // 24: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	26, // 25: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	27, // 26: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	28, // 27: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	32, // 28: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	29, // 29: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	30, // 30: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	31, // 31: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	39, // 32: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	40, // 33: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	41, // 34: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	42, // 35: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	43, // 36: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	44, // 37: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	42, // 38: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 39: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 40: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	45, // 41: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	19, // 42: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	46, // 43: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	47, // 44: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	48, // 45: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	49, // 46: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	50, // 47: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	51, // 48: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 49: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	34, // 50: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -2898,6 +3022,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PutToken)(nil),
 		(*Command_RevokeToken)(nil),
 		(*Command_UseJoinToken)(nil),
+		(*Command_TouchTokens)(nil),
 		(*Command_PutLimits)(nil),
 		(*Command_RecordUsage)(nil),
 		(*Command_RaiseFeatureLevel)(nil),
@@ -2922,7 +3047,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

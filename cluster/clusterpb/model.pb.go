@@ -1754,9 +1754,11 @@ type Token struct {
 	UsedBy []string `protobuf:"bytes,10,rep,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
 	// The secret of an access key, encrypted with the key-encryption key; see
 	// cluster/pki. Access keys only.
-	Sealed        []byte `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sealed []byte `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// Accurate to a few minutes. 0 means never.
+	LastUsedUnixMs int64 `protobuf:"varint,160,opt,name=last_used_unix_ms,json=lastUsedUnixMs,proto3" json:"last_used_unix_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
@@ -1864,6 +1866,13 @@ func (x *Token) GetSealed() []byte {
 		return x.Sealed
 	}
 	return nil
+}
+
+func (x *Token) GetLastUsedUnixMs() int64 {
+	if x != nil {
+		return x.LastUsedUnixMs
+	}
+	return 0
 }
 
 // Usage is the resource consumption of one function.
@@ -2363,7 +2372,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
 	"everywhere\x18\x02 \x01(\bR\n" +
 	"everywhere\x12/\n" +
-	"\x06places\x18\x03 \x03(\v2\x17.covey.cluster.v1.PlaceR\x06places\"\xd6\x02\n" +
+	"\x06places\x18\x03 \x03(\v2\x17.covey.cluster.v1.PlaceR\x06places\"\x82\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12/\n" +
@@ -2376,7 +2385,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04uses\x18\t \x01(\rR\x04uses\x12\x17\n" +
 	"\aused_by\x18\n" +
 	" \x03(\tR\x06usedBy\x12\x16\n" +
-	"\x06sealed\x18\v \x01(\fR\x06sealed\"\x8f\x03\n" +
+	"\x06sealed\x18\v \x01(\fR\x06sealed\x12*\n" +
+	"\x11last_used_unix_ms\x18\xa0\x01 \x01(\x03R\x0elastUsedUnixMs\"\x8f\x03\n" +
 	"\x05Usage\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12 \n" +

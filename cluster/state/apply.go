@@ -123,6 +123,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putToken(op.PutToken.GetToken())
 	case *clusterpb.Command_RevokeToken:
 		return d.revokeToken(TokenID(op.RevokeToken.GetId()))
+	case *clusterpb.Command_TouchTokens:
+		return d.touchTokens(op.TouchTokens)
 	case *clusterpb.Command_UseJoinToken:
 		return d.useJoinToken(op.UseJoinToken)
 	case *clusterpb.Command_PutLimits:

@@ -73,6 +73,9 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 		}}
 	case 15:
 		cmd = accessKey("t-"+node, time.Duration(small)*time.Minute)
+		if small == 0 {
+			cmd = touchToken("t-"+node, epoch+int64(number))
+		}
 	case 16:
 		cmd = &clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: "t-" + node}}}
 	case 17:

@@ -23,6 +23,8 @@ type Token struct {
 	Created     time.Time
 	// Expires is zero for a token that does not expire.
 	Expires time.Time
+	// LastUsed is accurate to a few minutes, and zero for a token that was never used.
+	LastUsed time.Time
 	// Uses is how many nodes may join with it; 0 means any number.
 	Uses int
 	// UsedBy lists the nodes that joined with the token. It is kept only if Uses is
@@ -49,7 +51,7 @@ func tokenFromPB(p *clusterpb.Token) *Token {
 		ID: TokenID(p.GetId()), Kind: p.GetKind(), Scopes: p.GetScopes(), App: AppName(p.GetApp()),
 		Description: p.GetDescription(), Created: fromMillis(p.GetCreatedUnixMs()),
 		Expires: fromMillis(p.GetExpiresUnixMs()), Uses: int(p.GetUses()),
-		Sealed: p.GetSealed(),
+		Sealed: p.GetSealed(), LastUsed: fromMillis(p.GetLastUsedUnixMs()),
 	}
 	copy(k.Hash[:], p.GetHash())
 	for _, n := range p.GetUsedBy() {
@@ -62,7 +64,7 @@ func (k *Token) toPB() *clusterpb.Token {
 	p := &clusterpb.Token{
 		Id: string(k.ID), Sealed: k.Sealed, Kind: k.Kind, Scopes: k.Scopes, App: string(k.App),
 		Description: k.Description, CreatedUnixMs: millis(k.Created), ExpiresUnixMs: millis(k.Expires),
-		Uses: uint32(k.Uses),
+		Uses: uint32(k.Uses), LastUsedUnixMs: millis(k.LastUsed),
 	}
 	if k.hashed() {
 		p.Hash = k.Hash[:]
@@ -93,7 +95,7 @@ func (d txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 	}
 	d.expireTokens()
 	k := tokenFromPB(p)
-	k.Created, k.UsedBy = d.Time(), nil
+	k.Created, k.UsedBy, k.LastUsed = d.Time(), nil, time.Time{}
 	if d.Token(k.ID) != nil || k.hashed() && d.TokenByHash(k.Hash) != nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "token %q, or one with the same secret, already exists", k.ID)
 	}
@@ -138,15 +140,31 @@ func (d txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_REMOVED, "node id %s was removed from this cluster", node)
 	case k.Expired(d.Time()):
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token expired at %s", k.Expires.Format("2006-01-02 15:04:05Z"))
-	// Unlimited tokens do not track nodes, because the list could grow without bound.
-	case k.Uses == 0 || slices.Contains(k.UsedBy, node):
+	case slices.Contains(k.UsedBy, node):
 		return nil
-	case len(k.UsedBy) >= k.Uses:
+	case k.Uses > 0 && len(k.UsedBy) >= k.Uses:
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token has reached its limit of %d uses; create another with `covey token create --kind join --uses N`", k.Uses)
 	}
 	used := *k
-	used.UsedBy = append(slices.Clone(k.UsedBy), node)
+	used.LastUsed = d.Time()
+	if k.Uses > 0 { // for an unlimited token, the list could grow without bound
+		used.UsedBy = append(slices.Clone(k.UsedBy), node)
+	}
 	d.setToken(&used)
+	return nil
+}
+
+// touchTokens advances the times of last use. It stores none that lies in the future, and
+// replaces one that a wrong clock has put there.
+func (d txn) touchTokens(op *clusterpb.TouchTokens) *clusterpb.Refusal {
+	for _, use := range op.GetUses() {
+		k, at := d.Token(TokenID(use.GetId())), min(use.GetUnixMs(), d.timeMs)
+		if k != nil && at > 0 && (at > millis(k.LastUsed) || millis(k.LastUsed) > d.timeMs) {
+			used := *k
+			used.LastUsed = fromMillis(at)
+			d.setToken(&used)
+		}
+	}
 	return nil
 }
 

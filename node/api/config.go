@@ -46,7 +46,11 @@ type Config struct {
 	// Notifier is required to create and test endpoints.
 	Notifier management.Notifier
 	// Tokens defaults to the tokens in Control's state.
-	Tokens auth.Tokens
+	Tokens *auth.Directory
+	// CA is the certificate of the cluster's CA, in DER.
+	CA []byte
+	// ClusterTLS has the certificate from that CA. The API port uses it unless TLS is set.
+	ClusterTLS *tls.Config
 	// Fresh returns an error if this node may have missed a revocation. Management requests
 	// then fail with it. It may block to ask the leader.
 	Fresh func(context.Context) error
@@ -72,6 +76,8 @@ type Config struct {
 
 	// Proxies lists the clients whose X-Forwarded headers reach functions.
 	Proxies proxy.Trusted
+	// AllowPlain lists the clients on other machines that may send credentials in plain HTTP.
+	AllowPlain proxy.Trusted
 	// HTTP and HTTPS are optional listeners that serve only domains. Run closes them.
 	HTTP, HTTPS net.Listener
 	// Certificates holds the certificates of domains. ACME is nil unless the node uses it.

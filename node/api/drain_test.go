@@ -259,8 +259,8 @@ func TestTLS(t *testing.T) {
 	}
 	c := dial(t, address)
 	c.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
-	if resp, err := http.ReadResponse(c.r, nil); err == nil && resp.StatusCode == 200 {
-		t.Error("clear text is served on the TLS port")
+	if resp, err := http.ReadResponse(c.r, nil); err != nil || resp.StatusCode != 200 {
+		t.Errorf("plain HTTP on the same port: %v, %v", resp, err)
 	}
 }
 

@@ -8,7 +8,8 @@ info:
     request ID and `resend`, which says whether the call did not start (`safe`), may have run
     (`if_idempotent`), or would fail the same way again (`no`). Platform errors carry the
     header `X-Covey-Error`, and function errors carry `X-Covey-Function-Error`. Paths with
-    empty or dot segments are rejected.
+    empty or dot segments are rejected. A token that arrives in plain HTTP from another machine
+    is refused with 403 and the code `tls_required`.
   license:
     name: Apache-2.0
     identifier: Apache-2.0
@@ -2394,6 +2395,18 @@ paths:
             text/plain: {}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
+  /v1/ca:
+    get:
+      operationId: getCA
+      summary: Get the certificate of the cluster's CA
+      description: Its SHA-256 is the last 64 characters of an API token.
+      tags: [access]
+      security: []
+      responses:
+        "200":
+          description: The certificate
+          content:
+            application/x-pem-file: {}
   /livez:
     get:
       operationId: livez
@@ -3164,6 +3177,7 @@ components:
         app: {type: string}
         created: {type: string, format: date-time}
         expires: {type: string, format: date-time}
+        last_used: {type: string, format: date-time, description: Accurate to five minutes. Absent if the token was never used.}
         uses: {type: integer}
         used: {type: integer}
         secret: {type: string}
@@ -3414,6 +3428,7 @@ components:
         app: {type: string}
         created: {type: string, format: date-time}
         expires: {type: string, format: date-time}
+        last_used: {type: string, format: date-time, description: Accurate to five minutes. Absent if the token was never used.}
         uses: {type: integer}
         used: {type: integer}
     TokenRequest:

@@ -9,6 +9,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +55,10 @@ func New(cfg Config) (*Server, error) {
 		Tokens: cfg.Tokens, Fresh: cfg.Fresh, Unsupported: aws.Unsupported, ForBucket: s3.FromBrowser, FunctionKeys: cfg.FunctionKeys,
 		Control: cfg.Control, Services: cfg.Services, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,
 	}
-	s.port = &gateway.Port{API: s.router, PublicHost: cfg.PublicHost, Certificates: cfg.Certificates, ACME: cfg.ACME}
+	s.port = &gateway.Port{
+		API: s.router, PublicHost: cfg.PublicHost, Certificates: cfg.Certificates, ACME: cfg.ACME,
+		Proxies: cfg.Proxies, AllowPlain: cfg.AllowPlain,
+	}
 	metrics, err := invocation.NewMetrics(cfg.Registry)
 	routes := s.routes(metrics)
 	s.servers = s.newServers()
@@ -68,8 +72,8 @@ func New(cfg Config) (*Server, error) {
 func (s *Server) newServers() []*httpserver.Server {
 	cfg, public := s.cfg.Config, *s.port
 	public.DomainsOnly = true
-	if cfg.TLS != nil {
-		cfg.TLS = s.port.TLS(cfg.TLS)
+	if own := cmp.Or(cfg.TLS, s.cfg.ClusterTLS); own != nil {
+		cfg.TLS, cfg.AlsoPlain = s.port.TLS(own), true
 	}
 	all := []*httpserver.Server{httpserver.New(cfg, s.port, s.drain, s.cfg.Logger)}
 	if l := s.cfg.HTTPS; l != nil {
@@ -115,7 +119,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Control: cfg.Control, Operations: cfg.Operations, Logger: cfg.Logger,
 		},
 		&management.Tokens{
-			Operations: cfg.Operations, AccessKeys: cfg.AccessKeys, Clock: cfg.Clock, Logger: cfg.Logger,
+			Operations: cfg.Operations, AccessKeys: cfg.AccessKeys, CA: cfg.CA, Uses: &cfg.Tokens.Uses, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Telemetry{
 			Operations: cfg.Operations, Drain: s.drain, Logger: cfg.Logger,

@@ -74,6 +74,9 @@ const LocalID state.TokenID = "local"
 // Directory holds the credentials that a node accepts: those in the cluster's state, and
 // its own admin token. It is safe for concurrent use.
 type Directory struct {
+	// Uses collects the times at which callers authenticated with this directory.
+	Uses Uses
+
 	view  func() *state.View
 	local state.Token
 }
@@ -99,7 +102,7 @@ func (d *Directory) TokenByHash(hash [32]byte) *state.Token {
 func (d *Directory) Token(id state.TokenID) *state.Token { return d.view().Token(id) }
 
 // Authenticate returns the principal for an Authorization header, or [ErrNoToken] or
-// [ErrBadToken]. It neither blocks nor allocates.
+// [ErrBadToken]. It does not allocate, except to record a use in a [Directory].
 func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error) {
 	secret, ok := bearer(header)
 	if !ok {
@@ -118,6 +121,7 @@ func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error
 	if token.Kind != clusterpb.TokenKind_TOKEN_KIND_API || token.Expired(now) {
 		return Principal{}, ErrBadToken
 	}
+	noteUse(tokens, token, now)
 	return newPrincipal(token), nil
 }
 

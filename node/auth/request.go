@@ -53,7 +53,7 @@ func (q *Verifier) Object(r *http.Request, hostBucket string) (Principal, *sigv4
 	if err != nil {
 		return Principal{}, nil, err
 	}
-	return principal, claim.Body(day), nil
+	return q.used(principal), claim.Body(day), nil
 }
 
 // Signed authenticates a request to a service other than S3, where the signature covers
@@ -74,7 +74,7 @@ func (q *Verifier) Signed(r *http.Request, service string, read func() ([]byte, 
 	if err := claim.VerifyBody(day, body); err != nil {
 		return Principal{}, nil, err
 	}
-	return principal, body, nil
+	return q.used(principal), body, nil
 }
 
 // signer returns the principal of the request's access key. For S3 it also verifies the
@@ -117,7 +117,7 @@ func (q *Verifier) Form(ctx context.Context, fields http.Header) (principal Prin
 	if err != nil {
 		return Principal{}, err
 	}
-	return principal, nil
+	return q.used(principal), nil
 }
 
 // AppOf returns the app that a request's access key is limited to, or "". It verifies nothing.
@@ -168,5 +168,5 @@ func (q *Verifier) verifyV2(ctx context.Context, claim sigv2.Claim) (Principal, 
 	if ok, err := q.MatchesV2(ctx, key, claim); err != nil || !ok {
 		return Principal{}, cmp.Or(err, mismatch)
 	}
-	return PrincipalOf(key), nil
+	return q.used(PrincipalOf(key)), nil
 }

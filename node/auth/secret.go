@@ -45,9 +45,15 @@ func NewSecret() string {
 	return Prefix + encoding().EncodeToString(raw[:])
 }
 
-// WellFormed reports whether secret has the format and checksum that NewSecret gives it.
+// NewToken generates a token that ends in the hex hash of the cluster's CA. With that, a
+// client can verify a node before it sends the token.
+func NewToken(caHash string) string { return NewSecret() + "_" + caHash }
+
+// WellFormed reports whether secret starts with the format and checksum that NewSecret gives
+// it, followed by nothing but a CA's hash.
 func WellFormed(secret string) bool {
 	text, ok := strings.CutPrefix(secret, Prefix)
+	text, _, _ = strings.Cut(text, "_")
 	raw, err := encoding().DecodeString(text)
 	return ok && err == nil && len(raw) == secretBytes+checksumBytes &&
 		binary.BigEndian.Uint32(raw[secretBytes:]) == crc32.ChecksumIEEE(raw[:secretBytes])

@@ -12,7 +12,6 @@ import (
 // Client is a client for one cluster. Create it with [New] and release it with Close.
 type Client struct {
 	cfg       Config
-	http      *http.Client
 	endpoints []*endpoint
 	next      atomic.Uint32
 }
@@ -21,6 +20,7 @@ type Client struct {
 type endpoint struct {
 	base   *url.URL
 	prefix string
+	http   *http.Client
 	// failed is the time of the last connection failure in Unix nanoseconds, or 0 after
 	// a success.
 	failed atomic.Int64
@@ -34,23 +34,27 @@ func New(cfg Config) (*Client, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure client: %w", err)
 	}
-	c := &Client{cfg: cfg, http: &http.Client{
-		Transport: cfg.transport(),
-		// Nodes never redirect, and following a redirect could leak the token.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	c := &Client{cfg: cfg}
 	for _, a := range cfg.Addresses {
 		base, err := parseAddress(a)
 		if err != nil {
 			return nil, fmt.Errorf("configure client: %w", err)
 		}
-		c.endpoints = append(c.endpoints, &endpoint{base: base, prefix: strings.TrimSuffix(base.String(), "/")})
+		c.endpoints = append(c.endpoints, &endpoint{base: base, prefix: strings.TrimSuffix(base.String(), "/"), http: &http.Client{
+			Transport: cfg.transport(base.Hostname()),
+			// Nodes never redirect, and following a redirect could leak the token.
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		}})
 	}
 	return c, nil
 }
 
 // Close closes idle connections. It does not interrupt calls in flight.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
+func (c *Client) Close() {
+	for _, e := range c.endpoints {
+		e.http.CloseIdleConnections()
+	}
+}
 
 // Addresses returns the base URLs that the client uses.
 func (c *Client) Addresses() []string {

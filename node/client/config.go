@@ -2,6 +2,7 @@ package client
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -14,11 +15,14 @@ import (
 // Config holds a [Client]'s addresses, credentials and retry policy.
 type Config struct {
 	// Addresses are the API addresses of some nodes: "host:port" or a URL. One
-	// is enough; with several the client survives the loss of a node.
+	// is enough; with several the client survives the loss of a node. Without a
+	// scheme, the client uses HTTP for loopback addresses and HTTPS for all others.
 	Addresses []string
 	// Token is sent as the bearer token.
 	Token string
-	// TLS is used for https addresses; nil means the system's roots.
+	// Roots holds the CAs to trust. Nil means the CA whose hash is in Token, and the system's.
+	Roots *x509.CertPool
+	// TLS, if set, replaces the client's own verification.
 	TLS *tls.Config
 	// MaxAttempts limits the attempts per request, including the first. The default is
 	// 10; 1 disables retries.
@@ -69,9 +73,9 @@ func (c *Config) Validate() error {
 
 // parseAddress turns "host:port" or a URL into a base URL without a path.
 func parseAddress(address string) (*url.URL, error) {
-	text := address
-	if !strings.Contains(text, "://") {
-		text = "http://" + text
+	text, hasScheme := address, strings.Contains(address, "://")
+	if !hasScheme {
+		text = "https://" + text
 	}
 	u, err := url.Parse(text)
 	if err != nil {
@@ -80,16 +84,19 @@ func parseAddress(address string) (*url.URL, error) {
 	if u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
 		return nil, fmt.Errorf("address %q is neither host:port nor a http(s) URL without a path", address)
 	}
+	if host := u.Hostname(); !hasScheme && (host == "localhost" || net.ParseIP(host).IsLoopback()) {
+		u.Scheme = "http"
+	}
 	u.Path = ""
 	return u, nil
 }
 
 // transport returns a transport with a large idle pool. Its idle timeout is shorter
 // than a node's, so the client always closes first.
-func (c *Config) transport() *http.Transport {
+func (c *Config) transport(host string) *http.Transport {
 	return &http.Transport{
 		DialContext:         (&net.Dialer{Timeout: c.DialTimeout, KeepAlive: 15 * time.Second}).DialContext,
-		TLSClientConfig:     c.TLS,
+		TLSClientConfig:     c.tlsFor(host),
 		TLSHandshakeTimeout: c.DialTimeout,
 		// 1,024 callers may each keep one connection to each node.
 		MaxIdleConnsPerHost: 1024,

@@ -61,7 +61,7 @@ func sentinel(code wire.Code) error {
 		return ErrInvalid
 	case wire.CodeNotFound:
 		return ErrNotFound
-	case wire.CodeUnauthenticated, wire.CodeDenied, wire.CodeLimit:
+	case wire.CodeUnauthenticated, wire.CodeDenied, wire.CodeTLSRequired, wire.CodeLimit:
 		return ErrDenied
 	case wire.CodeConflict, wire.CodePrecondition, wire.CodeNotIdempotent:
 		return ErrConflict

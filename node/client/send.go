@@ -80,7 +80,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			return &UnknownOutcomeError{RequestID: req.id, Err: lost}
 		case final:
 		}
-		if ctx.Err() != nil || noQuorum(err) && attempt >= len(c.endpoints) {
+		if ctx.Err() != nil || (noQuorum(err) || untrusted(err)) && attempt >= len(c.endpoints) {
 			again = false
 		}
 		if !again || attempt >= c.cfg.MaxAttempts || !c.waitToRetry(ctx, attempt, wait) {
@@ -160,7 +160,7 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 	if err != nil {
 		return err
 	}
-	resp, err := c.http.Do(hreq)
+	resp, err := ep.http.Do(hreq)
 	if err != nil {
 		if ctx.Err() == nil {
 			ep.markFailed()

@@ -79,6 +79,104 @@ func (DayOutcome) EnumDescriptor() ([]byte, []int) {
 	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{0}
 }
 
+type SignServerRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In PKIX DER.
+	PublicKey []byte `protobuf:"bytes,1,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	// Host names and IP addresses.
+	Names         []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignServerRequest) Reset() {
+	*x = SignServerRequest{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignServerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignServerRequest) ProtoMessage() {}
+
+func (x *SignServerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignServerRequest.ProtoReflect.Descriptor instead.
+func (*SignServerRequest) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *SignServerRequest) GetPublicKey() []byte {
+	if x != nil {
+		return x.PublicKey
+	}
+	return nil
+}
+
+func (x *SignServerRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type SignServerReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Certificate   []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignServerReply) Reset() {
+	*x = SignServerReply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignServerReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignServerReply) ProtoMessage() {}
+
+func (x *SignServerReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignServerReply.ProtoReflect.Descriptor instead.
+func (*SignServerReply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *SignServerReply) GetCertificate() []byte {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
 type MatchV2Request struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -90,7 +188,7 @@ type MatchV2Request struct {
 
 func (x *MatchV2Request) Reset() {
 	*x = MatchV2Request{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[0]
+	mi := &file_node_nodepb_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -102,7 +200,7 @@ func (x *MatchV2Request) String() string {
 func (*MatchV2Request) ProtoMessage() {}
 
 func (x *MatchV2Request) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[0]
+	mi := &file_node_nodepb_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -115,7 +213,7 @@ func (x *MatchV2Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatchV2Request.ProtoReflect.Descriptor instead.
 func (*MatchV2Request) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{0}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *MatchV2Request) GetId() string {
@@ -148,7 +246,7 @@ type MatchV2Reply struct {
 
 func (x *MatchV2Reply) Reset() {
 	*x = MatchV2Reply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[1]
+	mi := &file_node_nodepb_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -160,7 +258,7 @@ func (x *MatchV2Reply) String() string {
 func (*MatchV2Reply) ProtoMessage() {}
 
 func (x *MatchV2Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[1]
+	mi := &file_node_nodepb_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -173,7 +271,7 @@ func (x *MatchV2Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatchV2Reply.ProtoReflect.Descriptor instead.
 func (*MatchV2Reply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{1}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MatchV2Reply) GetMatches() bool {
@@ -191,7 +289,7 @@ type FunctionRootRequest struct {
 
 func (x *FunctionRootRequest) Reset() {
 	*x = FunctionRootRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[2]
+	mi := &file_node_nodepb_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -203,7 +301,7 @@ func (x *FunctionRootRequest) String() string {
 func (*FunctionRootRequest) ProtoMessage() {}
 
 func (x *FunctionRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[2]
+	mi := &file_node_nodepb_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -216,7 +314,7 @@ func (x *FunctionRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRootRequest.ProtoReflect.Descriptor instead.
 func (*FunctionRootRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{2}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{4}
 }
 
 type FunctionRootReply struct {
@@ -228,7 +326,7 @@ type FunctionRootReply struct {
 
 func (x *FunctionRootReply) Reset() {
 	*x = FunctionRootReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[3]
+	mi := &file_node_nodepb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -240,7 +338,7 @@ func (x *FunctionRootReply) String() string {
 func (*FunctionRootReply) ProtoMessage() {}
 
 func (x *FunctionRootReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[3]
+	mi := &file_node_nodepb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -253,7 +351,7 @@ func (x *FunctionRootReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRootReply.ProtoReflect.Descriptor instead.
 func (*FunctionRootReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{3}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FunctionRootReply) GetKey() []byte {
@@ -277,7 +375,7 @@ type LogsRequest struct {
 
 func (x *LogsRequest) Reset() {
 	*x = LogsRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[4]
+	mi := &file_node_nodepb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -289,7 +387,7 @@ func (x *LogsRequest) String() string {
 func (*LogsRequest) ProtoMessage() {}
 
 func (x *LogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[4]
+	mi := &file_node_nodepb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -302,7 +400,7 @@ func (x *LogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsRequest.ProtoReflect.Descriptor instead.
 func (*LogsRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{4}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LogsRequest) GetApp() string {
@@ -364,7 +462,7 @@ type LogLine struct {
 
 func (x *LogLine) Reset() {
 	*x = LogLine{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[5]
+	mi := &file_node_nodepb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -376,7 +474,7 @@ func (x *LogLine) String() string {
 func (*LogLine) ProtoMessage() {}
 
 func (x *LogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[5]
+	mi := &file_node_nodepb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -389,7 +487,7 @@ func (x *LogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLine.ProtoReflect.Descriptor instead.
 func (*LogLine) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{5}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LogLine) GetTimeUnixNano() int64 {
@@ -464,7 +562,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[6]
+	mi := &file_node_nodepb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +574,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[6]
+	mi := &file_node_nodepb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +587,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{6}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UsageRequest) GetApp() string {
@@ -508,7 +606,7 @@ type UsageReply struct {
 
 func (x *UsageReply) Reset() {
 	*x = UsageReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +618,7 @@ func (x *UsageReply) String() string {
 func (*UsageReply) ProtoMessage() {}
 
 func (x *UsageReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +631,7 @@ func (x *UsageReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageReply.ProtoReflect.Descriptor instead.
 func (*UsageReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{7}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UsageReply) GetRows() []*UsageRow {
@@ -565,7 +663,7 @@ type UsageRow struct {
 
 func (x *UsageRow) Reset() {
 	*x = UsageRow{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -577,7 +675,7 @@ func (x *UsageRow) String() string {
 func (*UsageRow) ProtoMessage() {}
 
 func (x *UsageRow) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -590,7 +688,7 @@ func (x *UsageRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRow.ProtoReflect.Descriptor instead.
 func (*UsageRow) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{8}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *UsageRow) GetApp() string {
@@ -701,7 +799,7 @@ type AccessRequest struct {
 
 func (x *AccessRequest) Reset() {
 	*x = AccessRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -713,7 +811,7 @@ func (x *AccessRequest) String() string {
 func (*AccessRequest) ProtoMessage() {}
 
 func (x *AccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -726,7 +824,7 @@ func (x *AccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRequest.ProtoReflect.Descriptor instead.
 func (*AccessRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AccessRequest) GetApp() string {
@@ -753,7 +851,7 @@ type AccessReply struct {
 
 func (x *AccessReply) Reset() {
 	*x = AccessReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +863,7 @@ func (x *AccessReply) String() string {
 func (*AccessReply) ProtoMessage() {}
 
 func (x *AccessReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +876,7 @@ func (x *AccessReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessReply.ProtoReflect.Descriptor instead.
 func (*AccessReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AccessReply) GetRecord() []byte {
@@ -797,7 +895,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +907,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +920,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExplainRequest) GetRequestId() string {
@@ -843,7 +941,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -855,7 +953,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -868,7 +966,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ExplainReply) GetFound() bool {
@@ -899,7 +997,7 @@ type CheckStartRequest struct {
 
 func (x *CheckStartRequest) Reset() {
 	*x = CheckStartRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -911,7 +1009,7 @@ func (x *CheckStartRequest) String() string {
 func (*CheckStartRequest) ProtoMessage() {}
 
 func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -924,7 +1022,7 @@ func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartRequest.ProtoReflect.Descriptor instead.
 func (*CheckStartRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CheckStartRequest) GetApp() string {
@@ -972,7 +1070,7 @@ type CheckStartReply struct {
 
 func (x *CheckStartReply) Reset() {
 	*x = CheckStartReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1082,7 @@ func (x *CheckStartReply) String() string {
 func (*CheckStartReply) ProtoMessage() {}
 
 func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1095,7 @@ func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartReply.ProtoReflect.Descriptor instead.
 func (*CheckStartReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CheckStartReply) GetFailure() string {
@@ -1020,7 +1118,7 @@ type WarmRequest struct {
 
 func (x *WarmRequest) Reset() {
 	*x = WarmRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1130,7 @@ func (x *WarmRequest) String() string {
 func (*WarmRequest) ProtoMessage() {}
 
 func (x *WarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1143,7 @@ func (x *WarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmRequest.ProtoReflect.Descriptor instead.
 func (*WarmRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WarmRequest) GetApp() string {
@@ -1092,7 +1190,7 @@ type WarmReply struct {
 
 func (x *WarmReply) Reset() {
 	*x = WarmReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1202,7 @@ func (x *WarmReply) String() string {
 func (*WarmReply) ProtoMessage() {}
 
 func (x *WarmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1215,7 @@ func (x *WarmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmReply.ProtoReflect.Descriptor instead.
 func (*WarmReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WarmReply) GetWanted() int64 {
@@ -1163,7 +1261,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1273,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1286,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 type DiagnoseRequest struct {
@@ -1199,7 +1297,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +1309,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +1322,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 type DiagnoseReply struct {
@@ -1237,7 +1335,7 @@ type DiagnoseReply struct {
 
 func (x *DiagnoseReply) Reset() {
 	*x = DiagnoseReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1347,7 @@ func (x *DiagnoseReply) String() string {
 func (*DiagnoseReply) ProtoMessage() {}
 
 func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1360,7 @@ func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseReply.ProtoReflect.Descriptor instead.
 func (*DiagnoseReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DiagnoseReply) GetFindings() []byte {
@@ -1280,7 +1378,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1292,7 +1390,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1305,7 +1403,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 type PingReply struct {
@@ -1318,7 +1416,7 @@ type PingReply struct {
 
 func (x *PingReply) Reset() {
 	*x = PingReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1428,7 @@ func (x *PingReply) String() string {
 func (*PingReply) ProtoMessage() {}
 
 func (x *PingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1441,7 @@ func (x *PingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingReply.ProtoReflect.Descriptor instead.
 func (*PingReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PingReply) GetSettled() []*SettledShare {
@@ -1365,7 +1463,7 @@ type SettledShare struct {
 
 func (x *SettledShare) Reset() {
 	*x = SettledShare{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1475,7 @@ func (x *SettledShare) String() string {
 func (*SettledShare) ProtoMessage() {}
 
 func (x *SettledShare) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1488,7 @@ func (x *SettledShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledShare.ProtoReflect.Descriptor instead.
 func (*SettledShare) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SettledShare) GetApp() string {
@@ -1433,7 +1531,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1445,7 +1543,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1458,7 +1556,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StatusReply) GetInstances() int64 {
@@ -1547,7 +1645,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1657,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1670,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *InstanceStatus) GetApp() string {
@@ -1643,7 +1741,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1655,7 +1753,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1668,7 +1766,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TrafficRequest) GetSince() uint64 {
@@ -1706,7 +1804,7 @@ type TrafficReply struct {
 
 func (x *TrafficReply) Reset() {
 	*x = TrafficReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1816,7 @@ func (x *TrafficReply) String() string {
 func (*TrafficReply) ProtoMessage() {}
 
 func (x *TrafficReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1829,7 @@ func (x *TrafficReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficReply.ProtoReflect.Descriptor instead.
 func (*TrafficReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TrafficReply) GetBoot() uint64 {
@@ -1821,7 +1919,7 @@ type VersionTraffic struct {
 
 func (x *VersionTraffic) Reset() {
 	*x = VersionTraffic{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1833,7 +1931,7 @@ func (x *VersionTraffic) String() string {
 func (*VersionTraffic) ProtoMessage() {}
 
 func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1846,7 +1944,7 @@ func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionTraffic.ProtoReflect.Descriptor instead.
 func (*VersionTraffic) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *VersionTraffic) GetApp() string {
@@ -1940,7 +2038,7 @@ type BlobPutRequest struct {
 
 func (x *BlobPutRequest) Reset() {
 	*x = BlobPutRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2050,7 @@ func (x *BlobPutRequest) String() string {
 func (*BlobPutRequest) ProtoMessage() {}
 
 func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2063,7 @@ func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutRequest.ProtoReflect.Descriptor instead.
 func (*BlobPutRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BlobPutRequest) GetDigest() []byte {
@@ -2006,7 +2104,7 @@ type BlobPutReply struct {
 
 func (x *BlobPutReply) Reset() {
 	*x = BlobPutReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2018,7 +2116,7 @@ func (x *BlobPutReply) String() string {
 func (*BlobPutReply) ProtoMessage() {}
 
 func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2031,7 +2129,7 @@ func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutReply.ProtoReflect.Descriptor instead.
 func (*BlobPutReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BlobPutReply) GetNext() int64 {
@@ -2052,7 +2150,7 @@ type BlobGetRequest struct {
 
 func (x *BlobGetRequest) Reset() {
 	*x = BlobGetRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2162,7 @@ func (x *BlobGetRequest) String() string {
 func (*BlobGetRequest) ProtoMessage() {}
 
 func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2077,7 +2175,7 @@ func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetRequest.ProtoReflect.Descriptor instead.
 func (*BlobGetRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BlobGetRequest) GetDigest() []byte {
@@ -2112,7 +2210,7 @@ type BlobGetReply struct {
 
 func (x *BlobGetReply) Reset() {
 	*x = BlobGetReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2222,7 @@ func (x *BlobGetReply) String() string {
 func (*BlobGetReply) ProtoMessage() {}
 
 func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2235,7 @@ func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetReply.ProtoReflect.Descriptor instead.
 func (*BlobGetReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BlobGetReply) GetData() []byte {
@@ -2163,7 +2261,7 @@ type BlobHasRequest struct {
 
 func (x *BlobHasRequest) Reset() {
 	*x = BlobHasRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2175,7 +2273,7 @@ func (x *BlobHasRequest) String() string {
 func (*BlobHasRequest) ProtoMessage() {}
 
 func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2188,7 +2286,7 @@ func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasRequest.ProtoReflect.Descriptor instead.
 func (*BlobHasRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BlobHasRequest) GetDigests() [][]byte {
@@ -2207,7 +2305,7 @@ type BlobHasReply struct {
 
 func (x *BlobHasReply) Reset() {
 	*x = BlobHasReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2317,7 @@ func (x *BlobHasReply) String() string {
 func (*BlobHasReply) ProtoMessage() {}
 
 func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2330,7 @@ func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasReply.ProtoReflect.Descriptor instead.
 func (*BlobHasReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BlobHasReply) GetHas() []bool {
@@ -2253,7 +2351,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2265,7 +2363,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2278,7 +2376,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SealRequest) GetName() string {
@@ -2304,7 +2402,7 @@ type SealReply struct {
 
 func (x *SealReply) Reset() {
 	*x = SealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2414,7 @@ func (x *SealReply) String() string {
 func (*SealReply) ProtoMessage() {}
 
 func (x *SealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2427,7 @@ func (x *SealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReply.ProtoReflect.Descriptor instead.
 func (*SealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SealReply) GetSealed() []byte {
@@ -2349,7 +2447,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +2459,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +2472,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UnsealRequest) GetName() string {
@@ -2400,7 +2498,7 @@ type UnsealReply struct {
 
 func (x *UnsealReply) Reset() {
 	*x = UnsealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2510,7 @@ func (x *UnsealReply) String() string {
 func (*UnsealReply) ProtoMessage() {}
 
 func (x *UnsealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2523,7 @@ func (x *UnsealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealReply.ProtoReflect.Descriptor instead.
 func (*UnsealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UnsealReply) GetSecret() []byte {
@@ -2447,7 +2545,7 @@ type DayRequest struct {
 
 func (x *DayRequest) Reset() {
 	*x = DayRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[38]
+	mi := &file_node_nodepb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2557,7 @@ func (x *DayRequest) String() string {
 func (*DayRequest) ProtoMessage() {}
 
 func (x *DayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[38]
+	mi := &file_node_nodepb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2570,7 @@ func (x *DayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayRequest.ProtoReflect.Descriptor instead.
 func (*DayRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{38}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DayRequest) GetId() string {
@@ -2499,7 +2597,7 @@ type DayReply struct {
 
 func (x *DayReply) Reset() {
 	*x = DayReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[39]
+	mi := &file_node_nodepb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2609,7 @@ func (x *DayReply) String() string {
 func (*DayReply) ProtoMessage() {}
 
 func (x *DayReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[39]
+	mi := &file_node_nodepb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2622,7 @@ func (x *DayReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayReply.ProtoReflect.Descriptor instead.
 func (*DayReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{39}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DayReply) GetOutcome() DayOutcome {
@@ -2545,7 +2643,13 @@ var File_node_nodepb_peer_proto protoreflect.FileDescriptor
 
 const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x16node/nodepb/peer.proto\x12\rcovey.node.v1\"T\n" +
+	"\x16node/nodepb/peer.proto\x12\rcovey.node.v1\"H\n" +
+	"\x11SignServerRequest\x12\x1d\n" +
+	"\n" +
+	"public_key\x18\x01 \x01(\fR\tpublicKey\x12\x14\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\"3\n" +
+	"\x0fSignServerReply\x12 \n" +
+	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"T\n" +
 	"\x0eMatchV2Request\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12\x14\n" +
@@ -2741,13 +2845,15 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x05Blobs\x12A\n" +
 	"\x03Put\x12\x1d.covey.node.v1.BlobPutRequest\x1a\x1b.covey.node.v1.BlobPutReply\x12A\n" +
 	"\x03Get\x12\x1d.covey.node.v1.BlobGetRequest\x1a\x1b.covey.node.v1.BlobGetReply\x12A\n" +
-	"\x03Has\x12\x1d.covey.node.v1.BlobHasRequest\x1a\x1b.covey.node.v1.BlobHasReply2\xe0\x02\n" +
+	"\x03Has\x12\x1d.covey.node.v1.BlobHasRequest\x1a\x1b.covey.node.v1.BlobHasReply2\xb0\x03\n" +
 	"\x04Keys\x12<\n" +
 	"\x04Seal\x12\x1a.covey.node.v1.SealRequest\x1a\x18.covey.node.v1.SealReply\x12B\n" +
 	"\x06Unseal\x12\x1c.covey.node.v1.UnsealRequest\x1a\x1a.covey.node.v1.UnsealReply\x129\n" +
 	"\x03Day\x12\x19.covey.node.v1.DayRequest\x1a\x17.covey.node.v1.DayReply\x12E\n" +
 	"\aMatchV2\x12\x1d.covey.node.v1.MatchV2Request\x1a\x1b.covey.node.v1.MatchV2Reply\x12T\n" +
-	"\fFunctionRoot\x12\".covey.node.v1.FunctionRootRequest\x1a .covey.node.v1.FunctionRootReplyB(Z&github.com/covey-dev/covey/node/nodepbb\x06proto3"
+	"\fFunctionRoot\x12\".covey.node.v1.FunctionRootRequest\x1a .covey.node.v1.FunctionRootReply\x12N\n" +
+	"\n" +
+	"SignServer\x12 .covey.node.v1.SignServerRequest\x1a\x1e.covey.node.v1.SignServerReplyB(Z&github.com/covey-dev/covey/node/nodepbb\x06proto3"
 
 var (
 	file_node_nodepb_peer_proto_rawDescOnce sync.Once
@@ -2762,95 +2868,99 @@ func file_node_nodepb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_node_nodepb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_node_nodepb_peer_proto_goTypes = []any{
 	(DayOutcome)(0),             // 0: covey.node.v1.DayOutcome
-	(*MatchV2Request)(nil),      // 1: covey.node.v1.MatchV2Request
-	(*MatchV2Reply)(nil),        // 2: covey.node.v1.MatchV2Reply
-	(*FunctionRootRequest)(nil), // 3: covey.node.v1.FunctionRootRequest
-	(*FunctionRootReply)(nil),   // 4: covey.node.v1.FunctionRootReply
-	(*LogsRequest)(nil),         // 5: covey.node.v1.LogsRequest
-	(*LogLine)(nil),             // 6: covey.node.v1.LogLine
-	(*UsageRequest)(nil),        // 7: covey.node.v1.UsageRequest
-	(*UsageReply)(nil),          // 8: covey.node.v1.UsageReply
-	(*UsageRow)(nil),            // 9: covey.node.v1.UsageRow
-	(*AccessRequest)(nil),       // 10: covey.node.v1.AccessRequest
-	(*AccessReply)(nil),         // 11: covey.node.v1.AccessReply
-	(*ExplainRequest)(nil),      // 12: covey.node.v1.ExplainRequest
-	(*ExplainReply)(nil),        // 13: covey.node.v1.ExplainReply
-	(*CheckStartRequest)(nil),   // 14: covey.node.v1.CheckStartRequest
-	(*CheckStartReply)(nil),     // 15: covey.node.v1.CheckStartReply
-	(*WarmRequest)(nil),         // 16: covey.node.v1.WarmRequest
-	(*WarmReply)(nil),           // 17: covey.node.v1.WarmReply
-	(*StatusRequest)(nil),       // 18: covey.node.v1.StatusRequest
-	(*DiagnoseRequest)(nil),     // 19: covey.node.v1.DiagnoseRequest
-	(*DiagnoseReply)(nil),       // 20: covey.node.v1.DiagnoseReply
-	(*PingRequest)(nil),         // 21: covey.node.v1.PingRequest
-	(*PingReply)(nil),           // 22: covey.node.v1.PingReply
-	(*SettledShare)(nil),        // 23: covey.node.v1.SettledShare
-	(*StatusReply)(nil),         // 24: covey.node.v1.StatusReply
-	(*InstanceStatus)(nil),      // 25: covey.node.v1.InstanceStatus
-	(*TrafficRequest)(nil),      // 26: covey.node.v1.TrafficRequest
-	(*TrafficReply)(nil),        // 27: covey.node.v1.TrafficReply
-	(*VersionTraffic)(nil),      // 28: covey.node.v1.VersionTraffic
-	(*BlobPutRequest)(nil),      // 29: covey.node.v1.BlobPutRequest
-	(*BlobPutReply)(nil),        // 30: covey.node.v1.BlobPutReply
-	(*BlobGetRequest)(nil),      // 31: covey.node.v1.BlobGetRequest
-	(*BlobGetReply)(nil),        // 32: covey.node.v1.BlobGetReply
-	(*BlobHasRequest)(nil),      // 33: covey.node.v1.BlobHasRequest
-	(*BlobHasReply)(nil),        // 34: covey.node.v1.BlobHasReply
-	(*SealRequest)(nil),         // 35: covey.node.v1.SealRequest
-	(*SealReply)(nil),           // 36: covey.node.v1.SealReply
-	(*UnsealRequest)(nil),       // 37: covey.node.v1.UnsealRequest
-	(*UnsealReply)(nil),         // 38: covey.node.v1.UnsealReply
-	(*DayRequest)(nil),          // 39: covey.node.v1.DayRequest
-	(*DayReply)(nil),            // 40: covey.node.v1.DayReply
+	(*SignServerRequest)(nil),   // 1: covey.node.v1.SignServerRequest
+	(*SignServerReply)(nil),     // 2: covey.node.v1.SignServerReply
+	(*MatchV2Request)(nil),      // 3: covey.node.v1.MatchV2Request
+	(*MatchV2Reply)(nil),        // 4: covey.node.v1.MatchV2Reply
+	(*FunctionRootRequest)(nil), // 5: covey.node.v1.FunctionRootRequest
+	(*FunctionRootReply)(nil),   // 6: covey.node.v1.FunctionRootReply
+	(*LogsRequest)(nil),         // 7: covey.node.v1.LogsRequest
+	(*LogLine)(nil),             // 8: covey.node.v1.LogLine
+	(*UsageRequest)(nil),        // 9: covey.node.v1.UsageRequest
+	(*UsageReply)(nil),          // 10: covey.node.v1.UsageReply
+	(*UsageRow)(nil),            // 11: covey.node.v1.UsageRow
+	(*AccessRequest)(nil),       // 12: covey.node.v1.AccessRequest
+	(*AccessReply)(nil),         // 13: covey.node.v1.AccessReply
+	(*ExplainRequest)(nil),      // 14: covey.node.v1.ExplainRequest
+	(*ExplainReply)(nil),        // 15: covey.node.v1.ExplainReply
+	(*CheckStartRequest)(nil),   // 16: covey.node.v1.CheckStartRequest
+	(*CheckStartReply)(nil),     // 17: covey.node.v1.CheckStartReply
+	(*WarmRequest)(nil),         // 18: covey.node.v1.WarmRequest
+	(*WarmReply)(nil),           // 19: covey.node.v1.WarmReply
+	(*StatusRequest)(nil),       // 20: covey.node.v1.StatusRequest
+	(*DiagnoseRequest)(nil),     // 21: covey.node.v1.DiagnoseRequest
+	(*DiagnoseReply)(nil),       // 22: covey.node.v1.DiagnoseReply
+	(*PingRequest)(nil),         // 23: covey.node.v1.PingRequest
+	(*PingReply)(nil),           // 24: covey.node.v1.PingReply
+	(*SettledShare)(nil),        // 25: covey.node.v1.SettledShare
+	(*StatusReply)(nil),         // 26: covey.node.v1.StatusReply
+	(*InstanceStatus)(nil),      // 27: covey.node.v1.InstanceStatus
+	(*TrafficRequest)(nil),      // 28: covey.node.v1.TrafficRequest
+	(*TrafficReply)(nil),        // 29: covey.node.v1.TrafficReply
+	(*VersionTraffic)(nil),      // 30: covey.node.v1.VersionTraffic
+	(*BlobPutRequest)(nil),      // 31: covey.node.v1.BlobPutRequest
+	(*BlobPutReply)(nil),        // 32: covey.node.v1.BlobPutReply
+	(*BlobGetRequest)(nil),      // 33: covey.node.v1.BlobGetRequest
+	(*BlobGetReply)(nil),        // 34: covey.node.v1.BlobGetReply
+	(*BlobHasRequest)(nil),      // 35: covey.node.v1.BlobHasRequest
+	(*BlobHasReply)(nil),        // 36: covey.node.v1.BlobHasReply
+	(*SealRequest)(nil),         // 37: covey.node.v1.SealRequest
+	(*SealReply)(nil),           // 38: covey.node.v1.SealReply
+	(*UnsealRequest)(nil),       // 39: covey.node.v1.UnsealRequest
+	(*UnsealReply)(nil),         // 40: covey.node.v1.UnsealReply
+	(*DayRequest)(nil),          // 41: covey.node.v1.DayRequest
+	(*DayReply)(nil),            // 42: covey.node.v1.DayReply
 }
 var file_node_nodepb_peer_proto_depIdxs = []int32{
-	9,  // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
-	23, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
-	25, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
-	24, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
-	28, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
+	11, // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
+	25, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
+	27, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
+	26, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
+	30, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
 	0,  // 5: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
-	5,  // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
-	7,  // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
-	12, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
-	10, // 9: covey.node.v1.Query.Access:input_type -> covey.node.v1.AccessRequest
-	18, // 10: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
-	26, // 11: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
-	19, // 12: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
-	21, // 13: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
-	16, // 14: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
-	14, // 15: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
-	29, // 16: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
-	31, // 17: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
-	33, // 18: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
-	35, // 19: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
-	37, // 20: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
-	39, // 21: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
-	1,  // 22: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
-	3,  // 23: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
-	6,  // 24: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
-	8,  // 25: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
-	13, // 26: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
-	11, // 27: covey.node.v1.Query.Access:output_type -> covey.node.v1.AccessReply
-	24, // 28: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
-	27, // 29: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
-	20, // 30: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
-	22, // 31: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
-	17, // 32: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
-	15, // 33: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
-	30, // 34: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
-	32, // 35: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
-	34, // 36: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
-	36, // 37: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
-	38, // 38: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
-	40, // 39: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
-	2,  // 40: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
-	4,  // 41: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
-	24, // [24:42] is the sub-list for method output_type
-	6,  // [6:24] is the sub-list for method input_type
+	7,  // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
+	9,  // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
+	14, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
+	12, // 9: covey.node.v1.Query.Access:input_type -> covey.node.v1.AccessRequest
+	20, // 10: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
+	28, // 11: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
+	21, // 12: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
+	23, // 13: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
+	18, // 14: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
+	16, // 15: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
+	31, // 16: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
+	33, // 17: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
+	35, // 18: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
+	37, // 19: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
+	39, // 20: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
+	41, // 21: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
+	3,  // 22: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
+	5,  // 23: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
+	1,  // 24: covey.node.v1.Keys.SignServer:input_type -> covey.node.v1.SignServerRequest
+	8,  // 25: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	10, // 26: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	15, // 27: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	13, // 28: covey.node.v1.Query.Access:output_type -> covey.node.v1.AccessReply
+	26, // 29: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	29, // 30: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	22, // 31: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
+	24, // 32: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
+	19, // 33: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
+	17, // 34: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
+	32, // 35: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
+	34, // 36: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
+	36, // 37: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
+	38, // 38: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
+	40, // 39: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
+	42, // 40: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
+	4,  // 41: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
+	6,  // 42: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
+	2,  // 43: covey.node.v1.Keys.SignServer:output_type -> covey.node.v1.SignServerReply
+	25, // [25:44] is the sub-list for method output_type
+	6,  // [6:25] is the sub-list for method input_type
 	6,  // [6:6] is the sub-list for extension type_name
 	6,  // [6:6] is the sub-list for extension extendee
 	0,  // [0:6] is the sub-list for field type_name
@@ -2867,7 +2977,7 @@ func file_node_nodepb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_nodepb_peer_proto_rawDesc), len(file_node_nodepb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   40,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

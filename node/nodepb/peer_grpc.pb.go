@@ -759,6 +759,7 @@ const (
 	Keys_Day_FullMethodName          = "/covey.node.v1.Keys/Day"
 	Keys_MatchV2_FullMethodName      = "/covey.node.v1.Keys/MatchV2"
 	Keys_FunctionRoot_FullMethodName = "/covey.node.v1.Keys/FunctionRoot"
+	Keys_SignServer_FullMethodName   = "/covey.node.v1.Keys/SignServer"
 )
 
 // KeysClient is the client API for Keys service.
@@ -778,6 +779,8 @@ type KeysClient interface {
 	MatchV2(ctx context.Context, in *MatchV2Request, opts ...grpc.CallOption) (*MatchV2Reply, error)
 	// FunctionRoot returns the key from which the access keys of instances derive.
 	FunctionRoot(ctx context.Context, in *FunctionRootRequest, opts ...grpc.CallOption) (*FunctionRootReply, error)
+	// SignServer issues the certificate of a node's HTTP API.
+	SignServer(ctx context.Context, in *SignServerRequest, opts ...grpc.CallOption) (*SignServerReply, error)
 }
 
 type keysClient struct {
@@ -838,6 +841,16 @@ func (c *keysClient) FunctionRoot(ctx context.Context, in *FunctionRootRequest, 
 	return out, nil
 }
 
+func (c *keysClient) SignServer(ctx context.Context, in *SignServerRequest, opts ...grpc.CallOption) (*SignServerReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignServerReply)
+	err := c.cc.Invoke(ctx, Keys_SignServer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // KeysServer is the server API for Keys service.
 // All implementations must embed UnimplementedKeysServer
 // for forward compatibility.
@@ -855,6 +868,8 @@ type KeysServer interface {
 	MatchV2(context.Context, *MatchV2Request) (*MatchV2Reply, error)
 	// FunctionRoot returns the key from which the access keys of instances derive.
 	FunctionRoot(context.Context, *FunctionRootRequest) (*FunctionRootReply, error)
+	// SignServer issues the certificate of a node's HTTP API.
+	SignServer(context.Context, *SignServerRequest) (*SignServerReply, error)
 	mustEmbedUnimplementedKeysServer()
 }
 
@@ -879,6 +894,9 @@ func (UnimplementedKeysServer) MatchV2(context.Context, *MatchV2Request) (*Match
 }
 func (UnimplementedKeysServer) FunctionRoot(context.Context, *FunctionRootRequest) (*FunctionRootReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method FunctionRoot not implemented")
+}
+func (UnimplementedKeysServer) SignServer(context.Context, *SignServerRequest) (*SignServerReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SignServer not implemented")
 }
 func (UnimplementedKeysServer) mustEmbedUnimplementedKeysServer() {}
 func (UnimplementedKeysServer) testEmbeddedByValue()              {}
@@ -991,6 +1009,24 @@ func _Keys_FunctionRoot_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Keys_SignServer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignServerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).SignServer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_SignServer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).SignServer(ctx, req.(*SignServerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Keys_ServiceDesc is the grpc.ServiceDesc for Keys service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1017,6 +1053,10 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FunctionRoot",
 			Handler:    _Keys_FunctionRoot_Handler,
+		},
+		{
+			MethodName: "SignServer",
+			Handler:    _Keys_SignServer_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

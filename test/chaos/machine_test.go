@@ -107,7 +107,7 @@ func (m *machine) launchLocked(flags ...string) error {
 	host := m.addr.String()
 	cmd := exec.Command(m.program, append([]string{
 		"start", "--unrestricted-network", "--name", m.name, "--data-dir", m.dir, "--advertise", host, "--api", m.api(), "--runtimes", "go",
-		"--shutdown-delay", "0",
+		"--shutdown-delay", "0", "--allow-plain-http", "10.99.0.1", // for the test's own requests; node/client uses TLS
 		"--peer", host + ":7071", "--gossip", host + ":7072", "--node-memory", "2GiB", "--log-format", "json",
 	}, flags...)...)
 	for _, pair := range os.Environ() {

@@ -81,36 +81,48 @@ func TestIntegrationCommandsInDocsWork(t *testing.T) {
 		testenv.Program(t, program)
 	}
 	testenv.Program(t, "/usr/bin/python3", "-c", "import grpc, grpc_tools")
+	bin := programs(t)
+	eachPage(t, func(t *testing.T, page string) {
+		lines := []string{"source testdata/reader.sh", enterCheckout}
+		if !strings.Contains(page, "\ncovey dev\n") {
+			lines = append(lines, "background covey dev", "use_dev")
+		}
+		runScript(t, bin, strings.Join(append(lines, steps(t, page)), "\n"))
+	})
+}
+
+// programs returns a directory with covey and aws.
+func programs(t *testing.T) string {
 	bin := t.TempDir()
 	aws := testenv.Program(t, "/usr/bin/aws")
 	if err := errors.Join(nodetest.Build(bin, "cmd/covey"), os.Symlink(aws, filepath.Join(bin, "aws"))); err != nil {
 		t.Fatal(err)
 	}
-	eachPage(t, func(t *testing.T, page string) {
-		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
-		defer cancel()
-		cmd := exec.CommandContext(ctx, "bash", "-c", script(t, page))
-		cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "COVEY_") })
-		cmd.Env = append(cmd.Env, "PATH="+bin+":"+os.Getenv("PATH"), "SCRATCH="+t.TempDir(), "GOPROXY=off", "GOSUMDB=off")
-		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET, Setpgid: true}
-		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("the last block failed or lacks the expected output: %v\n%s", err, out)
-		}
-	})
+	return bin
 }
 
-// script translates a page into bash. The script works in a copy of the checkout.
-func script(t *testing.T, page string) string {
-	lines := []string{
-		"source testdata/reader.sh",
-		`mkdir "$SCRATCH/covey"`,
-		"cp -r " + root + `/{go.mod,go.sum,LICENSE,internal,plugins} "$SCRATCH/covey"`,
-		`cd "$SCRATCH/covey"`,
+// runScript runs bash in a new network namespace, with bin on its PATH.
+func runScript(t *testing.T, bin, script string) {
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-c", script)
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "COVEY_") })
+	cmd.Env = append(cmd.Env, "PATH="+bin+":"+os.Getenv("PATH"), "SCRATCH="+t.TempDir(), "GOPROXY=off", "GOSUMDB=off")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET, Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("the last block failed or lacks the expected output: %v\n%s", err, out)
 	}
-	if !strings.Contains(page, "\ncovey dev\n") {
-		lines = append(lines, "background covey dev", "use_dev")
-	}
+}
+
+// enterCheckout makes a script work in a copy of the checkout.
+const enterCheckout = `mkdir "$SCRATCH/covey"
+cp -r ` + root + `/{go.mod,go.sum,LICENSE,internal,plugins} "$SCRATCH/covey"
+cd "$SCRATCH/covey"`
+
+// steps translates a page into bash.
+func steps(t *testing.T, page string) string {
+	var lines []string
 	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 	for _, m := range step.FindAllStringSubmatch(page, -1) {
 		info, code, expect, hidden := m[1], m[2], m[3], m[4]

@@ -61,7 +61,8 @@ func newRoot(sess *session) *cobra.Command {
 		Long: `Covey runs serverless functions on your own machines, with one binary per machine.
 
 Flags override COVEY_... environment variables, which override the --config file.
-COVEY_ADDR and COVEY_TOKEN select the cluster. On a node, root can omit both.
+Select a cluster with covey login, or with COVEY_ADDR and COVEY_TOKEN. On a node, root
+needs neither.
 
 ` + exitHelp,
 		Example: `  covey dev                                   # run a temporary single-node cluster
@@ -108,7 +109,7 @@ COVEY_ADDR and COVEY_TOKEN select the cluster. On a node, root can omit both.
 	add("monitoring", topCommand(sess), logsCommand(sess), explainCommand(sess), usageCommand(sess))
 	add("cluster", startCommand(sess), devCommand(sess))
 	add("cluster", nodeCommands{sess}.commands()...)
-	add("cluster", doctorCommand(sess))
+	add("cluster", doctorCommand(sess), loginCommand(sess), contextCommand(sess), caCommand(sess))
 	add("cluster", tokenCommands{sess}.command(), backupCommand(sess), restoreCommand(sess), recoverCommand(sess))
 	root.AddCommand(versionCommand(sess), runtimeCommand())
 	walk(root, func(cmd *cobra.Command) {

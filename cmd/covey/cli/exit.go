@@ -95,7 +95,8 @@ func exitCode(ctx context.Context, err error) int {
 func explainFailure(w io.Writer, err error) {
 	fmt.Fprintf(w, "covey: %v\n", err)
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		fmt.Fprintln(w, "Pass the authority that signed the node's certificate with --ca FILE, and a name from the certificate with --addr.")
+		fmt.Fprintln(w, "The token was not sent. Check the address, and use a token that this cluster created, which identifies its CA.\n"+
+			"Otherwise pass the authority that signed the node's certificate with --ca FILE, and a name from the certificate with --addr.")
 		return
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -122,7 +123,7 @@ func explainFailure(w io.Writer, err error) {
 		return
 	}
 	if response.Code == wire.CodeUnauthenticated {
-		fmt.Fprintln(w, "Set COVEY_TOKEN or --token-file. On a node, root needs neither.")
+		fmt.Fprintln(w, "Set COVEY_TOKEN or --token-file, or run 'covey login'. On a node, root needs no token.")
 	}
 	if response.Code == wire.CodeCheckFailed {
 		fmt.Fprint(w, startAdvice(err.Error()))

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -30,6 +31,7 @@ type session struct {
 	token     string
 	tokenFile string
 	ca        string
+	context   string
 	dataDir   string
 	appName   string
 	config    string
@@ -40,15 +42,17 @@ func (s *session) registerFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
 	f.StringSliceVar(&s.addr, "addr", nil, "API addresses of one or more nodes, as HOST:PORT or URLs, separated by commas")
 	f.StringVar(&s.tokenFile, "token-file", "", "file that contains the API token (or set COVEY_TOKEN)")
-	f.StringVar(&s.ca, "ca", "", "PEM file of the certificate authority to trust for HTTPS")
+	f.StringVar(&s.ca, "ca", "", "PEM file of the certificate authority to trust (default the one that the token names, and the system's)")
+	f.StringVar(&s.context, "context", "", "name of a cluster that covey login has stored (default the current context)")
 	f.StringVar(&s.dataDir, "data-dir", node.DefaultConfig().DataDir, "the node's data directory")
 	f.StringVarP(&s.appName, "app", "a", "default", "app to use for names without an APP/ prefix")
 	f.StringVarP(&s.output, "output", "o", "table", "output format: table or json")
 	f.StringVar(&s.config, "config", "", "YAML file of settings, named after their flags")
-	for _, name := range []string{"addr", "token-file", "ca", "data-dir", "app", "output", "config"} {
+	for _, name := range []string{"addr", "token-file", "ca", "context", "data-dir", "app", "output", "config"} {
 		configurable(root.PersistentFlags(), name)
 	}
 	completeFlag(root, "output", "table", "json")
+	_ = root.RegisterFlagCompletionFunc("context", s.contextNames) // fails only for an unknown flag
 }
 
 // target reads "[APP/]NAME[:QUALIFIER]".
@@ -103,31 +107,50 @@ const addressFile = "api.addr"
 
 // connect creates a client for the selected cluster.
 func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
-	cfg := client.DefaultConfig()
-	cfg.Addresses = s.addr
+	stored, err := s.selectedContext(cmd)
+	if err != nil {
+		return nil, err
+	}
+	to := clusterContext{Addresses: s.addr}
+	var secure *tls.Config
 	// A data directory's tokens are never sent to an arbitrary address.
 	var tokenFiles []string
-	if len(s.addr) == 0 {
+	switch {
+	case stored != nil:
+		if to = *stored; len(s.addr) > 0 {
+			to.Addresses = s.addr
+		}
+	case len(s.addr) == 0:
 		if _, err := os.Stat(s.dataDir); errors.Is(err, fs.ErrNotExist) && flagGiven(cmd, "data-dir") {
 			return nil, fmt.Errorf("%w: data directory %s does not exist; check --data-dir and COVEY_DATA_DIR", client.ErrUnavailable, s.dataDir)
 		}
-		cfg.Addresses, cfg.TLS = []string{s.localAddress()}, pinned(filepath.Join(s.dataDir, certificateLink))
+		to.Addresses = []string{s.localAddress()}
+		if s.ca == "" {
+			secure = pinned(filepath.Join(s.dataDir, certificateLink))
+		}
 		tokenFiles = []string{node.LocalTokenFile, node.AdminTokenFile}
-	} else if flagGiven(cmd, "data-dir") {
+	case flagGiven(cmd, "data-dir"):
 		tokenFiles = []string{node.AdminTokenFile}
 		if len(s.addr) == 1 && strings.TrimPrefix(s.addr[0], "http://") == s.localAddress() {
 			tokenFiles = []string{node.LocalTokenFile, node.AdminTokenFile}
 		}
 	}
-	token, err := s.secret(tokenFiles)
-	if err != nil {
+	token, tokenErr := s.secret(tokenFiles)
+	ca, err := s.readCA()
+	if err := errors.Join(tokenErr, err); err != nil {
 		return nil, err
 	}
-	cfg.Token = token
-	if s.ca != "" {
-		if cfg.TLS, err = trust(s.ca); err != nil {
-			return nil, err
-		}
+	to.Token, to.CA = cmp.Or(token, to.Token), cmp.Or(ca, to.CA)
+	return to.connect(secure)
+}
+
+// connect creates a client. secure, if not nil, replaces the CA.
+func (to clusterContext) connect(secure *tls.Config) (*client.Client, error) {
+	cfg := client.DefaultConfig()
+	cfg.Addresses, cfg.Token, cfg.TLS = to.Addresses, to.Token, secure
+	if to.CA != "" {
+		cfg.Roots = x509.NewCertPool()
+		cfg.Roots.AppendCertsFromPEM([]byte(to.CA)) // an empty pool rejects every server
 	}
 	c, err := client.New(cfg)
 	if err != nil {
@@ -194,17 +217,19 @@ func pinned(path string) *tls.Config {
 	}}
 }
 
-// trust returns a TLS configuration that trusts only the given CA file.
-func trust(path string) (*tls.Config, error) {
-	pem, err := os.ReadFile(path)
+// readCA returns the certificates in the --ca file, or "" without that setting.
+func (s *session) readCA() (string, error) {
+	if s.ca == "" {
+		return "", nil
+	}
+	pem, err := os.ReadFile(s.ca)
 	if err != nil {
-		return nil, fmt.Errorf("read CA file: %w", err)
+		return "", fmt.Errorf("read CA file: %w", err)
 	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("read CA file: %s contains no certificate", path)
+	if !x509.NewCertPool().AppendCertsFromPEM(pem) {
+		return "", fmt.Errorf("read CA file: %s contains no certificate", s.ca)
 	}
-	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, nil
+	return string(pem), nil
 }
 
 // completionTimeout limits how long shell completion waits for the cluster.

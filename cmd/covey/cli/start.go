@@ -92,8 +92,12 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
 	f.StringVar(&d.cfg.PublicURL, "public-url", "", "URL at which browsers reach buckets, for the URLs that functions presign (default this node's API)")
 	configurable(f, "public-url")
-	f.StringVar(&d.cfg.TLSCert, "tls-cert", "", "PEM file with the API's certificate (default plain HTTP)")
+	f.StringVar(&d.cfg.TLSCert, "tls-cert", "", "PEM file with the API's certificate (default one from the cluster's CA)")
 	f.StringVar(&d.cfg.TLSKey, "tls-key", "", "PEM file with the certificate's private key")
+	f.StringSliceVar(&d.cfg.TLSNames, "tls-name", nil, "additional host name or address for the certificate from the cluster's CA (`NAME`, repeatable)")
+	configurable(f, "tls-name")
+	f.StringSliceVar(&d.cfg.AllowPlainHTTP, "allow-plain-http", nil, "addresses or networks, such as 10.0.0.0/8, that may send credentials without TLS")
+	configurable(f, "allow-plain-http")
 	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", d.cfg.DrainTimeout, "how long to wait for running calls during shutdown")
 	f.DurationVar(&d.cfg.ShutdownDelay, "shutdown-delay", d.cfg.ShutdownDelay, "how long to keep serving while /readyz tells a load balancer that the node is stopping")
 	configurable(f, "shutdown-delay")
@@ -151,7 +155,7 @@ func needLinux(system string) error {
 		return nil
 	}
 	return fmt.Errorf("this command needs Linux, and this machine runs %s; run it on a Linux server or virtual machine, "+
-		"and set COVEY_ADDR and COVEY_TOKEN here to deploy to that cluster", system)
+		"and run covey login here, or set COVEY_ADDR and COVEY_TOKEN, to deploy to that cluster", system)
 }
 
 // startCommand is `covey start`.
@@ -165,6 +169,9 @@ func startCommand(sess *session) *cobra.Command {
 With --init, it creates a cluster, writes admin.token to the data directory and prints
 the command for other machines to join. With --join, it joins a cluster. With neither,
 it resumes from its data directory.
+
+The API port serves TLS, with a certificate from the cluster's CA unless you pass --tls-cert.
+It serves plain HTTP too, but accepts credentials that way only from this machine.
 
 A function deployed with --node-selector runs only on nodes with matching labels. If you
 restart a node with different labels, it stops running functions that no longer match.`,
@@ -278,6 +285,10 @@ func announce(ctx context.Context, sess *session, cfg node.Config, n *node.Node)
 	case <-ctx.Done():
 		return
 	}
+	// A person would paste this line too, and it would then misdirect `covey start`.
+	if cfg.Fast && !terminal(sess.env.Stderr) {
+		sess.say("export COVEY_DATA_DIR=%s", cfg.DataDir)
+	}
 	sess.say("node %s is ready, API on %s", n.Cluster().ID(), n.APIAddr())
 	if cfg.Fast { // covey dev
 		token, err := node.ReadAdminToken(cfg.DataDir)
@@ -285,7 +296,11 @@ func announce(ctx context.Context, sess *session, cfg node.Config, n *node.Node)
 			sess.say("read the admin token: %v", err)
 			return
 		}
-		fmt.Fprintf(sess.env.Stdout, "export COVEY_ADDR=http://%s\nexport COVEY_TOKEN=%s\n", sess.localAddress(), token)
+		scheme := "https"
+		if ip := n.APIAddr().(*net.TCPAddr).IP; ip.IsLoopback() || ip.IsUnspecified() {
+			scheme = "http"
+		}
+		fmt.Fprintf(sess.env.Stdout, "export COVEY_ADDR=%s://%s\nexport COVEY_TOKEN=%s\n", scheme, sess.localAddress(), token)
 		return
 	}
 	if !cfg.Init {
@@ -312,7 +327,8 @@ func devCommand(sess *session) *cobra.Command {
 		Short: "Run a temporary single-node cluster",
 		Long: `Run a single-node cluster on loopback. Its data is deleted when it stops. Once it is
 ready, it prints export lines for COVEY_ADDR and COVEY_TOKEN. Paste them into another
-terminal to use covey or curl there.`,
+terminal to use covey or curl there. If standard error is not a terminal, it also gets
+an export line for COVEY_DATA_DIR, so that scripts can find the node's files.`,
 		Example: "  covey dev\n  covey dev --api 127.0.0.1:8080",
 		Args:    none,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -14,13 +15,18 @@ func TestDevPrintsWorkingExports(t *testing.T) {
 	t.Parallel()
 	// TestMain puts this test binary on the PATH as covey.
 	dev := exec.CommandContext(t.Context(), "covey", "dev", "--api", "127.0.0.1:0")
-	dev.Stderr = t.Output()
+	var stderr strings.Builder
+	dev.Stderr = io.MultiWriter(&stderr, t.Output())
 	dev.Cancel = func() error { return dev.Process.Signal(os.Interrupt) }
 	stdout, err := dev.StdoutPipe()
 	if err := errors.Join(err, dev.Start()); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = dev.Wait() })
+	t.Cleanup(func() {
+		if _ = dev.Wait(); !strings.Contains(stderr.String(), "export COVEY_DATA_DIR=/") {
+			t.Error("a script cannot find the data directory")
+		}
+	})
 	var addr, token string
 	if _, err := fmt.Fscanf(stdout, "export COVEY_ADDR=%s\nexport COVEY_TOKEN=%s\n", &addr, &token); err != nil {
 		t.Fatal(err)

@@ -25,9 +25,9 @@ func (g tokenCommands) command() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("list tokens: %w", err)
 			}
-			t := newTable("ID", "KIND", "SCOPES", "APP", "EXPIRES", "DESCRIPTION")
+			t := newTable("ID", "KIND", "SCOPES", "APP", "EXPIRES", "LAST USED", "DESCRIPTION")
 			for _, k := range tokens {
-				t.row(k.ID, k.Kind, strings.Join(k.Scopes, ","), k.App, k.Expires, k.Description)
+				t.row(k.ID, k.Kind, strings.Join(k.Scopes, ","), k.App, k.Expires, k.LastUsed, k.Description)
 			}
 			return g.printTable(t, tokens)
 		}),
@@ -72,6 +72,8 @@ An API token (--kind api) grants access to the HTTP API within its scopes:
     invoke  call functions
     deploy  view, call and change functions
     admin   do anything
+
+It includes the hash of the cluster's CA, so covey login needs only the token and an address.
 
 A join token (--kind join) lets machines join the cluster. An access key (--kind aws-key)
 signs requests from AWS clients. It is printed as shell exports, and its default scope

@@ -35,3 +35,15 @@ func Unsupported(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.CopyN(io.Discard, r.Body, maxBody)
 	p.fail(w, r, rest.NewID(), unsupported(cmp.Or(sigv4.Service(r), "AWS"), p.operation(r, head)))
 }
+
+// Deny refuses a request to any service with AccessDenied, in the request's own protocol.
+func Deny(w http.ResponseWriter, r *http.Request, message string) {
+	if r.Header.Get("Expect") == "" {
+		_, _ = io.CopyN(io.Discard, r.Body, maxBody) // see Unsupported
+	}
+	if service := sigv4.Service(r); service != sigv4.ServiceS3 && service != "" { // only S3 has version 2 signatures
+		protocolOf(r).fail(w, r, rest.NewID(), ErrDenied.New("%s", message))
+		return
+	}
+	restXML.write(w, rest.NewID(), ErrDenied.Status, []byte("<Error>"+element("Code", ErrDenied.Query)+element("Message", message)+"</Error>"))
+}

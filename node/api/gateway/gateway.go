@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/certs"
@@ -33,12 +34,17 @@ type Port struct {
 	ACME         *certs.ACME
 	// HTTPS, if set, is where plain requests go once their domain has a certificate.
 	HTTPS *net.TCPAddr
+	// Proxies and AllowPlain are described in api.Config.
+	Proxies, AllowPlain proxy.Trusted
 }
 
 var _ httpserver.Handler = (*Port)(nil)
 
 // ServeHTTP implements [http.Handler].
 func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if p.refuseExposed(w, r) {
+		return
+	}
 	view := p.API.Control.View()
 	d := view.Domain(r.Host)
 	if d == nil && !p.DomainsOnly && (r.TLS == nil || view.Domain(r.TLS.ServerName) == nil) {

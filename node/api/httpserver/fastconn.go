@@ -69,7 +69,7 @@ type fastConn struct {
 
 func newFastConn(s *Server, nc *conn) *fastConn {
 	c := &fastConn{s: s, conn: nc, buf: make([]byte, minFastBuffer), watched: make(chan struct{}, 1)}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.ctx, c.cancel = context.WithCancel(withConn(context.Background(), nc))
 	c.ctx, c.hold = s.cfg.Budget.Hold(c.ctx, nc.share)
 	c.response = fastResponse{conn: nc, header: http.Header{}}
 	return c

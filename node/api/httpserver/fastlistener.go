@@ -2,15 +2,19 @@ package httpserver
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
 )
 
+// tlsHandshake is the first byte that a TLS client sends. No HTTP request starts with it.
+const tlsHandshake = 0x16
+
 // fastListener serves small invocations and events itself. At the first request of
 // another kind, it hands the connection and its buffered bytes to net/http, for which
-// it acts as the listener.
+// it acts as the listener. A TLS handshake counts as such a request.
 //
 // net/http watches for a client disconnect during every request, which is expensive
 // compared with a warm call. The fast path watches only slow calls. It still uses
@@ -19,7 +23,7 @@ type fastListener struct {
 	s     *Server
 	inner *listener
 
-	others chan *conn    // for net/http
+	others chan net.Conn // for net/http
 	failed chan error    // errors from the inner listener
 	done   chan struct{} // closed by Close
 	once   sync.Once
@@ -35,7 +39,7 @@ var _ net.Listener = (*fastListener)(nil)
 
 func newFastListener(s *Server, inner *listener) *fastListener {
 	q := &fastListener{
-		s: s, inner: inner, others: make(chan *conn), failed: make(chan error), done: make(chan struct{}),
+		s: s, inner: inner, others: make(chan net.Conn), failed: make(chan error), done: make(chan struct{}),
 		open: map[*fastConn]struct{}{},
 	}
 	q.conns.Go(q.accept)
@@ -90,9 +94,13 @@ func (q *fastListener) serve(nc *conn) {
 	delete(q.open, c)
 	q.mu.Unlock()
 	if errors.Is(err, errSlowPath) {
+		var slow net.Conn = nc
 		nc.unread = unread
+		if nc.tls = q.s.cfg.TLS != nil && len(unread) > 0 && unread[0] == tlsHandshake; nc.tls {
+			slow = tls.Server(nc, q.s.cfg.TLS)
+		}
 		select {
-		case q.others <- nc:
+		case q.others <- slow:
 			return
 		case <-q.done:
 		}

@@ -68,6 +68,7 @@ func (l *listener) accept() (*conn, error) {
 			return nil, err
 		}
 		counted := &conn{Conn: c, owner: l, ip: remoteIP(c), header: headerMeter{wasReset: make(chan struct{}, 1)}}
+		counted.tls, counted.remote = l.limits.tls, otherMachine(c)
 		counted.share = budget.Share{Kind: budget.Client, Name: counted.ip.String()}
 		_, counted.header.hold = l.limits.budget.Hold(context.Background(), counted.share)
 		counted.active.Store(int64(time.Since(l.start)))
@@ -181,11 +182,32 @@ func remoteIP(c net.Conn) netip.Addr {
 	return ip
 }
 
+// otherMachine returns the client's address, or the zero Addr if the client is on this machine.
+func otherMachine(c net.Conn) netip.Addr {
+	remote, _ := c.RemoteAddr().(*net.TCPAddr)
+	local, _ := c.LocalAddr().(*net.TCPAddr)
+	if ip := remote.AddrPort().Addr().Unmap(); !ip.IsLoopback() && ip != local.AddrPort().Addr().Unmap() {
+		return ip.WithZone("")
+	}
+	return netip.Addr{}
+}
+
+// Exposed reports whether r came from another machine in plain HTTP, and from which address.
+func Exposed(r *http.Request) (peer netip.Addr, exposed bool) {
+	c, ok := r.Context().Value(connKey{}).(*conn)
+	if !ok {
+		return netip.Addr{}, false
+	}
+	return c.remote, !c.tls && c.remote.IsValid()
+}
+
 // conn is a counted connection whose writes time out.
 type conn struct {
 	net.Conn
 	owner          *listener
 	ip             netip.Addr
+	remote         netip.Addr // the client's address, unless it is on this machine
+	tls            bool       // set before net/http gets the connection
 	closed         atomic.Bool
 	used           atomic.Bool // the client has sent data
 	cleartextHTTP2 atomic.Bool
@@ -199,12 +221,14 @@ type conn struct {
 
 // opaque reports whether the connection's bytes are encrypted or framed, so that they do not
 // show where a header ends.
-func (c *conn) opaque() bool { return c.owner.limits.tls || c.cleartextHTTP2.Load() }
+func (c *conn) opaque() bool { return c.tls || c.cleartextHTTP2.Load() }
 
 // Read serves net/http, and charges large headers as they arrive.
 func (c *conn) Read(p []byte) (n int, err error) {
 	if err := c.chargeHeader(); err != nil {
-		c.owner.refuse(c.Conn, err.Error())
+		if !c.tls {
+			c.owner.refuse(c.Conn, err.Error())
+		}
 		return 0, errors.Join(err, c.Close())
 	}
 	if len(c.unread) == 0 {

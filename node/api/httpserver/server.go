@@ -25,8 +25,10 @@ import (
 type Config struct {
 	// Listener accepts the connections; required for Run, which closes it.
 	Listener net.Listener
-	// TLS enables HTTPS. Leave it nil only on loopback or behind a TLS proxy.
-	TLS *tls.Config
+	// TLS enables HTTPS. With AlsoPlain, the port serves plain HTTP too, and the
+	// configuration must list its NextProtos. Handlers can check for that with [Exposed].
+	TLS       *tls.Config
+	AlsoPlain bool
 	// MaxHeader is the largest request header in bytes. Default 64 KiB.
 	MaxHeader int
 
@@ -105,7 +107,7 @@ func New(cfg Config, handler Handler, drain *Drain, log zerolog.Logger) *Server 
 // OnPort returns a server for another listener. It shares the limits and metrics of s.
 func (s *Server) OnPort(l net.Listener, secure *tls.Config, handler Handler) *Server {
 	cfg := s.cfg
-	cfg.Listener, cfg.TLS = l, secure
+	cfg.Listener, cfg.TLS, cfg.AlsoPlain = l, secure, false
 	return &Server{cfg: cfg, handler: handler, drain: s.drain, log: s.log, metrics: s.metrics, conns: s.conns}
 }
 
@@ -124,17 +126,17 @@ func (s *Server) Run(ctx context.Context) error {
 		return errors.New("run api: the server has already run")
 	}
 	defer s.drain.Start()
-	srv := s.httpServer()
+	srv, onlyTLS := s.httpServer(), s.cfg.TLS != nil && !s.cfg.AlsoPlain
 	listener := &listener{Listener: s.cfg.Listener, connTable: s.conns, metrics: s.metrics, limits: limits{
-		total: s.cfg.MaxConns, budget: s.cfg.Budget, header: s.cfg.HeaderTimeout, write: s.cfg.WriteTimeout, tls: s.cfg.TLS != nil,
+		total: s.cfg.MaxConns, budget: s.cfg.Budget, header: s.cfg.HeaderTimeout, write: s.cfg.WriteTimeout, tls: onlyTLS,
 	}}
 	var fast *fastListener
-	if s.cfg.TLS == nil {
+	if !onlyTLS {
 		fast = newFastListener(s, listener)
 	}
 	stopped := make(chan error, 1) // the one result of the goroutine below
 	go func() {                    // ends when srv is closed, which every path below does
-		if s.cfg.TLS != nil {
+		if onlyTLS {
 			stopped <- srv.ServeTLS(listener, "", "")
 			return
 		}
@@ -202,7 +204,7 @@ func (s *Server) httpServer() *http.Server {
 		HTTP2: &http.HTTP2Config{
 			MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: streamWindow,
 		},
-		TLSConfig:         s.cfg.TLS,
+		TLSConfig:         s.cfg.TLS.Clone(),
 		ReadHeaderTimeout: s.cfg.HeaderTimeout,
 		// This covers the body too. Handlers clear the deadline after reading it, or it
 		// would cancel long calls.

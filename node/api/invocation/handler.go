@@ -46,7 +46,7 @@ type AccessKeys interface {
 // It is safe for concurrent use. api.Config documents its fields.
 type Handler struct {
 	Control      rest.Control
-	Tokens       auth.Tokens
+	Tokens       auth.Credentials
 	Invoker      Invoker
 	Async        Async
 	AccessKeys   AccessKeys

@@ -247,7 +247,7 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 		return in.admit()
 	}
 	verifier := auth.Verifier{
-		Credentials: func() auth.Credentials { return in.s.Control.View() },
+		Credentials: func() auth.Credentials { return in.s.Tokens },
 		DayKey:      in.s.AccessKeys.DayKey, Functions: in.s.FunctionKeys, Clock: in.s.Clock,
 	}
 	caller, _, err := verifier.Signed(in.r, lambdaService, func() ([]byte, error) {

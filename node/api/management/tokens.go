@@ -2,6 +2,9 @@ package management
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/pem"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -26,6 +29,8 @@ type AccessKeys interface {
 type Tokens struct {
 	Operations Operations
 	AccessKeys AccessKeys
+	CA         []byte
+	Uses       *auth.Uses
 	Clock      clock.Clock
 	Logger     zerolog.Logger
 }
@@ -37,6 +42,7 @@ func (s *Tokens) Routes() []rest.Route {
 		{Method: "POST", Path: "/v1/tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createToken},
 		{Method: "DELETE", Path: "/v1/tokens/{token}", Action: auth.Admin, On: rest.OnCluster, Handle: s.revokeToken},
 		{Method: "POST", Path: "/v1/join-tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createJoinToken},
+		{Method: "GET", Path: "/v1/ca", Public: s.serveCA},
 	}
 }
 
@@ -50,6 +56,12 @@ const (
 	maxJoinTTL = 7 * 24 * time.Hour
 )
 
+// serveCA serves GET /v1/ca. Every TLS handshake reveals the same certificate.
+func (s *Tokens) serveCA(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/x-pem-file")
+	_ = pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: s.CA}) // fails only if the client disconnected
+}
+
 // listTokens serves GET /v1/tokens.
 func (s *Tokens) listTokens(c *rest.Request) error {
 	view, err := c.View()
@@ -57,8 +69,13 @@ func (s *Tokens) listTokens(c *rest.Request) error {
 		return err
 	}
 	out := wire.List[wire.Token]{Items: []wire.Token{}}
+	pending := s.Uses.Pending()
 	for _, t := range view.Tokens() {
-		out.Items = append(out.Items, tokenOf(t))
+		item := tokenOf(t)
+		if at := pending[t.ID]; at.After(item.LastUsed) {
+			item.LastUsed = at.UTC().Truncate(time.Millisecond)
+		}
+		out.Items = append(out.Items, item)
 	}
 	return c.Reply(http.StatusOK, out)
 }
@@ -110,7 +127,7 @@ func (s *Tokens) newSecret(c *rest.Request, in *wire.TokenRequest, token *cluste
 		if len(in.Scopes) == 0 {
 			return "", rest.BadRequest("scopes: at least one of read, invoke, deploy, admin is needed")
 		}
-		secret := auth.NewSecret()
+		secret := auth.NewToken(fmt.Sprintf("%x", sha256.Sum256(s.CA)))
 		hash := auth.HashOf(secret)
 		in.Kind = wire.KindAPI
 		token.Id, token.Hash, token.Kind = rest.NewID(), hash[:], clusterpb.TokenKind_TOKEN_KIND_API
@@ -167,7 +184,7 @@ func (s *Tokens) createJoinToken(c *rest.Request) error {
 func tokenOf(t *state.Token) wire.Token {
 	out := wire.Token{
 		ID: string(t.ID), Kind: wire.KindAPI, Description: t.Description, App: string(t.App),
-		Created: t.Created, Expires: t.Expires, Uses: t.Uses, Used: len(t.UsedBy),
+		Created: t.Created, Expires: t.Expires, LastUsed: t.LastUsed, Uses: t.Uses, Used: len(t.UsedBy),
 	}
 	switch t.Kind {
 	case clusterpb.TokenKind_TOKEN_KIND_JOIN:

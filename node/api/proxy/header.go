@@ -32,7 +32,8 @@ func ParseTrusted(texts []string) (t Trusted, _ error) {
 	return t, nil
 }
 
-func (t Trusted) contains(addr netip.Addr) bool {
+// Contains reports whether addr is in one of the networks.
+func (t Trusted) Contains(addr netip.Addr) bool {
 	return slices.ContainsFunc(t, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
@@ -52,10 +53,10 @@ type Request struct {
 // that becomes X-Forwarded-Prefix.
 func NewRequest(r *http.Request, path string, proxies Trusted) Request {
 	peer := parseAddr(r.RemoteAddr)
-	h := endToEnd(r.Header, proxies.contains(peer))
+	h := endToEnd(r.Header, proxies.Contains(peer))
 	hops := strings.FieldsFunc(strings.Join(h["X-Forwarded-For"], ","), func(c rune) bool { return c == ',' || c == ' ' })
 	client := peer
-	for len(hops) > 0 && proxies.contains(client) && parseAddr(hops[len(hops)-1]).IsValid() {
+	for len(hops) > 0 && proxies.Contains(client) && parseAddr(hops[len(hops)-1]).IsValid() {
 		client, hops = parseAddr(hops[len(hops)-1]), hops[:len(hops)-1]
 	}
 	scheme := "http"

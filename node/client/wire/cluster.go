@@ -1,6 +1,9 @@
 package wire
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // NodeStatus describes one node.
 type NodeStatus struct {
@@ -172,6 +175,8 @@ type Token struct {
 	Created     time.Time `json:"created"`
 	// Expires is zero if the token never expires.
 	Expires time.Time `json:"expires,omitzero"`
+	// LastUsed is accurate to five minutes, and zero if the token was never used.
+	LastUsed time.Time `json:"last_used,omitzero"`
 	// Uses is how many nodes may join with a join token, Used how many did.
 	Uses int `json:"uses,omitempty"`
 	Used int `json:"used,omitempty"`
@@ -182,6 +187,14 @@ type Token struct {
 type NewToken struct {
 	Token
 	Secret string `json:"secret"`
+}
+
+// CAHash returns the hex SHA-256 of the CA certificate that an API token names, or "".
+func CAHash(token string) string {
+	if parts := strings.Split(token, "_"); len(parts) == 3 {
+		return parts[2]
+	}
+	return ""
 }
 
 // JoinTokenRequest asks for a token that lets machines join the cluster.

@@ -8,6 +8,7 @@ const (
 	CodeBadRequest      Code = "bad_request"
 	CodeUnauthenticated Code = "unauthenticated"
 	CodeDenied          Code = "denied"
+	CodeTLSRequired     Code = "tls_required"
 	CodeNotFound        Code = "not_found"
 	CodeMethod          Code = "method_not_allowed"
 	CodeConflict        Code = "conflict"

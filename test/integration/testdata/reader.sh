@@ -37,10 +37,22 @@ use_dev() { eval "$(printed '^export COVEY_ADDR.*' && printed '^export COVEY_TOK
 # machine N moves to another machine, with its own address and data directory.
 machine() {
 	unset COVEY_ADDR COVEY_TOKEN
-	local ip=127.0.0.$1
+	subnet=127.0.0
+	local ip=$subnet.$1
 	export COVEY_NAME=node-$1 COVEY_DATA_DIR=$SCRATCH/node-$1 COVEY_ADVERTISE=$ip \
 		COVEY_API=$ip:7070 COVEY_PEER=$ip:7071 COVEY_GOSSIP=$ip:7072
 }
+
+# laptop moves to a computer that runs no node.
+laptop() {
+	machine 4
+	unset COVEY_DATA_DIR
+}
+
+# covey login must not touch the real user's contexts. Go keeps its own settings.
+mkdir "$SCRATCH/config"
+ln -s "${XDG_CONFIG_HOME:-$HOME/.config}/go" "$SCRATCH/config/go"
+export XDG_CONFIG_HOME=$SCRATCH/config
 
 # run COMMANDS TEXT runs a code block and checks that its output contains TEXT.
 run() {

@@ -1,0 +1,189 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/covey-dev/covey/internal/fsync"
+)
+
+// clusterContext is what `covey login` stores about a cluster.
+type clusterContext struct {
+	Addresses []string `yaml:"addresses"`
+	// CA is in PEM. It is empty if the system's CAs verify the addresses.
+	CA    string `yaml:"ca,omitempty"`
+	Token string `yaml:"token"`
+}
+
+// contextFile is a user's file of contexts.
+type contextFile struct {
+	Current  string                    `yaml:"current,omitempty"`
+	Contexts map[string]clusterContext `yaml:"contexts"`
+
+	path string // empty if the user has no home directory
+}
+
+// readContexts reads the user's contexts. A missing file has none.
+func (s *session) readContexts() (*contextFile, error) {
+	f := &contextFile{}
+	dir, _ := s.env.LookupEnv("XDG_CONFIG_HOME")
+	if home, _ := s.env.LookupEnv("HOME"); dir == "" && home != "" {
+		dir = filepath.Join(home, ".config")
+	}
+	if dir == "" {
+		return f, nil
+	}
+	f.path = filepath.Join(dir, "covey", "contexts.yaml")
+	raw, err := os.ReadFile(f.path)
+	if err == nil {
+		err = yaml.Unmarshal(raw, f)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read contexts from %s: %w", f.path, err)
+	}
+	return f, nil
+}
+
+// save replaces the file atomically. Only its owner can read it.
+func (f *contextFile) save() error {
+	if f.path == "" {
+		return errors.New("save contexts: set HOME or XDG_CONFIG_HOME")
+	}
+	raw, err := yaml.Marshal(f)
+	if err := errors.Join(err, os.MkdirAll(filepath.Dir(f.path), 0o700)); err != nil {
+		return fmt.Errorf("save contexts: %w", err)
+	}
+	return fsync.WriteFile(f.path, raw)
+}
+
+func (f *contextFile) names() []string { return slices.Sorted(maps.Keys(f.Contexts)) }
+
+func (f *contextFile) find(name string) (*clusterContext, error) {
+	c, ok := f.Contexts[name]
+	if !ok {
+		return nil, usagef("there is no context %q; see covey context list, or create it with covey login", name)
+	}
+	return &c, nil
+}
+
+// selectedContext returns the context that applies to a command, or nil. A context's token
+// goes to another address only if both --context and --addr are on the command line.
+func (s *session) selectedContext(cmd *cobra.Command) (*clusterContext, error) {
+	flags := cmd.Flags()
+	switch {
+	case flags.Changed("context"):
+		// Like any flag, it overrides the environment, which may describe another cluster.
+		s.token = ""
+		if !flags.Changed("addr") {
+			s.addr = nil
+		}
+		if !flags.Changed("token-file") {
+			s.tokenFile = ""
+		}
+		if !flags.Changed("ca") {
+			s.ca = ""
+		}
+	case len(s.addr) > 0, flags.Changed("data-dir"), s.context == "" && flagGiven(cmd, "data-dir"):
+		return nil, nil
+	}
+	f, err := s.readContexts()
+	switch {
+	case s.context == "" && errors.Is(err, fs.ErrPermission): // HOME is another user's, as after su
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case s.context != "":
+		return f.find(s.context)
+	case f.Current != "":
+		return f.find(f.Current)
+	}
+	return nil, nil
+}
+
+// warnOfOverride tells the user if the environment hides the current context.
+func (s *session) warnOfOverride() {
+	for _, name := range []string{"COVEY_ADDR", "COVEY_CONTEXT", "COVEY_DATA_DIR"} {
+		if value, _ := s.env.LookupEnv(name); value != "" {
+			s.say("%s is set and overrides the current context; unset it", name)
+		}
+	}
+}
+
+// contextNames completes the name of a context.
+func (s *session) contextNames(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	f, err := s.readContexts()
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return f.names(), cobra.ShellCompDirectiveNoFileComp
+}
+
+// contextCommand is `covey context`.
+func contextCommand(sess *session) *cobra.Command {
+	change := func(edit func(f *contextFile, name string), done string) runFunc {
+		return func(_ *cobra.Command, args []string) error {
+			f, err := sess.readContexts()
+			if err != nil {
+				return err
+			}
+			if _, err := f.find(args[0]); err != nil {
+				return err
+			}
+			edit(f, args[0])
+			if err := f.save(); err != nil {
+				return err
+			}
+			sess.say(done, args[0])
+			return nil
+		}
+	}
+	return group("context", "Manage the clusters that you have logged in to", &cobra.Command{
+		Use: "list", Short: "List contexts, without their tokens",
+		Example: "  covey context list",
+		Args:    none,
+		RunE:    func(*cobra.Command, []string) error { return sess.listContexts() },
+	}, &cobra.Command{
+		Use: "use NAME", Short: "Switch to another context",
+		Example: "  covey context use production",
+		Args:    exactly(1, "the name of a context"), ValidArgsFunction: sess.contextNames,
+		RunE:    change(func(f *contextFile, name string) { f.Current = name }, "switched to context %s"),
+		PostRun: func(*cobra.Command, []string) { sess.warnOfOverride() },
+	}, &cobra.Command{
+		Use: "delete NAME", Short: "Delete a context from this computer",
+		Example: "  covey context delete staging",
+		Args:    exactly(1, "the name of a context"), ValidArgsFunction: sess.contextNames,
+		RunE: change(func(f *contextFile, name string) {
+			if delete(f.Contexts, name); f.Current == name {
+				f.Current = ""
+			}
+		}, "deleted context %s; its token stays valid until you run covey token delete"),
+	})
+}
+
+func (s *session) listContexts() error {
+	f, err := s.readContexts()
+	if err != nil {
+		return err
+	}
+	type item struct {
+		Name      string   `json:"name"`
+		Current   bool     `json:"current"`
+		Addresses []string `json:"addresses"`
+	}
+	t, items := newTable("NAME", "CURRENT", "ADDRESSES"), []item{}
+	for _, name := range f.names() {
+		it := item{name, name == f.Current, f.Contexts[name].Addresses}
+		t.row(it.Name, it.Current, strings.Join(it.Addresses, ","))
+		items = append(items, it)
+	}
+	return s.printTable(t, items)
+}

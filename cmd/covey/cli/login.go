@@ -1,0 +1,140 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// loginCommand is `covey login`.
+func loginCommand(sess *session) *cobra.Command {
+	return &cobra.Command{
+		Use:   "login ADDRESS...",
+		Short: "Store a cluster's address, CA and token for later commands",
+		Long: `Check a token with a cluster, and store both as the current context. The context is named
+after the first host, unless you pass --context. With several addresses, commands keep
+working while a node is down.
+
+The token comes from --token-file, COVEY_TOKEN or standard input. It includes the hash of
+the cluster's CA, so covey verifies the node before it sends the token. If another private
+CA issued the node's certificate, pass that CA with --ca.
+
+Contexts are stored in ~/.config/covey/contexts.yaml, which only you can read.`,
+		Example: `  covey login 10.0.0.7:7070
+  covey login node-1:7070 node-2:7070 --context production --token-file deploy.token`,
+		Args: between(1, 100, "the HOST:PORT of one or more nodes"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return sess.login(cmd, strings.Split(strings.Join(args, ","), ","))
+		},
+	}
+}
+
+func (s *session) login(cmd *cobra.Command, addresses []string) error {
+	contexts, err := s.readContexts()
+	if err != nil {
+		return err
+	}
+	stored := clusterContext{Addresses: addresses}
+	if stored.Token, err = s.secret(nil); err == nil && stored.Token == "" {
+		stored.Token, err = s.askToken(cmd.Context())
+	} else if s.tokenFile == "" {
+		s.say("using the token in COVEY_TOKEN")
+	}
+	if err != nil {
+		return err
+	}
+	if stored.CA, err = s.readCA(); err != nil {
+		return err
+	}
+	c, err := stored.connect(nil)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ca, inUse, err := c.CA(cmd.Context())
+	if err != nil {
+		return fmt.Errorf("log in: %w", err)
+	}
+	// A token without the read scope is denied, which shows that it is valid.
+	_, err = c.Apps(cmd.Context())
+	if refusal, ok := errors.AsType[*client.Error](err); err != nil && (!ok || refusal.Code != wire.CodeDenied) {
+		return fmt.Errorf("log in: %w", err)
+	}
+	if stored.Addresses = c.Addresses(); inUse {
+		stored.CA = string(ca)
+	}
+	first, _ := url.Parse(stored.Addresses[0]) // the client has parsed it
+	contexts.Current = cmp.Or(s.context, first.Hostname())
+	if contexts.Contexts == nil {
+		contexts.Contexts = map[string]clusterContext{}
+	}
+	contexts.Contexts[contexts.Current] = stored
+	if err := contexts.save(); err != nil {
+		return err
+	}
+	s.say("logged in to %s; the current context is %s", first, contexts.Current)
+	s.warnOfOverride()
+	return nil
+}
+
+// askToken reads a line from standard input. On a terminal it prompts and hides the input.
+func (s *session) askToken(ctx context.Context) (string, error) {
+	read := func() ([]byte, error) { return bufio.NewReader(s.env.Stdin).ReadBytes('\n') }
+	if terminal(s.env.Stdin) {
+		fd := int(s.env.Stdin.(*os.File).Fd())
+		if state, err := term.GetState(fd); err == nil {
+			defer func() { _ = term.Restore(fd, state) }() // an interrupt would leave the echo off
+		}
+		fmt.Fprint(s.env.Stderr, "Token: ")
+		defer s.say("")
+		read = func() ([]byte, error) { return term.ReadPassword(fd) }
+	}
+	answer := make(chan string, 1)
+	go func() { // after an interrupt, it ends with the process
+		line, _ := read() // reported below as a missing token
+		answer <- strings.TrimSpace(string(line))
+	}()
+	select {
+	case token := <-answer:
+		if token == "" {
+			return "", usagef("no token was given; create one on a node with: sudo covey token create --scope deploy")
+		}
+		return token, nil
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
+}
+
+// caCommand is `covey ca`.
+func caCommand(sess *session) *cobra.Command {
+	return &cobra.Command{
+		Use:   "ca",
+		Short: "Print the certificate of the cluster's CA",
+		Long: `Print the certificate of the cluster's CA in PEM. Other clients need it to verify the
+API: curl as --cacert, Prometheus as ca_file, and AWS's clients as AWS_CA_BUNDLE.`,
+		Example: "  covey ca > covey-ca.pem",
+		Args:    none,
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			ca, _, err := c.CA(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("get the CA: %w", err)
+			}
+			if sess.json() {
+				return sess.printJSON(map[string]string{"certificate": string(ca)})
+			}
+			_, err = sess.env.Stdout.Write(ca)
+			return err
+		}),
+	}
+}

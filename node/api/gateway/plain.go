@@ -1,0 +1,38 @@
+package gateway
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/covey-dev/covey/node/api/aws"
+	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// refuseExposed refuses a request whose token or access key has crossed the network in plain
+// HTTP, and reports whether it did. That cannot undo the exposure, but a client that fails
+// gets fixed.
+//
+// An app's own credentials pass. So do presigned URLs and forms, which are meant for browsers
+// that do not know the cluster's CA, and the keys of instances, which are valid on one node.
+func (p *Port) refuseExposed(w http.ResponseWriter, r *http.Request) bool {
+	peer, exposed := httpserver.Exposed(r)
+	if !exposed || p.AllowPlain.Contains(peer) || p.Proxies.Contains(peer) && rest.Header(r, "X-Forwarded-Proto") == "https" {
+		return false
+	}
+	const otherwise = " If the network is private, or a proxy provides TLS, start the node with --allow-plain-http or --trusted-proxies."
+	switch header := rest.Header(r, "Authorization"); {
+	case auth.CarriesToken(header):
+		err := rest.Error(http.StatusForbidden, wire.CodeTLSRequired, "this token crossed the network unencrypted, so consider replacing it. "+
+			"Use https://; `covey ca` prints the CA certificate to trust."+otherwise)
+		rest.FailureOf(err).Write(w, rest.RequestID(r))
+	case strings.HasPrefix(header, "AWS") && strings.Contains(header, auth.KeyPrefix):
+		aws.Deny(w, r, "Covey accepts signed requests from other machines only over TLS. "+
+			"Use an https:// endpoint, and set AWS_CA_BUNDLE to a file with the output of `covey ca`."+otherwise)
+	default:
+		return false
+	}
+	return true
+}
