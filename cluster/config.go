@@ -44,6 +44,8 @@ type Config struct {
 	// goroutine and must return quickly.
 	OnWarm  func(node state.NodeID, function uint64, warm bool)
 	OnPeers func([]Peer)
+	// OnBadJoin, if set, is told of a machine that presents an unknown join token. It must not block.
+	OnBadJoin func(*clusterpb.Member)
 	// Exit terminates the process after an unrecoverable disk failure; see package
 	// raftgroup. It is called at most once. Required by Open.
 	Exit func(reason error)

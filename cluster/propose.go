@@ -35,7 +35,7 @@ func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clu
 		ctx, cancel = context.WithTimeout(ctx, c.cfg.Timings.Propose)
 		defer cancel()
 	}
-	command = c.complete(command)
+	command = c.complete(attribute(ctx, command))
 	ctx, cancel := c.group.WhileLed(ctx)
 	defer cancel()
 	result, err := c.proposeUntil(ctx, command)
@@ -200,7 +200,7 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 // the disk is full, unlike maintenance commands and deletions.
 func isClientWrite(command *clusterpb.Command) bool {
 	switch command.GetOp().(type) {
-	case *clusterpb.Command_Deploy, *clusterpb.Command_PutAlias, *clusterpb.Command_PutToken:
+	case *clusterpb.Command_Deploy, *clusterpb.Command_PutAlias, *clusterpb.Command_PutToken, *clusterpb.Command_RecordAudit:
 		return true
 	default:
 		return false

@@ -90,8 +90,12 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]b
 	}
 	token := view.TokenByHash(sha256.Sum256([]byte(req.GetSecret())))
 	if token == nil || token.Kind != clusterpb.TokenKind_TOKEN_KIND_JOIN || token.ID != state.TokenID(req.GetTokenId()) {
+		if c.cfg.OnBadJoin != nil {
+			c.cfg.OnBadJoin(req.GetMember())
+		}
 		return nil, fmt.Errorf("join: unknown token: %w", ErrBadCredential)
 	}
+	ctx = WithActor(ctx, func() *clusterpb.Actor { return &clusterpb.Actor{Id: string(token.ID)} })
 	for _, command := range []*clusterpb.Command{
 		{Op: &clusterpb.Command_UseJoinToken{UseJoinToken: &clusterpb.UseJoinToken{Id: req.GetTokenId(), Node: string(node)}}},
 		{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: req.GetMember()}}},

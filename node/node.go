@@ -38,6 +38,7 @@ import (
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/static"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/invoke/peer"
@@ -90,6 +91,7 @@ type Node struct {
 	path        *invoke.Path
 	records     *invoke.Records
 	keyring     *auth.Keyring
+	audit       *audit.Recorder
 	credentials *auth.Directory
 	guard       *auth.Guard
 	access      *access.Log
@@ -151,7 +153,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
-		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials, n.openGuard,
+		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
+		n.openAudit, n.openGuard,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
@@ -271,7 +274,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 		MemoryBytes: uint64(n.memory()), Runtimes: n.runtimes.Names(), SandboxLevel: int(n.sandbox.Level()),
 		Labels: n.cfg.Labels, Network: n.networkMode(), Addresses: n.ownAddresses(), Versions: n.runtimes.Versions(),
 	}
-	c.OnWarm, c.OnPeers = n.onWarm, n.onPeers
+	c.OnWarm, c.OnPeers, c.OnBadJoin = n.onWarm, n.onPeers, n.auditBadJoin
 	c.Exit = func(reason error) {
 		n.log.Error().Err(reason).Msg("disk failed, exiting so that a restart can recover")
 		n.cfg.Exit(exitDisk)
@@ -431,7 +434,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Events, cfg.Publisher, cfg.Notifier = n.events, n.services.publisher, n.notifier
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
-	cfg.Tables, cfg.Storage = n.services.tables, n.quotas
+	cfg.Tables, cfg.Storage, cfg.Audit = n.services.tables, n.quotas, n.audit
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.AllowPlain, _ = proxy.ParseTrusted(n.cfg.AllowPlainHTTP)

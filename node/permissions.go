@@ -24,7 +24,7 @@ func (n *Node) openGuard(context.Context) error {
 		Exists: func(f state.FunctionKey) bool { return n.cluster.View().Function(f.App, f.Name) != nil },
 	}
 	n.access.Load()
-	n.guard = &auth.Guard{View: n.cluster.View, Observe: n.access.Observe}
+	n.guard = &auth.Guard{View: n.cluster.View, Observe: n.access.Observe, Denied: n.auditDenial}
 	return nil
 }
 

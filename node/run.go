@@ -73,6 +73,7 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("executor", n.exec.Run)
 	work.run("peer link", n.link.Run)
 	work.run("lease", n.renewLeaseLoop)
+	work.run("audit", n.audit.Run)
 	work.run("usage", n.journal.Run)
 	work.run("access", n.access.Run)
 	work.run("fleet", n.watchFleet)

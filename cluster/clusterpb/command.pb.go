@@ -123,6 +123,8 @@ type Command struct {
 	// Idempotency key. A duplicate within the deduplication window changes nothing and
 	// returns the original result.
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// Who asked for the command. It is absent for the cluster's own work.
+	Actor *Actor `protobuf:"bytes,170,opt,name=actor,proto3" json:"actor,omitempty"`
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Command_BootstrapCluster
@@ -142,6 +144,7 @@ type Command struct {
 	//	*Command_TouchTokens
 	//	*Command_PutLimits
 	//	*Command_RecordUsage
+	//	*Command_RecordAudit
 	//	*Command_RaiseFeatureLevel
 	//	*Command_PutReservations
 	//	*Command_PutNetworkRules
@@ -218,6 +221,13 @@ func (x *Command) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *Command) GetActor() *Actor {
+	if x != nil {
+		return x.Actor
+	}
+	return nil
 }
 
 func (x *Command) GetOp() isCommand_Op {
@@ -375,6 +385,15 @@ func (x *Command) GetRecordUsage() *RecordUsage {
 	if x != nil {
 		if x, ok := x.Op.(*Command_RecordUsage); ok {
 			return x.RecordUsage
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordAudit() *RecordAudit {
+	if x != nil {
+		if x, ok := x.Op.(*Command_RecordAudit); ok {
+			return x.RecordAudit
 		}
 	}
 	return nil
@@ -587,6 +606,10 @@ type Command_RecordUsage struct {
 	RecordUsage *RecordUsage `protobuf:"bytes,31,opt,name=record_usage,json=recordUsage,proto3,oneof"`
 }
 
+type Command_RecordAudit struct {
+	RecordAudit *RecordAudit `protobuf:"bytes,171,opt,name=record_audit,json=recordAudit,proto3,oneof"`
+}
+
 type Command_RaiseFeatureLevel struct {
 	RaiseFeatureLevel *RaiseFeatureLevel `protobuf:"bytes,32,opt,name=raise_feature_level,json=raiseFeatureLevel,proto3,oneof"`
 }
@@ -683,6 +706,8 @@ func (*Command_TouchTokens) isCommand_Op() {}
 func (*Command_PutLimits) isCommand_Op() {}
 
 func (*Command_RecordUsage) isCommand_Op() {}
+
+func (*Command_RecordAudit) isCommand_Op() {}
 
 func (*Command_RaiseFeatureLevel) isCommand_Op() {}
 
@@ -2687,13 +2712,14 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x8f\x12\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x84\x13\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
 	"timeUnixMs\x12\"\n" +
 	"\rtime_in_doubt\x18\t \x01(\bR\vtimeInDoubt\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\tR\x02id\x12Q\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12.\n" +
+	"\x05actor\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ActorR\x05actor\x12Q\n" +
 	"\x11bootstrap_cluster\x18\x10 \x01(\v2\".covey.cluster.v1.BootstrapClusterH\x00R\x10bootstrapCluster\x12<\n" +
 	"\n" +
 	"put_member\x18\x11 \x01(\v2\x1b.covey.cluster.v1.PutMemberH\x00R\tputMember\x12E\n" +
@@ -2712,7 +2738,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\ftouch_tokens\x18\xa0\x01 \x01(\v2\x1d.covey.cluster.v1.TouchTokensH\x00R\vtouchTokens\x12<\n" +
 	"\n" +
 	"put_limits\x18\x1e \x01(\v2\x1b.covey.cluster.v1.PutLimitsH\x00R\tputLimits\x12B\n" +
-	"\frecord_usage\x18\x1f \x01(\v2\x1d.covey.cluster.v1.RecordUsageH\x00R\vrecordUsage\x12U\n" +
+	"\frecord_usage\x18\x1f \x01(\v2\x1d.covey.cluster.v1.RecordUsageH\x00R\vrecordUsage\x12C\n" +
+	"\frecord_audit\x18\xab\x01 \x01(\v2\x1d.covey.cluster.v1.RecordAuditH\x00R\vrecordAudit\x12U\n" +
 	"\x13raise_feature_level\x18  \x01(\v2#.covey.cluster.v1.RaiseFeatureLevelH\x00R\x11raiseFeatureLevel\x12N\n" +
 	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12L\n" +
 	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12:\n" +
@@ -2924,80 +2951,84 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*RaiseFeatureLevel)(nil), // 33: covey.cluster.v1.RaiseFeatureLevel
 	(*Refusal)(nil),           // 34: covey.cluster.v1.Refusal
 	(*Result)(nil),            // 35: covey.cluster.v1.Result
-	(*NetworkRules)(nil),      // 36: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 37: covey.cluster.v1.AwsSdk
-	(*Grant)(nil),             // 38: covey.cluster.v1.Grant
-	(*Member)(nil),            // 39: covey.cluster.v1.Member
-	(Role)(0),                 // 40: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 41: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 42: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 43: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 44: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 45: covey.cluster.v1.Token
-	(*Limits)(nil),            // 46: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 47: covey.cluster.v1.Usage
-	(*Source)(nil),            // 48: covey.cluster.v1.Source
-	(*Endpoint)(nil),          // 49: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 50: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 51: covey.cluster.v1.Domain
+	(*Actor)(nil),             // 36: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 37: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 38: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 39: covey.cluster.v1.AwsSdk
+	(*Grant)(nil),             // 40: covey.cluster.v1.Grant
+	(*Member)(nil),            // 41: covey.cluster.v1.Member
+	(Role)(0),                 // 42: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 43: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 44: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 45: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 46: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 47: covey.cluster.v1.Token
+	(*Limits)(nil),            // 48: covey.cluster.v1.Limits
+	(*Usage)(nil),             // 49: covey.cluster.v1.Usage
+	(*Source)(nil),            // 50: covey.cluster.v1.Source
+	(*Endpoint)(nil),          // 51: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 52: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 53: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	2,  // 0: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
-	3,  // 1: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
-	4,  // 2: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
-	5,  // 3: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
-	6,  // 4: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
-	7,  // 5: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
-	8,  // 6: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
-	9,  // 7: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
-	10, // 8: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
-	11, // 9: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
-	12, // 10: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
-	16, // 11: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
-	17, // 12: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
-	20, // 13: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
-	18, // 14: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
-	21, // 15: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
-	22, // 16: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	33, // 17: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
-	13, // 18: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	36, // 19: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	37, // 20: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	38, // 21: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
-	23, // 22: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	24, // 23: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	25, // 24: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	26, // 25: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	27, // 26: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	28, // 27: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	32, // 28: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	29, // 29: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	30, // 30: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	31, // 31: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	39, // 32: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	40, // 33: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	41, // 34: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	42, // 35: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	43, // 36: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	44, // 37: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	42, // 38: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 39: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 40: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	45, // 41: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	19, // 42: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	46, // 43: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	47, // 44: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	48, // 45: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	49, // 46: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	50, // 47: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	51, // 48: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 49: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	34, // 50: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	36, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
+	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
+	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
+	5,  // 4: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
+	6,  // 5: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
+	7,  // 6: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
+	8,  // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
+	9,  // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
+	10, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
+	11, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
+	12, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
+	16, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
+	17, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
+	20, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
+	18, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
+	21, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
+	22, // 17: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
+	37, // 18: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	33, // 19: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	13, // 20: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
+	38, // 21: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	39, // 22: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	40, // 23: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
+	23, // 24: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	24, // 25: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	25, // 26: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	26, // 27: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	27, // 28: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	28, // 29: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	32, // 30: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	29, // 31: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	30, // 32: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	31, // 33: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	41, // 34: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	42, // 35: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	43, // 36: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	44, // 37: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	45, // 38: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	46, // 39: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	44, // 40: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 41: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 42: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	47, // 43: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	19, // 44: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	48, // 45: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	49, // 46: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	50, // 47: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	51, // 48: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	52, // 49: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	53, // 50: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 51: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	34, // 52: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3005,6 +3036,7 @@ func file_cluster_clusterpb_command_proto_init() {
 	if File_cluster_clusterpb_command_proto != nil {
 		return
 	}
+	file_cluster_clusterpb_audit_proto_init()
 	file_cluster_clusterpb_events_proto_init()
 	file_cluster_clusterpb_model_proto_init()
 	file_cluster_clusterpb_command_proto_msgTypes[0].OneofWrappers = []any{
@@ -3025,6 +3057,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_TouchTokens)(nil),
 		(*Command_PutLimits)(nil),
 		(*Command_RecordUsage)(nil),
+		(*Command_RecordAudit)(nil),
 		(*Command_RaiseFeatureLevel)(nil),
 		(*Command_PutReservations)(nil),
 		(*Command_PutNetworkRules)(nil),

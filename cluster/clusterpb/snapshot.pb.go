@@ -40,6 +40,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Usage
 	//	*SnapshotRecord_UsageMark
 	//	*SnapshotRecord_Outcome
+	//	*SnapshotRecord_Audit
 	//	*SnapshotRecord_Reservation
 	//	*SnapshotRecord_Endpoint
 	//	*SnapshotRecord_Source
@@ -189,6 +190,15 @@ func (x *SnapshotRecord) GetOutcome() *Outcome {
 	return nil
 }
 
+func (x *SnapshotRecord) GetAudit() *AuditRecord {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Audit); ok {
+			return x.Audit
+		}
+	}
+	return nil
+}
+
 func (x *SnapshotRecord) GetReservation() *Reservation {
 	if x != nil {
 		if x, ok := x.Record.(*SnapshotRecord_Reservation); ok {
@@ -309,6 +319,10 @@ type SnapshotRecord_Outcome struct {
 	Outcome *Outcome `protobuf:"bytes,11,opt,name=outcome,proto3,oneof"`
 }
 
+type SnapshotRecord_Audit struct {
+	Audit *AuditRecord `protobuf:"bytes,170,opt,name=audit,proto3,oneof"`
+}
+
 type SnapshotRecord_Reservation struct {
 	Reservation *Reservation `protobuf:"bytes,12,opt,name=reservation,proto3,oneof"`
 }
@@ -362,6 +376,8 @@ func (*SnapshotRecord_Usage) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_UsageMark) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Outcome) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Audit) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Reservation) isSnapshotRecord_Record() {}
 
@@ -849,7 +865,7 @@ var File_cluster_clusterpb_snapshot_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xc7\b\n" +
+	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xff\b\n" +
 	"\x0eSnapshotRecord\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .covey.cluster.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.covey.cluster.v1.MemberH\x00R\x06member\x12;\n" +
@@ -865,7 +881,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"usage_mark\x18\n" +
 	" \x01(\v2\x1b.covey.cluster.v1.UsageMarkH\x00R\tusageMark\x125\n" +
-	"\aoutcome\x18\v \x01(\v2\x19.covey.cluster.v1.OutcomeH\x00R\aoutcome\x12A\n" +
+	"\aoutcome\x18\v \x01(\v2\x19.covey.cluster.v1.OutcomeH\x00R\aoutcome\x126\n" +
+	"\x05audit\x18\xaa\x01 \x01(\v2\x1d.covey.cluster.v1.AuditRecordH\x00R\x05audit\x12A\n" +
 	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x128\n" +
 	"\bendpoint\x18Z \x01(\v2\x1a.covey.cluster.v1.EndpointH\x00R\bendpoint\x122\n" +
 	"\x06source\x18\r \x01(\v2\x18.covey.cluster.v1.SourceH\x00R\x06source\x125\n" +
@@ -938,17 +955,18 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Function)(nil),        // 10: covey.cluster.v1.Function
 	(*Assignment)(nil),      // 11: covey.cluster.v1.Assignment
 	(*Token)(nil),           // 12: covey.cluster.v1.Token
-	(*Reservation)(nil),     // 13: covey.cluster.v1.Reservation
-	(*Endpoint)(nil),        // 14: covey.cluster.v1.Endpoint
-	(*Source)(nil),          // 15: covey.cluster.v1.Source
-	(*Trigger)(nil),         // 16: covey.cluster.v1.Trigger
-	(*Domain)(nil),          // 17: covey.cluster.v1.Domain
-	(*Sealed)(nil),          // 18: covey.cluster.v1.Sealed
-	(*Grant)(nil),           // 19: covey.cluster.v1.Grant
-	(*NetworkRules)(nil),    // 20: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),          // 21: covey.cluster.v1.AwsSdk
-	(*Usage)(nil),           // 22: covey.cluster.v1.Usage
-	(*Result)(nil),          // 23: covey.cluster.v1.Result
+	(*AuditRecord)(nil),     // 13: covey.cluster.v1.AuditRecord
+	(*Reservation)(nil),     // 14: covey.cluster.v1.Reservation
+	(*Endpoint)(nil),        // 15: covey.cluster.v1.Endpoint
+	(*Source)(nil),          // 16: covey.cluster.v1.Source
+	(*Trigger)(nil),         // 17: covey.cluster.v1.Trigger
+	(*Domain)(nil),          // 18: covey.cluster.v1.Domain
+	(*Sealed)(nil),          // 19: covey.cluster.v1.Sealed
+	(*Grant)(nil),           // 20: covey.cluster.v1.Grant
+	(*NetworkRules)(nil),    // 21: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),          // 22: covey.cluster.v1.AwsSdk
+	(*Usage)(nil),           // 23: covey.cluster.v1.Usage
+	(*Result)(nil),          // 24: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -962,23 +980,24 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	5,  // 8: covey.cluster.v1.SnapshotRecord.usage:type_name -> covey.cluster.v1.UsageSpan
 	6,  // 9: covey.cluster.v1.SnapshotRecord.usage_mark:type_name -> covey.cluster.v1.UsageMark
 	7,  // 10: covey.cluster.v1.SnapshotRecord.outcome:type_name -> covey.cluster.v1.Outcome
-	13, // 11: covey.cluster.v1.SnapshotRecord.reservation:type_name -> covey.cluster.v1.Reservation
-	14, // 12: covey.cluster.v1.SnapshotRecord.endpoint:type_name -> covey.cluster.v1.Endpoint
-	15, // 13: covey.cluster.v1.SnapshotRecord.source:type_name -> covey.cluster.v1.Source
-	16, // 14: covey.cluster.v1.SnapshotRecord.trigger:type_name -> covey.cluster.v1.Trigger
-	2,  // 15: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
-	17, // 16: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
-	18, // 17: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
-	19, // 18: covey.cluster.v1.SnapshotRecord.grant:type_name -> covey.cluster.v1.Grant
-	20, // 19: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
-	21, // 20: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	22, // 21: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	23, // 22: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	13, // 11: covey.cluster.v1.SnapshotRecord.audit:type_name -> covey.cluster.v1.AuditRecord
+	14, // 12: covey.cluster.v1.SnapshotRecord.reservation:type_name -> covey.cluster.v1.Reservation
+	15, // 13: covey.cluster.v1.SnapshotRecord.endpoint:type_name -> covey.cluster.v1.Endpoint
+	16, // 14: covey.cluster.v1.SnapshotRecord.source:type_name -> covey.cluster.v1.Source
+	17, // 15: covey.cluster.v1.SnapshotRecord.trigger:type_name -> covey.cluster.v1.Trigger
+	2,  // 16: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
+	18, // 17: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
+	19, // 18: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
+	20, // 19: covey.cluster.v1.SnapshotRecord.grant:type_name -> covey.cluster.v1.Grant
+	21, // 20: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
+	22, // 21: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	23, // 22: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	24, // 23: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }
@@ -986,6 +1005,7 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 	if File_cluster_clusterpb_snapshot_proto != nil {
 		return
 	}
+	file_cluster_clusterpb_audit_proto_init()
 	file_cluster_clusterpb_command_proto_init()
 	file_cluster_clusterpb_events_proto_init()
 	file_cluster_clusterpb_model_proto_init()
@@ -1001,6 +1021,7 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 		(*SnapshotRecord_Usage)(nil),
 		(*SnapshotRecord_UsageMark)(nil),
 		(*SnapshotRecord_Outcome)(nil),
+		(*SnapshotRecord_Audit)(nil),
 		(*SnapshotRecord_Reservation)(nil),
 		(*SnapshotRecord_Endpoint)(nil),
 		(*SnapshotRecord_Source)(nil),

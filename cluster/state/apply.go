@@ -15,7 +15,7 @@ import (
 type txn struct{ *View }
 
 // apply returns the view after a command, and the command's result. A refused command
-// changes only the index, the time and the deduplication window.
+// changes only the index, the time, the audit log and the deduplication window.
 func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Result) {
 	base := *v
 	base.index = index
@@ -37,6 +37,7 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 		res = &clusterpb.Result{Refusal: refusal}
 	}
 	res.Index = uint64(index)
+	txn{&next}.auditCommand(&base, cmd, res)
 	if id := cmd.GetId(); id != "" && len(id) <= maxID {
 		d := txn{&next}
 		d.remember(&outcome{id: id, timeMs: next.timeMs, result: res})
@@ -135,6 +136,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putAWSSDK(op.PutAwsSdk)
 	case *clusterpb.Command_PutGrant:
 		return d.putGrant(op.PutGrant)
+	case *clusterpb.Command_RecordAudit:
+		return d.recordAudit(op.RecordAudit)
 	case *clusterpb.Command_RecordUsage:
 		return d.recordUsage(op.RecordUsage, res)
 	case *clusterpb.Command_RaiseFeatureLevel:

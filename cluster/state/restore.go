@@ -40,11 +40,12 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 }
 
 // ForNewCluster turns a backup into the initial state of a new cluster, at index 0. It
-// keeps apps, functions, sources, triggers, domains, limits, API tokens and usage, and drops
-// everything tied to the old nodes. It also drops access keys and certificates, because
+// keeps apps, functions, sources, triggers, domains, limits, API tokens, usage and the audit log, and
+// drops everything tied to the old nodes. It also drops access keys and certificates, because
 // the key that decrypts them is not in the backup.
 func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
+	next.audit = v.audit
 	next.timeMs, next.clusterID, next.level, next.network = v.timeMs, id, v.level, v.network
 	next.endpoints = v.endpoints // their templates survive, but their credentials must be set again
 	next.apps, next.functions, next.retired, next.usage, next.grants = v.apps, v.functions, v.retired, v.usage, v.grants
@@ -201,6 +202,8 @@ func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 	case *clusterpb.SnapshotRecord_Usage:
 		s := spanFromPB(r.Usage)
 		d.usage, _, _ = d.usage.Insert(usageKey(s), s)
+	case *clusterpb.SnapshotRecord_Audit:
+		d.setAuditRecord(r.Audit)
 	case *clusterpb.SnapshotRecord_UsageMark:
 		m := &usageMark{node: NodeID(r.UsageMark.GetNode()), boot: r.UsageMark.GetBoot(), seq: r.UsageMark.GetSeq()}
 		d.marks, _, _ = d.marks.Insert(markKey(m.node, m.boot), m)

@@ -25,7 +25,7 @@ const maxRecordBytes = 32 << 20
 
 // Snapshot writes a header, the records in a fixed order, and a trailer with their
 // count and SHA-256. Equal views produce identical bytes.
-func (v *View) Snapshot(w io.Writer) error { return v.write(w, v.records) }
+func (v *View) Snapshot(w io.Writer) error { return v.write(w, v.recordsWithAudit) }
 
 func (v *View) write(w io.Writer, records iter.Seq[*clusterpb.SnapshotRecord]) error {
 	buf := bufio.NewWriter(w)
@@ -49,14 +49,15 @@ func (v *View) write(w io.Writer, records iter.Seq[*clusterpb.SnapshotRecord]) e
 	return nil
 }
 
-// Hash returns the hex SHA-256 of the view's snapshot. Replicas at the same index
-// have the same hash. It reads the whole state, so it is expensive.
+// Hash returns the hex SHA-256 of the view's snapshot, with a summary in place of the audit
+// log. Replicas at the same index have the same hash. It is expensive.
 func (v *View) Hash() string {
 	sum := sha256.New()
 	// Writing to a hash cannot fail, and decoded messages can always be re-encoded.
 	if err := v.write(sum, v.hashedRecords); err != nil {
 		panic(err)
 	}
+	sum.Write(v.auditSummary())
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
@@ -73,7 +74,7 @@ func (v *View) hashedRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 	}
 }
 
-// records yields everything but header and trailer, table by table in key order.
+// records yields everything but header, trailer and audit log, table by table in key order.
 func (v *View) records(yield func(*clusterpb.SnapshotRecord) bool) {
 	for m := range all(v.members, "") {
 		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Member{Member: m.toPB()}}) {

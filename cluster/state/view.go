@@ -57,6 +57,7 @@ type View struct {
 	// outcomes is keyed by command ID. recent indexes them by log index.
 	outcomes *iradix.Tree[*outcome]
 	recent   *iradix.Tree[*outcome]
+	audit    auditLog
 }
 
 // deletedFunction remembers a deleted function.
@@ -88,6 +89,7 @@ func newView() *View {
 		marks:        iradix.New[*usageMark](),
 		outcomes:     iradix.New[*outcome](),
 		recent:       iradix.New[*outcome](),
+		audit:        auditLog{shares: iradix.New[*auditShare]()},
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/static"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/certs"
 )
@@ -45,6 +46,8 @@ type Config struct {
 	AccessKeys AccessKeys
 	// Notifier is required to create and test endpoints.
 	Notifier management.Notifier
+	// Audit may be nil. Records then name no caller, and only control commands have one.
+	Audit *audit.Recorder
 	// Tokens defaults to the tokens in Control's state.
 	Tokens *auth.Directory
 	// CA is the certificate of the cluster's CA, in DER.

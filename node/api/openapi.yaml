@@ -2321,6 +2321,30 @@ paths:
               schema: {$ref: "#/components/schemas/UsageReport"}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
+  /v1/audit:
+    get:
+      operationId: audit
+      summary: Read the audit log, newest first
+      description: A token that is limited to an app sees only the records of that app.
+      tags: [telemetry]
+      parameters:
+        - $ref: "#/components/parameters/QueryApp"
+        - $ref: "#/components/parameters/AuditActor"
+        - $ref: "#/components/parameters/AuditObject"
+        - $ref: "#/components/parameters/AuditOutcome"
+        - $ref: "#/components/parameters/AuditBefore"
+        - $ref: "#/components/parameters/QuerySince"
+        - $ref: "#/components/parameters/QueryUntil"
+        - $ref: "#/components/parameters/Limit"
+      responses:
+        "200":
+          description: One page of records
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/AuditRecords"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
   /v1/top:
     get:
       operationId: top
@@ -2650,6 +2674,25 @@ components:
       in: query
       description: An RFC 3339 time, or a duration back from now.
       schema: {type: string}
+    AuditActor:
+      name: actor
+      in: query
+      description: A token's id or description, a function's APP/NAME, or anonymous.
+      schema: {type: string}
+    AuditObject:
+      name: object
+      in: query
+      description: KIND or KIND/NAME.
+      schema: {type: string}
+    AuditOutcome:
+      name: outcome
+      in: query
+      schema: {type: string, enum: [ok, refused, denied, failed]}
+    AuditBefore:
+      name: before
+      in: query
+      description: The last sequence number of the previous page.
+      schema: {type: integer}
     TopInterval:
       name: interval
       in: query
@@ -3454,6 +3497,29 @@ components:
         cpu_ns: {type: integer, description: Nanoseconds.}
         memory_limit_bytes: {type: integer}
         memory_peak_bytes: {type: integer}
+    AuditRecord:
+      type: object
+      required: [seq, time, actor, action, object, outcome]
+      properties:
+        seq: {type: integer}
+        time: {type: string, format: date-time}
+        actor: {type: string, description: "The id of a token or access key, a function's APP/NAME:VERSION, local, covey or anonymous."}
+        actor_description: {type: string}
+        address: {type: string}
+        request_id: {type: string}
+        action: {type: string}
+        app: {type: string, description: Absent for an object that belongs to the cluster.}
+        object: {type: string}
+        detail: {type: string}
+        outcome: {type: string, enum: [ok, refused, denied, failed]}
+        reason: {type: string}
+        suppressed: {type: integer, description: How many earlier records of this actor a rate limit dropped.}
+    AuditRecords:
+      type: object
+      required: [items, more]
+      properties:
+        items: {type: array, items: {$ref: "#/components/schemas/AuditRecord"}}
+        more: {type: boolean, description: Older records match too.}
     UsageReport:
       type: object
       required: [rows]

@@ -192,6 +192,8 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.Limits{},
 		wire.NetworkRules{},
 		wire.LogLine{},
+		wire.AuditRecord{},
+		wire.AuditRecords{},
 		wire.UsageRow{},
 		wire.UsageReport{},
 		wire.Top{},

@@ -53,7 +53,10 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, drain: httpserver.NewDrain()}
 	s.router = &rest.Router{
 		Tokens: cfg.Tokens, Fresh: cfg.Fresh, Unsupported: aws.Unsupported, ForBucket: s3.FromBrowser, FunctionKeys: cfg.FunctionKeys,
-		Control: cfg.Control, Services: cfg.Services, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,
+		Control: cfg.Control, Services: map[string]http.Handler{}, Audit: cfg.Audit, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,
+	}
+	for name, service := range cfg.Services {
+		s.router.Services[name] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { service.ServeHTTP(w, cfg.Audit.Begin(r)) })
 	}
 	s.port = &gateway.Port{
 		API: s.router, PublicHost: cfg.PublicHost, Certificates: cfg.Certificates, ACME: cfg.ACME,
@@ -99,19 +102,20 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	calls := &invocation.Handler{
 		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys, FunctionKeys: cfg.FunctionKeys,
 		Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
-		Files: cfg.Files, Proxies: cfg.Proxies, Logger: cfg.Logger,
+		Files: cfg.Files, Proxies: cfg.Proxies, Audit: cfg.Audit, Logger: cfg.Logger,
 	}
 	s.port.ServeDomain = calls.ServeDomain
-	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, Clock: cfg.Clock, Logger: cfg.Logger}
+	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, Clock: cfg.Clock}
 	for _, subject := range []interface{ Routes() []rest.Route }{
 		calls,
 		domains,
-		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Logger: cfg.Logger},
+		management.Audit{},
+		&management.Apps{Control: cfg.Control, Storage: cfg.Storage},
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Operations: cfg.Operations, Events: cfg.Events,
 			MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
-		&management.Endpoints{Notifier: cfg.Notifier, Clock: cfg.Clock, Logger: cfg.Logger},
+		&management.Endpoints{Notifier: cfg.Notifier, Clock: cfg.Clock},
 		&management.Triggers{
 			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
@@ -119,14 +123,14 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Control: cfg.Control, Operations: cfg.Operations, Logger: cfg.Logger,
 		},
 		&management.Tokens{
-			Operations: cfg.Operations, AccessKeys: cfg.AccessKeys, CA: cfg.CA, Uses: &cfg.Tokens.Uses, Clock: cfg.Clock, Logger: cfg.Logger,
+			Operations: cfg.Operations, AccessKeys: cfg.AccessKeys, CA: cfg.CA, Uses: &cfg.Tokens.Uses, Clock: cfg.Clock,
 		},
 		&management.Telemetry{
 			Operations: cfg.Operations, Drain: s.drain, Logger: cfg.Logger,
 		},
 		&eventing.Messages{
 			Control: cfg.Control, Events: cfg.Events, Publisher: cfg.Publisher, Bodies: bodies,
-			Clock: cfg.Clock, Logger: cfg.Logger,
+			Clock: cfg.Clock,
 		},
 		&eventing.Items{
 			Control: cfg.Control, Tables: cfg.Tables,

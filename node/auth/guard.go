@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -39,11 +40,16 @@ type Guard struct {
 	View func() *state.View
 	// Observe, if set, is told of each generalized request and must not block.
 	Observe func(function state.FunctionKey, q permission.Request, allowed bool)
+	// Denied, if set, is told of each denial and must not block.
+	Denied func(Caller, permission.Request)
 }
 
 // Check returns an error that wraps [ErrDenied] unless the function may do q. q.App must be set.
 func (g *Guard) Check(c Caller, q permission.Request) error {
 	err := g.View().Permits(c.Version.App, c.Permissions, q)
+	if err != nil && g.Denied != nil {
+		g.Denied(c, q)
+	}
 	if g.Observe != nil {
 		var list permission.List
 		if c.Permissions != nil {
@@ -62,6 +68,12 @@ func (g *Guard) Check(c Caller, q permission.Request) error {
 		c.Log(err.Error())
 	}
 	return err
+}
+
+// FromGuard reports whether err is a denial by [Guard.Check].
+func FromGuard(err error) bool {
+	_, ok := errors.AsType[permissionError](err)
+	return ok
 }
 
 type permissionError string

@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"mime/multipart"
 	"net/http"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
@@ -146,4 +148,10 @@ func TestIntegrationPermissionsFollowVersionsAndGrants(t *testing.T) {
 	o.do("app limits shop --require-permissions")
 	o.expect(false, "- queue/jobs: send", own)
 	o.expect(false, "requires a list", "function update shop/f --memory 200MiB")
+	await(t, 5*time.Second, "the denial in the audit log", func() error {
+		if log := o.do("audit --actor shop/f --app bank --outcome denied"); !strings.Contains(log, "queue/payments") {
+			return errors.New(log)
+		}
+		return nil
+	})
 }

@@ -129,6 +129,9 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	if now := r.covey("function", "version", "list", "noted", "-o", "json", "--data-dir", first.dir); now != oldVersions {
 		t.Errorf("versions were\n%s\nand are\n%s", oldVersions, now)
 	}
+	if log := r.covey("audit", "--object", "function/noted", "--data-dir", first.dir); !strings.Contains(log, "version=1") {
+		t.Errorf("the restored audit log is\n%s", log)
+	}
 	for _, n := range r.nodes {
 		mustCall(t, r.client(n), "noted", ledger.Order{Op: ledger.OpNote}, nil)
 	}

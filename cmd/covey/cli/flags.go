@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -115,13 +116,13 @@ func (*timeValue) String() string { return "" }
 func (*timeValue) Type() string   { return "time" }
 
 func (v *timeValue) Set(text string) error {
-	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+	if d, err := clock.ParseAge(text); err == nil {
 		*v = timeValue(time.Now().Add(-d))
 		return nil
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return errors.New("want a duration such as 10m or a time such as 2026-12-24T18:00:00Z")
+		return errors.New("want a duration such as 10m or 7d, or a time such as 2026-12-24T18:00:00Z")
 	}
 	*v = timeValue(t)
 	return nil

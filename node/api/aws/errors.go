@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -56,6 +57,18 @@ func code(name string, status int) Code { return Code{name, name, status} }
 
 func unsupported(service, operation string) *Error {
 	return errUnsupported.New("Covey does not support the %.64s operation %.200s.", service, operation)
+}
+
+// auditDenial records err if it denies access.
+func (r *Request) auditDenial(err error) {
+	if e, ok := errors.AsType[*Error](err); ok && e.Code == ErrDenied {
+		err = auth.ErrDenied
+	}
+	a := audit.Action{Verb: cmp.Or(r.Operation, "call"), App: string(cmp.Or(r.source.App, r.Caller.App)), Object: r.service.Name}
+	if r.source.Kind != "" {
+		a.Object = string(r.source.Kind) + "/" + r.source.Name
+	}
+	rest.AuditDenial(audit.From(r.HTTP.Context()), a, err)
 }
 
 // Failure maps any error to the service's response. It logs internal errors, whose cause

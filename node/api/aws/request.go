@@ -25,6 +25,7 @@ type Request struct {
 	Log           zerolog.Logger
 
 	service *Service
+	source  state.SourceKey // the last one that the request named
 }
 
 // App returns the app that the account in an ARN or a queue URL stands for. No account, or
@@ -40,6 +41,7 @@ func App(caller auth.Principal, account string) state.AppName {
 // Every operation finds its sources this way.
 func (r *Request) Source(kind state.SourceKind, account, name string) (state.SourceKey, error) {
 	key := state.SourceKey{Kind: kind, App: App(r.Caller, account), Name: name}
+	r.source = key
 	return key, r.May(r.service.Needs[r.Operation], key)
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -134,6 +135,7 @@ func (s *Server) Mount(mux Mux, admit Admit) Mux {
 			status := http.StatusOK
 			if body, err := r.run(w, p, admit); err != nil {
 				e := r.Failure(err)
+				r.auditDenial(err)
 				status = e.Status
 				p.fail(w, req, r.ID, e)
 			} else {
@@ -151,6 +153,7 @@ func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit) (body []by
 	r.Caller, body, err = admit(r.HTTP, r.service.Name, func() ([]byte, error) {
 		return budget.ReadAll(ctx, http.MaxBytesReader(w, r.HTTP.Body, maxBody))
 	})
+	audit.From(ctx).Identify(r.ID, r.Caller)
 	if err == nil {
 		err = budget.From(ctx).Assign(budget.App, string(r.Caller.App))
 	}

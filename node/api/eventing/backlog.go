@@ -259,14 +259,14 @@ func (s *Messages) storedOf(ctx context.Context, m *eventspb.Stored, room *pageB
 
 // purge serves POST …/purge. It leaves messages that are in flight.
 func (s *Messages) purge(c *rest.Request) error {
-	return s.move(c, "purged", func(queue string, in *wire.Selection) *eventspb.Txn {
+	return s.move(c, false, func(queue string, in *wire.Selection) *eventspb.Txn {
 		return &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: queue, Seqs: in.Seqs, Dead: in.Dead}}}
 	})
 }
 
 // redrive serves POST …/redrive, which requeues dead letters.
 func (s *Messages) redrive(c *rest.Request) error {
-	return s.move(c, "redriven", func(queue string, in *wire.Selection) *eventspb.Txn {
+	return s.move(c, true, func(queue string, in *wire.Selection) *eventspb.Txn {
 		return &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: queue, Seqs: in.Seqs}}}
 	})
 }
@@ -276,8 +276,8 @@ const moveStep = 10_000
 
 // move repeats a transaction until it moves fewer than moveStep messages. Redriven
 // messages that fail again cannot keep the loop going, unless thousands do so in each
-// round.
-func (s *Messages) move(c *rest.Request, done string, txn func(queue string, in *wire.Selection) *eventspb.Txn) error {
+// round. dead says that the transaction moves dead letters, whatever the selection.
+func (s *Messages) move(c *rest.Request, dead bool, txn func(queue string, in *wire.Selection) *eventspb.Txn) error {
 	var in wire.Selection
 	if err := c.Decode(&in); err != nil {
 		return err
@@ -293,10 +293,10 @@ func (s *Messages) move(c *rest.Request, done string, txn func(queue string, in 
 			return err
 		}
 		out.Moved += result.GetMoved()
+		c.AuditDetail(fmt.Sprintf("messages=%d dead=%t", out.Moved, in.Dead || dead))
 		if result.GetMoved() < moveStep || len(in.Seqs) > 0 {
 			break
 		}
 	}
-	s.Logger.Info().Str("queue", queue).Uint64("messages", out.Moved).Str("by", string(c.Caller.ID)).Msg("messages " + done)
 	return c.Reply(http.StatusOK, out)
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/rs/zerolog"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -51,7 +50,6 @@ type Messages struct {
 	Publisher Publisher
 	Bodies    *rest.Bodies
 	Clock     clock.Clock
-	Logger    zerolog.Logger
 }
 
 // Routes lists the endpoints that s serves.

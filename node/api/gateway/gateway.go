@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/certs"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -137,6 +138,7 @@ func (in Inside) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !sigv4.Signed(r):
 		err := rest.Error(http.StatusForbidden, wire.CodeDenied, "Covey serves this address inside functions, and only to AWS clients; "+
 			"to reach the real one, add it to the function's network list")
+		rest.AuditDenial(audit.From(in.Audit.Begin(r).Context()), audit.Action{Verb: "call", Object: "aws"}, err)
 		rest.FailureOf(err).Write(w, rest.RequestID(r))
 	case strings.HasPrefix(r.URL.Path, "/20"): // Lambda's paths start with the date of an API version
 		in.Router.ServeHTTP(w, r)

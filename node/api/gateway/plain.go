@@ -4,9 +4,11 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -34,5 +36,9 @@ func (p *Port) refuseExposed(w http.ResponseWriter, r *http.Request) bool {
 	default:
 		return false
 	}
+	// The record names an exposed token, so that an operator can replace it.
+	caller, _ := auth.Authenticate(p.API.Tokens, rest.Header(r, "Authorization"), p.API.Clock.Now())
+	audit.From(p.API.Audit.Begin(r).Context()).Identify(rest.RequestID(r), caller).
+		Note(audit.Action{Verb: "call", App: string(caller.App), Object: "api"}, state.AuditDenied, "the credentials crossed the network unencrypted")
 	return true
 }

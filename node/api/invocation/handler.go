@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/static"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -58,6 +59,8 @@ type Handler struct {
 	Metrics      *Metrics
 	Clock        clock.Clock
 	Logger       zerolog.Logger
+	// Audit may be nil.
+	Audit *audit.Recorder
 
 	scratch sync.Pool // of *scratch
 	routes  trigger.Router
@@ -112,6 +115,8 @@ type exchange struct {
 	body  []byte
 	// streamBody leaves the request body unread, for a web app.
 	streamBody bool
+	// denied is the caller who lacked permission, if any.
+	denied auth.Principal
 }
 
 // invokeNative serves POST /v1/[apps/{app}/]functions/{name}/invocations.
@@ -180,6 +185,7 @@ func (in *exchange) admit() (auth.Principal, error) {
 		return caller, err
 	}
 	if err := caller.Allows(auth.Invoke, in.app); err != nil {
+		in.denied = caller
 		return caller, err
 	}
 	if in.s.Drain.Started() {
@@ -277,8 +283,17 @@ func (in *exchange) fail(o rest.Failure, err error) {
 	if in.s.Drain.Announced() {
 		in.w.Header().Set("Connection", "close")
 	}
+	in.auditDenial(o, err)
 	o.Write(in.w, in.id)
 	in.countFailure(o.Status)
+}
+
+// auditDenial records a call that lacked credentials or permission.
+func (in *exchange) auditDenial(o rest.Failure, err error) {
+	if o.Code == wire.CodeUnauthenticated || o.Code == wire.CodeDenied {
+		trail := audit.From(in.s.Audit.Begin(in.r).Context()).Identify(in.id, in.denied)
+		rest.AuditDenial(trail, audit.Action{Verb: "invoke", App: string(in.app), Object: strings.TrimSuffix("function/"+string(in.name), "/")}, err)
+	}
 }
 
 // countFailure counts a failed call. Unknown function names do not become metric

@@ -124,6 +124,7 @@ func (in *exchange) failLambda(err error) {
 	if o.Code == wire.CodeInternal {
 		in.s.Logger.Error().Err(err).Str("invocation", in.id).Msg("internal error")
 	}
+	in.auditDenial(o, err)
 	kind, reason := lambdaError(o)
 	if o.Code == wire.CodeUnauthenticated {
 		o, kind = lambdaAuthFailure(err, o)
@@ -266,6 +267,7 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 		return caller, in.hold().Assign(budget.App, string(in.app)) // GetAccountSettings names no resource
 	}
 	if err := caller.May(auth.Invoke, q); err != nil {
+		in.denied = caller
 		return caller, err
 	}
 	return caller, in.hold().Assign(budget.App, string(in.app))

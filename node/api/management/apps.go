@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -32,7 +30,6 @@ type Storage interface {
 type Apps struct {
 	Control rest.Control
 	Storage Storage
-	Logger  zerolog.Logger
 }
 
 // Routes lists the endpoints that s serves.
@@ -137,6 +134,7 @@ func (s *Apps) remove(c *rest.Request) error {
 		return err
 	}
 	commands := deletions(view, app)
+	c.AuditDetail("with all its data")
 	for _, cmd := range commands {
 		if _, err := c.Propose(cmd); err != nil && rest.FailureOf(err).Code != wire.CodeNotFound {
 			return err
@@ -149,7 +147,6 @@ func (s *Apps) remove(c *rest.Request) error {
 	if !found {
 		return rest.NotFound("there is no app " + string(app))
 	}
-	s.Logger.Info().Str("app", string(app)).Str("by", string(c.Caller.ID)).Msg("app deleted")
 	return c.NoContent()
 }
 

@@ -130,7 +130,6 @@ func (s *Cluster) drainNode(c *rest.Request) error {
 	if err := s.Operations.Drain(c.R.Context(), id, in.On); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("peer", string(id)).Bool("on", in.On).Str("by", string(c.Caller.ID)).Msg("node drain changed")
 	return c.NoContent()
 }
 
@@ -143,7 +142,6 @@ func (s *Cluster) removeNode(c *rest.Request) error {
 	if err := s.Operations.Remove(c.R.Context(), id); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("peer", string(id)).Str("by", string(c.Caller.ID)).Msg("node removed")
 	return c.NoContent()
 }
 
@@ -152,7 +150,7 @@ func (s *Cluster) removeNode(c *rest.Request) error {
 func (s *Cluster) backup(c *rest.Request) error {
 	rest.SetReadDeadline(c.W, time.Time{})
 	out := &backupWriter{w: c.W}
-	s.Logger.Info().Str("by", string(c.Caller.ID)).Msg("backup taken")
+	c.AuditRead()
 	if err := s.Operations.Backup(c.R.Context(), out); err != nil {
 		if !out.started {
 			return err

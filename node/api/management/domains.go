@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rs/zerolog"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -31,7 +30,6 @@ type Domains struct {
 	TLS          *tls.Config
 	ACME         *certs.ACME
 	Clock        clock.Clock
-	Logger       zerolog.Logger
 }
 
 // Routes lists the endpoints that s serves.
@@ -150,9 +148,6 @@ func (s *Domains) assign(c *rest.Request, name, app string) error {
 	if refusal, ok := errors.AsType[*state.RefusalError](err); ok && refusal.Code == clusterpb.RefusalCode_REFUSAL_CODE_EXISTS {
 		return nil
 	}
-	if err == nil {
-		s.Logger.Info().Str("domain", name).Str("app", app).Str("by", string(c.Caller.ID)).Msg("domain assigned")
-	}
 	return err
 }
 
@@ -161,7 +156,6 @@ func (s *Domains) remove(c *rest.Request) error {
 	if _, err := c.Propose(deleteDomain(c.R.PathValue("domain"))); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("domain", c.R.PathValue("domain")).Str("by", string(c.Caller.ID)).Msg("domain deleted")
 	return c.NoContent()
 }
 
@@ -174,7 +168,7 @@ func (s *Domains) renew(c *rest.Request) error {
 	if s.ACME == nil {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, "ACME is off; start every node with --acme, or use `covey domain import`")
 	}
-	return s.update(c, "certificate renewal requested", func(d *clusterpb.Domain) error {
+	return s.update(c, func(d *clusterpb.Domain) error {
 		d.Manual, d.OrderUnixMs = false, s.Clock.Now().UnixMilli()
 		return nil
 	})
@@ -186,7 +180,7 @@ func (s *Domains) importCertificate(c *rest.Request) error {
 	if err := c.Decode(&in); err != nil {
 		return err
 	}
-	return s.update(c, "certificate imported", func(d *clusterpb.Domain) (err error) {
+	return s.update(c, func(d *clusterpb.Domain) (err error) {
 		d.Manual, d.OrderUnixMs = true, 0
 		d.Certificate, err = s.Certificates.Seal(c.R.Context(), d.GetName(), []byte(in.Chain), []byte(in.Key))
 		if errors.Is(err, certs.ErrInvalid) {
@@ -198,7 +192,7 @@ func (s *Domains) importCertificate(c *rest.Request) error {
 
 // update changes the domain in the request's path, clears its failures and sends it as the
 // response.
-func (s *Domains) update(c *rest.Request, event string, change func(*clusterpb.Domain) error) error {
+func (s *Domains) update(c *rest.Request, change func(*clusterpb.Domain) error) error {
 	view, d, err := s.find(c)
 	if err != nil {
 		return err
@@ -212,7 +206,6 @@ func (s *Domains) update(c *rest.Request, event string, change func(*clusterpb.D
 	if err != nil {
 		return err
 	}
-	s.Logger.Info().Str("domain", d.GetName()).Str("by", string(c.Caller.ID)).Msg(event)
 	return c.Reply(http.StatusOK, s.view(view, d))
 }
 

@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/clock"
@@ -26,7 +24,6 @@ type Notifier interface {
 type Endpoints struct {
 	Notifier Notifier
 	Clock    clock.Clock
-	Logger   zerolog.Logger
 }
 
 // Routes lists the routes that s serves.
@@ -101,7 +98,6 @@ func (s *Endpoints) put(c *rest.Request) error {
 	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutEndpoint{PutEndpoint: &clusterpb.PutEndpoint{Endpoint: e}}}); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("endpoint", e.GetApp()+"/"+e.GetName()).Str("by", string(c.Caller.ID)).Msg("endpoint saved")
 	return c.Reply(http.StatusOK, endpointView(e))
 }
 
@@ -110,7 +106,6 @@ func (s *Endpoints) delete(c *rest.Request) error {
 	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteEndpoint{DeleteEndpoint: op}}); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("endpoint", op.GetApp()+"/"+op.GetName()).Str("by", string(c.Caller.ID)).Msg("endpoint deleted")
 	return c.NoContent()
 }
 

@@ -60,7 +60,7 @@ func (s *Functions) Routes() []rest.Route {
 		{Method: "GET", Path: function + "/versions", Action: auth.Read, Handle: s.listVersions},
 		{Method: "GET", Path: function + "/versions/{version}", Action: auth.Read, Handle: s.getVersion},
 		{Method: "GET", Path: function + "/versions/{version}/code", Action: auth.Deploy, Handle: s.downloadCode},
-		{Method: "POST", Path: function + "/versions/{version}/warm", Action: auth.Deploy, Handle: s.warmVersion},
+		{Method: "POST", Path: function + "/versions/{version}/warm", Action: auth.Deploy, Unaudited: true, Handle: s.warmVersion},
 		{Method: "DELETE", Path: function + "/versions/{version}", Action: auth.Deploy, Handle: s.deleteVersion},
 		{Method: "GET", Path: function + "/aliases", Action: auth.Read, Handle: s.listAliases},
 		{Method: "GET", Path: function + "/aliases/{alias}", Action: auth.Read, Handle: s.getAlias},
@@ -71,7 +71,7 @@ func (s *Functions) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/apps/{app}/grants", Action: auth.Read, Handle: s.listGrants},
 		{Method: "PUT", Path: "/v1/apps/{app}/grants/{to}", Action: auth.Deploy, Handle: s.putGrant},
 		{Method: "GET", Path: "/v1/platforms", Action: auth.Read, On: rest.OnVisible, Handle: s.listPlatforms},
-		{Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Handle: s.uploadCode},
+		{Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Unaudited: true, Handle: s.uploadCode},
 		{Method: "GET", Path: "/v1/aws-sdk", Action: auth.Read, On: rest.OnVisible, Handle: s.getAWSSDK},
 		{Method: "PUT", Path: "/v1/aws-sdk", Action: auth.Admin, On: rest.OnCluster, Handle: s.putAWSSDK},
 	}

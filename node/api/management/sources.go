@@ -115,6 +115,5 @@ func (s *Triggers) deleteSource(c *rest.Request) error {
 			s.Logger.Warn().Err(err).Msg("the bucket's unfinished uploads stay until they expire")
 		}
 	}
-	s.Logger.Info().Str("source", key.String()).Str("by", string(c.Caller.ID)).Msg("source deleted")
 	return c.NoContent()
 }

@@ -8,8 +8,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/clock"
@@ -32,7 +30,6 @@ type Tokens struct {
 	CA         []byte
 	Uses       *auth.Uses
 	Clock      clock.Clock
-	Logger     zerolog.Logger
 }
 
 // Routes lists the endpoints that s serves.
@@ -114,8 +111,6 @@ func (s *Tokens) createToken(c *rest.Request) error {
 	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: token}}}); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("token", token.GetId()).Str("kind", in.Kind).Str("by", string(c.Caller.ID)).Strs("scopes", in.Scopes).Str("app", in.App).
-		Msg("token created")
 	return c.Reply(http.StatusCreated, out)
 }
 
@@ -154,7 +149,6 @@ func (s *Tokens) revokeToken(c *rest.Request) error {
 	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: id}}}); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("token", id).Str("by", string(c.Caller.ID)).Msg("token revoked")
 	return c.NoContent()
 }
 
@@ -175,7 +169,6 @@ func (s *Tokens) createJoinToken(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	s.Logger.Info().Str("by", string(c.Caller.ID)).Msg("join token created")
 	return c.Reply(http.StatusCreated, wire.JoinToken{Token: token})
 }
 

@@ -153,7 +153,6 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 	}
 	out.Warnings = trigger.Warnings(view, t)
 	updateSubscriptions(c, s.Events, s.Logger, trigger.ChangeTxn(view.Trigger(state.AppName(out.App), out.Name), t))
-	s.Logger.Info().Str("trigger", out.App+"/"+out.Name).Str("function", t.GetFunction()).Str("by", string(c.Caller.ID)).Msg("trigger saved")
 	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
 	return c.Reply(http.StatusOK, out)
 }
@@ -197,10 +196,10 @@ func (s *Triggers) replay(c *rest.Request) error {
 	if txn == nil {
 		return rest.BadRequest("only topics, buses, streams, buckets and tables retain events for replay")
 	}
+	c.AuditDetail("from=" + in.From)
 	if _, err := s.Events.Commit(c.R.Context(), txn); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("trigger", t.GetApp()+"/"+t.GetName()).Str("by", string(c.Caller.ID)).Msg("events replayed")
 	return c.NoContent()
 }
 
@@ -221,7 +220,6 @@ func (s *Triggers) deleteTrigger(c *rest.Request) error {
 	if old != nil {
 		updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteTxn(old))
 	}
-	s.Logger.Info().Str("trigger", app+"/"+name).Str("by", string(c.Caller.ID)).Msg("trigger deleted")
 	return c.NoContent()
 }
 

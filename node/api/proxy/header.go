@@ -37,6 +37,20 @@ func (t Trusted) Contains(addr netip.Addr) bool {
 	return slices.ContainsFunc(t, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
+// Client returns the nearest address of a request that is not a trusted proxy. It is empty if
+// the connection has no IP address.
+func (t Trusted) Client(r *http.Request) string {
+	client := parseAddr(r.RemoteAddr)
+	if !client.IsValid() {
+		return ""
+	}
+	hops := strings.FieldsFunc(strings.Join(r.Header["X-Forwarded-For"], ","), func(c rune) bool { return c == ',' || c == ' ' })
+	for len(hops) > 0 && t.Contains(client) && parseAddr(hops[len(hops)-1]).IsValid() {
+		client, hops = parseAddr(hops[len(hops)-1]), hops[:len(hops)-1]
+	}
+	return client.String()
+}
+
 // Request is a client's request as a function sees it.
 type Request struct {
 	// In is the original, which is never modified.
@@ -54,11 +68,6 @@ type Request struct {
 func NewRequest(r *http.Request, path string, proxies Trusted) Request {
 	peer := parseAddr(r.RemoteAddr)
 	h := endToEnd(r.Header, proxies.Contains(peer))
-	hops := strings.FieldsFunc(strings.Join(h["X-Forwarded-For"], ","), func(c rune) bool { return c == ',' || c == ' ' })
-	client := peer
-	for len(hops) > 0 && proxies.Contains(client) && parseAddr(hops[len(hops)-1]).IsValid() {
-		client, hops = parseAddr(hops[len(hops)-1]), hops[:len(hops)-1]
-	}
 	scheme := "http"
 	if r.TLS != nil {
 		scheme = "https"
@@ -69,7 +78,7 @@ func NewRequest(r *http.Request, path string, proxies Trusted) Request {
 	if prefix := strings.TrimSuffix(rest.PathAfter(r.URL, 0), path); prefix != "" {
 		h.Set("X-Forwarded-Prefix", strings.TrimSuffix(h.Get("X-Forwarded-Prefix"), "/")+prefix)
 	}
-	return Request{In: r, Path: cmp.Or(path, "/"), Header: h, Client: client.String()}
+	return Request{In: r, Path: cmp.Or(path, "/"), Header: h, Client: proxies.Client(r)}
 }
 
 // parseAddr parses an address with or without a port. It returns the zero Addr on failure.

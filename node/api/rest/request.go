@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -45,6 +46,7 @@ type Request struct {
 	Caller auth.Principal
 
 	router *Router
+	detail string // see AuditDetail
 }
 
 const (
@@ -100,7 +102,7 @@ func (c *Request) QueryTime(key string) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
 		return t, nil
 	}
-	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+	if d, err := clock.ParseAge(text); err == nil {
 		return c.router.Clock.Now().Add(-d), nil
 	}
 	return time.Time{}, BadRequest(key + " is neither an RFC 3339 time nor a duration")

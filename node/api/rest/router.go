@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv2"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -42,6 +43,8 @@ type Route struct {
 	Path   string // an [http.ServeMux] pattern
 	Action auth.Action
 	On     Target
+	// Unaudited marks a route that needs the deploy scope but changes nothing of interest.
+	Unaudited bool
 	// Handle runs after the router has authorized the caller.
 	Handle func(*Request) error
 	// Invoke is on the hot path and authorizes the caller itself.
@@ -73,9 +76,11 @@ type Router struct {
 	ForBucket func(*http.Request) bool
 	// FunctionKeys may be nil.
 	FunctionKeys *auth.FunctionKeys
-	Drain        *httpserver.Drain
-	Clock        clock.Clock
-	Logger       zerolog.Logger
+	// Audit may be nil.
+	Audit  *audit.Recorder
+	Drain  *httpserver.Drain
+	Clock  clock.Clock
+	Logger zerolog.Logger
 
 	mux      http.ServeMux
 	routes   []Route
@@ -180,18 +185,21 @@ func (s *Router) Service(r *http.Request) http.Handler {
 
 // manage serves a route that has a Handle function.
 func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
-	c := &Request{W: w, R: r, ID: RequestID(r), router: s}
+	c := &Request{W: w, R: s.Audit.Begin(r), ID: RequestID(r), router: s}
 	if s.Drain.Announced() {
 		w.Header().Set("Connection", "close")
 	}
 	err := s.authorize(rt, c)
+	audit.From(c.R.Context()).Identify(c.ID, c.Caller)
 	if err == nil {
 		err = budget.From(r.Context()).Assign(budget.App, cmp.Or(string(c.Caller.App), r.PathValue("app")))
 	}
-	if err == nil {
+	handled := err == nil
+	if handled {
 		w.Header().Set(wire.HeaderRequestID, c.ID)
 		err = rt.Handle(c)
 	}
+	c.audit(rt, handled, err) // net/http still buffers the response
 	if err != nil {
 		s.fail(c, err)
 		s.requests.WithLabelValues(rt.Pattern(), strconv.Itoa(FailureOf(err).Status)).Inc()

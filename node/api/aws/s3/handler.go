@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -19,6 +20,8 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/idleio"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv2"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -117,9 +120,21 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	name, err := c.serve()
 	if err != nil {
+		c.auditDenial(name, err)
 		c.fail(err)
 	}
 	h.metrics.WithLabelValues(name, strconv.Itoa(c.status)).Observe(time.Since(begin).Seconds())
+}
+
+// auditDenial records err if it denies access. It omits the key, which is the app's data.
+func (c *call) auditDenial(operation string, err error) {
+	if e, ok := errors.AsType[*apiError](err); ok && e.status == http.StatusForbidden {
+		err = auth.ErrDenied
+	}
+	if operation == "unknown" {
+		operation = strings.ToLower(c.r.Method)
+	}
+	rest.AuditDenial(audit.From(c.ctx()), audit.Action{Verb: operation, App: c.at.App, Object: "bucket/" + c.at.Name}, err)
 }
 
 // serve authenticates, routes, authorizes and runs the request.
@@ -130,6 +145,7 @@ func (c *call) serve() (name string, err error) {
 		return "Preflight", c.preflight()
 	}
 	err = c.authenticate()
+	audit.From(c.ctx()).Identify(c.id, c.principal)
 	c.allowOrigin() // a page needs to read errors too
 	if err != nil {
 		return name, err

@@ -28,6 +28,7 @@ import (
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -268,6 +269,9 @@ func (s service) purgeQueue(ctx context.Context, r *aws.Request, in *purgeQueueR
 	q, err := s.manage(ctx, r, in.QueueURL)
 	if err == nil {
 		_, err = s.broker.Commit(ctx, &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: q.key.String()}}})
+	}
+	if err == nil {
+		audit.From(ctx).Changed(ctx, audit.Action{Verb: "purge", App: q.GetApp(), Object: "queue/" + q.GetName()})
 	}
 	return err
 }

@@ -3,6 +3,7 @@
 package sigv4test
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
@@ -14,11 +15,13 @@ import (
 	"time"
 )
 
-// Signer signs Lambda requests like an AWS client, covering Host and all X-Amz-…
+// Signer signs requests like an AWS client, covering Host and all X-Amz-…
 // headers.
 type Signer struct {
 	// ID and Secret are the access key.
 	ID, Secret string
+	// Service is the signing name. Empty means lambda.
+	Service string
 	// At is the signing time. Zero means now.
 	At time.Time
 	// Hash, if set, is sent as the body hash. The value "body" sends the correct hash.
@@ -57,7 +60,7 @@ func (s Signer) Sign(r *http.Request, body []byte) {
 		lines = append(lines, name+":"+value)
 	}
 	lines = append(lines, "", strings.Join(names, ";"), payload)
-	scope := stamp[:8] + "/eu-central-1/lambda/aws4_request"
+	scope := stamp[:8] + "/eu-central-1/" + cmp.Or(s.Service, "lambda") + "/aws4_request"
 	key := []byte("AWS4" + s.Secret)
 	for part := range strings.SplitSeq(scope, "/") {
 		key = mac(key, part)

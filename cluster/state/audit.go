@@ -1,0 +1,233 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+)
+
+// The outcomes of an audit record.
+const (
+	// AuditOK means that the action took effect.
+	AuditOK = "ok"
+	// AuditRefused means that the request was invalid or conflicted with the state.
+	AuditRefused = "refused"
+	// AuditDenied means that the caller lacked credentials or permission.
+	AuditDenied = "denied"
+	// AuditFailed means that an error interrupted the action, which may have had some effect.
+	AuditFailed = "failed"
+)
+
+const (
+	// AuditRead is the action of a record that describes no change.
+	AuditRead = "read"
+	// MaxAuditBatch limits the records in one RecordAudit command.
+	MaxAuditBatch = 256
+
+	// systemActor proposes the commands that no request caused.
+	systemActor = "covey"
+	auditAge    = 90 * 24 * time.Hour
+)
+
+// auditLog holds one tree of records per share, keyed by sequence number. A share is the part
+// of a pool that one kind of actor fills. Its key begins with the pool's prefix.
+type auditLog struct {
+	shares *iradix.Tree[*auditShare]
+	last   uint64
+}
+
+type auditShare struct {
+	key     string
+	records *iradix.Tree[*clusterpb.AuditRecord]
+}
+
+// auditPool limits the records in a group of shares, and in each of them. The limits count
+// records, not bytes, so that a release may reword a description.
+type auditPool struct {
+	prefix       string
+	total, share int
+}
+
+var (
+	adminPool   = auditPool{"a", 10_000, 10_000}
+	changePool  = auditPool{"c", 20_000, 5_000}
+	attemptPool = auditPool{"d", 3_000, 1_000}
+)
+
+// shareOf chooses a record's share by its actor rather than its object, so that a flood
+// displaces the records of its own author.
+func shareOf(r *clusterpb.AuditRecord) (pool auditPool, key string) {
+	a := r.GetActor()
+	switch pool = changePool; {
+	case a.GetId() == "":
+		key = "!anonymous"
+	case a.GetId() == systemActor:
+		pool, key = adminPool, "!system"
+	case a.GetAdmin():
+		pool, key = adminPool, "!admin"
+	case strings.Contains(a.GetId(), "/"):
+		key = a.GetApp() + "!functions"
+	default:
+		key = a.GetApp()
+	}
+	if r.GetOutcome() != AuditOK {
+		pool = attemptPool
+	} else if r.GetAction() == AuditRead {
+		key += "!reads"
+	}
+	return pool, pool.prefix + key
+}
+
+// Audit returns the audit records that match, newest first.
+func (v *View) Audit(match func(*clusterpb.AuditRecord) bool) (records []*clusterpb.AuditRecord) {
+	for s := range all(v.audit.shares, "") {
+		for r := range all(s.records, "") {
+			if match(r) {
+				records = append(records, r)
+			}
+		}
+	}
+	slices.SortFunc(records, func(a, b *clusterpb.AuditRecord) int { return cmp.Compare(b.GetSeq(), a.GetSeq()) })
+	return records
+}
+
+// CleanAuditRecord returns a copy whose fields are short, printable and valid UTF-8, because
+// strangers choose some of them.
+func CleanAuditRecord(r *clusterpb.AuditRecord) *clusterpb.AuditRecord {
+	a := r.GetActor()
+	return &clusterpb.AuditRecord{
+		TimeUnixMs: r.GetTimeUnixMs(), Suppressed: r.GetSuppressed(),
+		Actor: &clusterpb.Actor{
+			Id: printable(a.GetId(), 160), Description: printable(a.GetDescription(), 80), App: printable(a.GetApp(), maxName),
+			Admin: a.GetAdmin(), Address: printable(a.GetAddress(), 64), RequestId: printable(a.GetRequestId(), maxID),
+		},
+		Action: printable(r.GetAction(), 40), App: printable(r.GetApp(), maxName), Object: printable(r.GetObject(), 160),
+		Detail: printable(r.GetDetail(), 400), Outcome: printable(r.GetOutcome(), 10), Reason: printable(r.GetReason(), 160),
+	}
+}
+
+func printable(s string, limit int) string {
+	if len(s) > limit {
+		s = s[:limit] + "…"
+	}
+	// The clone does not keep a large command in memory.
+	return strings.Clone(strings.Map(func(c rune) rune {
+		if !strconv.IsPrint(c) || c == '\uFFFD' {
+			return '?'
+		}
+		return c
+	}, s))
+}
+
+// recordAudit adds the records that a node reports.
+func (d txn) recordAudit(op *clusterpb.RecordAudit) *clusterpb.Refusal {
+	if len(op.GetRecords()) > MaxAuditBatch {
+		return invalid("%d audit records, at most %d are allowed", len(op.GetRecords()), MaxAuditBatch)
+	}
+	for _, r := range op.GetRecords() {
+		d.appendAudit(d.View, r)
+	}
+	return nil
+}
+
+// auditCommand records a command that was applied to before, or refused.
+func (d txn) auditCommand(before *View, cmd *clusterpb.Command, res *clusterpb.Result) {
+	if r := describe(before, cmd, res); r != nil {
+		d.appendAudit(before, r)
+	} else if cmd.GetRecordUsage() != nil { // so that records expire while nothing changes
+		d.expireAudit()
+	}
+}
+
+func (d txn) appendAudit(before *View, r *clusterpb.AuditRecord) {
+	r = CleanAuditRecord(r)
+	r.Seq, r.TimeUnixMs = d.audit.last+1, cmp.Or(r.GetTimeUnixMs(), d.timeMs)
+	if token := before.Token(TokenID(r.GetActor().GetId())); token != nil {
+		r.Actor.Description = printable(token.Description, 80)
+	}
+	pool, own := d.setAuditRecord(r)
+	if own.records.Len() > pool.share {
+		d.dropOldest(own)
+	}
+	d.expireAudit()
+	total, largest := 0, &auditShare{records: iradix.New[*clusterpb.AuditRecord]()}
+	for s := range all(d.audit.shares, pool.prefix) {
+		total += s.records.Len()
+		if n := s.records.Len() - largest.records.Len(); n > 0 || n == 0 && s.oldest().GetSeq() < largest.oldest().GetSeq() {
+			largest = s
+		}
+	}
+	if total > pool.total {
+		d.dropOldest(largest)
+	}
+}
+
+func (d txn) setAuditRecord(r *clusterpb.AuditRecord) (auditPool, *auditShare) {
+	pool, key := shareOf(r)
+	s := &auditShare{key, iradix.New[*clusterpb.AuditRecord]()}
+	if old, ok := d.audit.shares.Get([]byte(key)); ok {
+		s.records = old.records
+	}
+	s.records, _, _ = s.records.Insert(appendBigEndian(nil, r.GetSeq()), r)
+	d.audit.shares, _, _ = d.audit.shares.Insert([]byte(key), s)
+	d.audit.last = max(d.audit.last, r.GetSeq())
+	return pool, s
+}
+
+// expireAudit drops old records. It keeps the newest, from which a snapshot's reader learns
+// the next sequence number.
+func (d txn) expireAudit() {
+	for s := range all(d.audit.shares, "") {
+		for r := s.oldest(); r != nil && r.GetTimeUnixMs() < d.cutoff(auditAge) && r.GetSeq() != d.audit.last; r = s.oldest() {
+			s = d.dropOldest(s)
+		}
+	}
+}
+
+func (s *auditShare) oldest() *clusterpb.AuditRecord {
+	_, r, _ := s.records.Root().Minimum()
+	return r
+}
+
+func (d txn) dropOldest(s *auditShare) *auditShare {
+	records, _, _ := s.records.Delete(appendBigEndian(nil, s.oldest().GetSeq()))
+	if s = (&auditShare{s.key, records}); records.Len() == 0 {
+		d.audit.shares, _, _ = d.audit.shares.Delete([]byte(s.key))
+	} else {
+		d.audit.shares, _, _ = d.audit.shares.Insert([]byte(s.key), s)
+	}
+	return s
+}
+
+// recordsWithAudit yields everything that a snapshot holds.
+func (v *View) recordsWithAudit(yield func(*clusterpb.SnapshotRecord) bool) {
+	for rec := range v.records {
+		if !yield(rec) {
+			return
+		}
+	}
+	for s := range all(v.audit.shares, "") {
+		for r := range all(s.records, "") {
+			if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Audit{Audit: r}}) {
+				return
+			}
+		}
+	}
+}
+
+// auditSummary stands for the audit log in the state's hash: the range and size of each share.
+func (v *View) auditSummary() (summary []byte) {
+	for s := range all(v.audit.shares, "") {
+		_, newest, _ := s.records.Root().Maximum()
+		for _, n := range []uint64{s.oldest().GetSeq(), newest.GetSeq(), uint64(s.records.Len())} {
+			summary = appendBigEndian(summary, n)
+		}
+	}
+	return summary
+}

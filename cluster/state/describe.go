@@ -1,0 +1,189 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+)
+
+// description says how a kind of command appears in the audit log. In app and object, ${PATH}
+// stands for a field of the command. Only the fields named here reach the log, so never name
+// one that can hold a secret.
+type description struct {
+	action, app, object string
+	// details lists the paths of further fields, which appear if they are set. A map shows only
+	// its keys.
+	details string
+}
+
+// bookkeeping marks the commands that the cluster issues in its normal operation.
+var bookkeeping = description{}
+
+// descriptions has an entry for each field of Command.op. A test enforces that.
+var descriptions = map[protoreflect.Name]description{
+	"bootstrap_cluster":   {"create", "", "cluster/${cluster_id}", ""},
+	"raise_feature_level": {"upgrade", "", "cluster", "feature_level"},
+	"put_member":          {"join", "", "node/${member.id}", "member.name member.peer_address"},
+	"use_join_token":      {"join", "", "node/${node}", ""},
+	"remove_member":       {"delete", "", "node/${id}", ""},
+	"set_draining":        {"drain", "", "node/${id}", ""},
+	"put_token":           {"create", "${token.app}", "token/${token.id}", "token.kind token.scopes token.uses token.description"},
+	"revoke_token":        {"delete", "", "token/${id}", ""},
+	"put_network_rules":   {"put", "", "network", "default ceiling private"},
+	"put_aws_sdk":         {"put", "", "aws-sdk", "digest"},
+	"put_limits":          {"put", "${app}", "app/${app}", "limits"},
+	"put_grant":           {"put", "${app}", "grant/${to}", "rules"},
+	"deploy": {
+		"deploy", "${app}", "function/${name}",
+		"config.runtime config.artifacts.digest keep_live config.env config.network config.permissions.rules",
+	},
+	"delete_function": {"delete", "${app}", "function/${name}", "with_triggers"},
+	"delete_version":  {"delete", "${version.app}", "function/${version.function}:${version.version}", ""},
+	"put_alias":       {"put", "${app}", "function/${function}:${alias.name}", "rollback alias.other alias.other_weight"},
+	"delete_alias":    {"delete", "${app}", "function/${function}:${name}", ""},
+	"put_source":      {"put", "${source.app}", "${source.kind}/${source.name}", "source.retention_ms source.ttl_ms"},
+	"delete_source":   {"delete", "${app}", "${kind}/${name}", "with_triggers"},
+	"put_endpoint":    {"put", "${endpoint.app}", "endpoint/${endpoint.name}", "endpoint.allow_private"},
+	"delete_endpoint": {"delete", "${app}", "endpoint/${name}", ""},
+	"put_trigger": {
+		"put", "${trigger.app}", "trigger/${trigger.name}",
+		"trigger.function trigger.endpoint trigger.disabled trigger.source trigger.route.auth trigger.route.domains",
+	},
+	"delete_trigger": {"delete", "${app}", "trigger/${name}", ""},
+	"put_domain":     {"put", "${domain.app}", "domain/${domain.name}", "domain.manual domain.certificate.issuer domain.failures"},
+	"delete_domain":  {"delete", "", "domain/${name}", ""},
+
+	"set_role":         bookkeeping,
+	"bootstrap_events": bookkeeping,
+	"put_assignments":  bookkeeping,
+	"put_reservations": bookkeeping,
+	"put_sealed":       bookkeeping, // the ACME client's storage
+	"touch_tokens":     bookkeeping,
+	"record_usage":     bookkeeping,
+	"record_audit":     bookkeeping,
+}
+
+// describe returns the audit record of a command, or nil if it needs none.
+func describe(before *View, cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.AuditRecord {
+	m := cmd.ProtoReflect()
+	kind := m.WhichOneof(m.Descriptor().Oneofs().ByName("op"))
+	how, ok := descriptions[kind.Name()]
+	if !ok {
+		how.action = string(kind.Name())
+	}
+	if how == bookkeeping {
+		return nil
+	}
+	op := m.Get(kind).Message()
+	field := func(path string) string { return strings.Join(fieldValues(op, path), ",") }
+	r := &clusterpb.AuditRecord{
+		Actor:  cmp.Or(cmd.GetActor(), &clusterpb.Actor{Id: systemActor}),
+		Action: how.action, App: expand(how.app, field), Object: expand(how.object, field), Outcome: AuditOK,
+	}
+	var details []string
+	if res.GetVersion() != 0 {
+		details = append(details, fmt.Sprint("version=", res.GetVersion()))
+	}
+	for path := range strings.FieldsSeq(how.details) {
+		if value := field(path); value != "" {
+			details = append(details, path[strings.LastIndex(path, ".")+1:]+"="+value)
+		}
+	}
+	r.Detail = strings.Join(details, " ")
+	if refusal := res.GetRefusal(); refusal != nil {
+		// The refusal's message is unsuitable, because it can quote any input.
+		r.Outcome, r.Reason = AuditRefused, strings.ToLower(strings.TrimPrefix(refusal.GetCode().String(), "REFUSAL_CODE_"))
+	}
+	if !refine(before, cmd, r) {
+		return nil
+	}
+	return r
+}
+
+// expand replaces each ${PATH} in template.
+func expand(template string, field func(path string) string) string {
+	text, rest, found := strings.Cut(template, "${")
+	if !found {
+		return text
+	}
+	path, rest, _ := strings.Cut(rest, "}")
+	return text + field(path) + expand(rest, field)
+}
+
+// refine adds what only the earlier state knows, and reports whether to keep the record.
+func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool {
+	node := cmp.Or(cmd.GetRemoveMember().GetId(), cmd.GetSetDraining().GetId())
+	if m := before.Member(NodeID(node)); m != nil {
+		r.Detail = "name=" + m.Name
+	}
+	switch op := cmd.GetOp().(type) {
+	case *clusterpb.Command_PutMember: // a member describes itself again at each start
+		return before.Member(NodeID(op.PutMember.GetMember().GetId())) == nil
+	case *clusterpb.Command_UseJoinToken: // PutMember follows
+		return r.GetOutcome() != AuditOK
+	case *clusterpb.Command_SetDraining:
+		if !op.SetDraining.GetDraining() {
+			r.Action = "undrain"
+		}
+	case *clusterpb.Command_DeleteDomain:
+		r.App = before.Domain(op.DeleteDomain.GetName()).GetApp()
+	case *clusterpb.Command_RevokeToken:
+		if token := before.Token(TokenID(op.RevokeToken.GetId())); token != nil {
+			r.App, r.Detail = string(token.App), "description="+token.Description
+		} else {
+			r.Object = "token" // the caller may have sent a secret instead of an id
+		}
+	}
+	return true
+}
+
+// fieldValues formats the values at a dotted path. It returns none if the field is not set.
+func fieldValues(m protoreflect.Message, path string) (values []string) {
+	name, rest, _ := strings.Cut(path, ".")
+	fd := m.Descriptor().Fields().ByName(protoreflect.Name(name))
+	switch {
+	case fd == nil || !m.Has(fd):
+	case fd.IsMap():
+		m.Get(fd).Map().Range(func(key protoreflect.MapKey, _ protoreflect.Value) bool {
+			values = append(values, key.String())
+			return true
+		})
+		slices.Sort(values)
+	case fd.IsList():
+		for i, list := 0, m.Get(fd).List(); i < list.Len(); i++ {
+			values = append(values, formatValue(fd, list.Get(i), rest)...)
+		}
+	default:
+		values = formatValue(fd, m.Get(fd), rest)
+	}
+	return values
+}
+
+func formatValue(fd protoreflect.FieldDescriptor, v protoreflect.Value, rest string) []string {
+	switch {
+	case fd.Message() != nil && rest != "":
+		return fieldValues(v.Message(), rest)
+	case fd.Message() != nil:
+		var parts []string
+		for i, fields := 0, fd.Message().Fields(); i < fields.Len(); i++ {
+			name := string(fields.Get(i).Name())
+			if values := fieldValues(v.Message(), name); len(values) > 0 {
+				parts = append(parts, name+"="+strings.Join(values, ","))
+			}
+		}
+		return []string{"(" + strings.Join(parts, " ") + ")"}
+	case fd.Enum() != nil:
+		if value := fd.Enum().Values().ByNumber(v.Enum()); value != nil {
+			prefix := strings.TrimSuffix(string(fd.Enum().Values().Get(0).Name()), "UNSPECIFIED")
+			return []string{strings.ToLower(strings.TrimPrefix(string(value.Name()), prefix))}
+		}
+	case fd.Name() == "digest":
+		return []string{fmt.Sprintf("%.12s", strings.TrimPrefix(v.String(), "sha256:"))}
+	}
+	return []string{v.String()}
+}

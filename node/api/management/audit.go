@@ -1,0 +1,91 @@
+package management
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Audit serves the audit log.
+type Audit struct{}
+
+// Routes returns the endpoint of the audit log.
+func (s Audit) Routes() []rest.Route {
+	return []rest.Route{{Method: "GET", Path: "/v1/audit", Action: auth.Read, On: rest.OnVisible, Handle: s.list}}
+}
+
+// list serves GET /v1/audit, newest first.
+func (Audit) list(c *rest.Request) error {
+	q, err := auditQuery(c)
+	if err != nil {
+		return err
+	}
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	var after uint64
+	if c.Caller.App != "" { // an earlier app of the same name may have had another owner
+		deletions := view.Audit(func(r *clusterpb.AuditRecord) bool {
+			return r.GetAction() == "delete" && r.GetOutcome() == state.AuditOK && r.GetObject() == "app/"+q.App
+		})
+		if len(deletions) > 0 {
+			after = deletions[0].GetSeq()
+		}
+	}
+	records := view.Audit(func(r *clusterpb.AuditRecord) bool { return r.GetSeq() > after && auditMatches(&q, r) })
+	out := wire.AuditRecords{Items: []wire.AuditRecord{}, More: len(records) > q.Limit}
+	for _, r := range records[:min(len(records), q.Limit)] {
+		a := r.GetActor()
+		out.Items = append(out.Items, wire.AuditRecord{
+			Seq: r.GetSeq(), Time: time.UnixMilli(r.GetTimeUnixMs()).UTC(), Actor: cmp.Or(a.GetId(), wire.Anonymous), ActorDescription: a.GetDescription(),
+			Address: a.GetAddress(), RequestID: a.GetRequestId(), Action: r.GetAction(), App: r.GetApp(), Object: r.GetObject(),
+			Detail: r.GetDetail(), Outcome: r.GetOutcome(), Reason: r.GetReason(), Suppressed: r.GetSuppressed(),
+		})
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+func auditQuery(c *rest.Request) (q wire.AuditQuery, err error) {
+	v := c.R.URL.Query()
+	q = wire.AuditQuery{App: cmp.Or(v.Get("app"), string(c.Caller.App)), Actor: v.Get("actor"), Object: v.Get("object"), Outcome: v.Get("outcome")}
+	if err := c.Caller.Allows(auth.Read, state.AppName(q.App)); err != nil {
+		return q, err
+	}
+	if !slices.Contains([]string{"", state.AuditOK, state.AuditRefused, state.AuditDenied, state.AuditFailed}, q.Outcome) {
+		return q, rest.BadRequest("outcome must be ok, refused, denied or failed")
+	}
+	if q.Limit, err = strconv.Atoi(cmp.Or(v.Get("limit"), "100")); err != nil || q.Limit < 1 || q.Limit > wire.MaxAuditPage {
+		return q, rest.BadRequest("limit must be between 1 and " + strconv.Itoa(wire.MaxAuditPage))
+	}
+	if q.Before, err = strconv.ParseUint(cmp.Or(v.Get("before"), "0"), 10, 64); err != nil {
+		return q, rest.BadRequest("before must be a sequence number")
+	}
+	if q.Since, err = c.QueryTime("since"); err == nil {
+		q.Until, err = c.QueryTime("until")
+	}
+	return q, err
+}
+
+func auditMatches(q *wire.AuditQuery, r *clusterpb.AuditRecord) bool {
+	a, at := r.GetActor(), time.UnixMilli(r.GetTimeUnixMs())
+	return (q.App == "" || q.App == r.GetApp()) && (q.Outcome == "" || q.Outcome == r.GetOutcome()) &&
+		(q.Before == 0 || r.GetSeq() < q.Before) && !at.Before(q.Since) && (q.Until.IsZero() || at.Before(q.Until)) &&
+		(within(cmp.Or(a.GetId(), wire.Anonymous), q.Actor) || a.GetDescription() == q.Actor) && within(r.GetObject(), q.Object)
+}
+
+// within reports whether name is filter or a part of it, as function/cart:3 is of function/cart
+// and of function. An empty filter matches everything.
+func within(name, filter string) bool {
+	rest, ok := strings.CutPrefix(name, filter)
+	return filter == "" || ok && (rest == "" || rest[0] == '/' || rest[0] == ':')
+}
