@@ -79,6 +79,16 @@ func Remove(dir string) error {
 
 // read opens an archive and checks it.
 func read(r io.ReaderAt, size int64, limits Limits) (*plan, error) {
+	zr, err := Open(r, size, limits)
+	if err != nil {
+		return nil, err
+	}
+	return newPlan(zr, limits)
+}
+
+// Open reads an archive's directory, if its size is plausible for limits.Files. It does not
+// check the entries. Errors wrap ErrNotZip or ErrTooLarge.
+func Open(r io.ReaderAt, size int64, limits Limits) (*zip.Reader, error) {
 	// zip.Reader loads the whole central directory into memory, so limit how much of it
 	// can be read.
 	bounded := &boundedReader{r: r, left: int64(limits.Files)*maxRecord + 1<<20}
@@ -87,13 +97,13 @@ func read(r io.ReaderAt, size int64, limits Limits) (*plan, error) {
 	case bounded.left < 0:
 		return nil, fmt.Errorf("the archive's directory is too long for %d files: %w", limits.Files, ErrTooLarge)
 	case errors.Is(err, zip.ErrInsecurePath):
-		// The name check below produces a better error.
+		// newPlan's name check produces a better error.
 	case err != nil:
 		return nil, fmt.Errorf("read archive: %w: %w", err, ErrNotZip)
 	}
 	bounded.open = true
 	zr.RegisterDecompressor(zip.Deflate, flate.NewReader)
-	return newPlan(zr, limits)
+	return zr, nil
 }
 
 // boundedReader limits the total bytes read until open is set.

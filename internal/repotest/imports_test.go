@@ -142,6 +142,8 @@ var homes = map[string][]string{
 	"github.com/hashicorp/go-plugin":  {"plugins", "executor"},
 	"github.com/spf13/cobra":          {"cmd/covey/cli", "cmd"},
 	"github.com/knadh/koanf":          {"cmd/covey/cli"},
+	"deps.dev/util/semver":            {"internal/osv"},
+	"github.com/pandatix/go-cvss":     {"internal/osv"},
 	"go.etcd.io/bbolt":                {"internal/boltfile", "cluster", "events"},
 }
 
