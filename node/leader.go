@@ -29,6 +29,7 @@ func (n *Node) lead(ctx context.Context) {
 	wg.Go(func() { n.pingLoop(ctx) })
 	wg.Go(func() { n.fireSchedules(ctx) })
 	wg.Go(func() { n.followTriggers(ctx) })
+	wg.Go(func() { n.scanner.Watch(ctx, n.cluster, n.services.publisher) })
 	n.planner.Run(ctx)
 }
 

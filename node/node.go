@@ -32,6 +32,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/hostcall"
@@ -76,6 +77,7 @@ type Node struct {
 	runtimes runtimes.Detected
 	blobs    *blob.Store
 	quotas   *quota.Quotas
+	scanner  *advisory.Scanner
 	events   *broker.Broker
 	triggers *trigger.Bindings
 	dispatch *dispatch.Dispatcher
@@ -420,7 +422,7 @@ func (n *Node) openBlobs(context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open blob store: %w", err)
 	}
-	n.blobs = s
+	n.blobs, n.scanner = s, advisory.NewScanner(s, n.cfg.DataDir, n.cfg.Clock, n.cfg.Logger)
 	n.onClose("blob store", func() error { s.Close(); return nil })
 	nodepb.RegisterBlobsServer(n.cluster, &blobServer{store: s})
 	return nil
@@ -435,6 +437,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables, cfg.Storage, cfg.Audit = n.services.tables, n.quotas, n.audit
+	cfg.Scanner = n.scanner
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.AllowPlain, _ = proxy.ParseTrusted(n.cfg.AllowPlainHTTP)

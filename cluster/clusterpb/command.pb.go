@@ -149,6 +149,7 @@ type Command struct {
 	//	*Command_PutReservations
 	//	*Command_PutNetworkRules
 	//	*Command_PutAwsSdk
+	//	*Command_PutAdvisories
 	//	*Command_PutGrant
 	//	*Command_PutSource
 	//	*Command_DeleteSource
@@ -435,6 +436,15 @@ func (x *Command) GetPutAwsSdk() *AwsSdk {
 	return nil
 }
 
+func (x *Command) GetPutAdvisories() *Advisories {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutAdvisories); ok {
+			return x.PutAdvisories
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutGrant() *Grant {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutGrant); ok {
@@ -628,6 +638,10 @@ type Command_PutAwsSdk struct {
 	PutAwsSdk *AwsSdk `protobuf:"bytes,61,opt,name=put_aws_sdk,json=putAwsSdk,proto3,oneof"`
 }
 
+type Command_PutAdvisories struct {
+	PutAdvisories *Advisories `protobuf:"bytes,150,opt,name=put_advisories,json=putAdvisories,proto3,oneof"`
+}
+
 type Command_PutGrant struct {
 	// Replaces a grant. One without rules is deleted.
 	PutGrant *Grant `protobuf:"bytes,130,opt,name=put_grant,json=putGrant,proto3,oneof"`
@@ -716,6 +730,8 @@ func (*Command_PutReservations) isCommand_Op() {}
 func (*Command_PutNetworkRules) isCommand_Op() {}
 
 func (*Command_PutAwsSdk) isCommand_Op() {}
+
+func (*Command_PutAdvisories) isCommand_Op() {}
 
 func (*Command_PutGrant) isCommand_Op() {}
 
@@ -2712,7 +2728,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x84\x13\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xcc\x13\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2743,7 +2759,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x13raise_feature_level\x18  \x01(\v2#.covey.cluster.v1.RaiseFeatureLevelH\x00R\x11raiseFeatureLevel\x12N\n" +
 	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12L\n" +
 	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12:\n" +
-	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x127\n" +
+	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12F\n" +
+	"\x0eput_advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesH\x00R\rputAdvisories\x127\n" +
 	"\tput_grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\bputGrant\x12<\n" +
 	"\n" +
 	"put_source\x18( \x01(\v2\x1b.covey.cluster.v1.PutSourceH\x00R\tputSource\x12E\n" +
@@ -2955,20 +2972,21 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*RecordAudit)(nil),       // 37: covey.cluster.v1.RecordAudit
 	(*NetworkRules)(nil),      // 38: covey.cluster.v1.NetworkRules
 	(*AwsSdk)(nil),            // 39: covey.cluster.v1.AwsSdk
-	(*Grant)(nil),             // 40: covey.cluster.v1.Grant
-	(*Member)(nil),            // 41: covey.cluster.v1.Member
-	(Role)(0),                 // 42: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 43: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 44: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 45: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 46: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 47: covey.cluster.v1.Token
-	(*Limits)(nil),            // 48: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 49: covey.cluster.v1.Usage
-	(*Source)(nil),            // 50: covey.cluster.v1.Source
-	(*Endpoint)(nil),          // 51: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 52: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 53: covey.cluster.v1.Domain
+	(*Advisories)(nil),        // 40: covey.cluster.v1.Advisories
+	(*Grant)(nil),             // 41: covey.cluster.v1.Grant
+	(*Member)(nil),            // 42: covey.cluster.v1.Member
+	(Role)(0),                 // 43: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 44: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 45: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 46: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 47: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 48: covey.cluster.v1.Token
+	(*Limits)(nil),            // 49: covey.cluster.v1.Limits
+	(*Usage)(nil),             // 50: covey.cluster.v1.Usage
+	(*Source)(nil),            // 51: covey.cluster.v1.Source
+	(*Endpoint)(nil),          // 52: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 53: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 54: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	36, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
@@ -2994,41 +3012,42 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	13, // 20: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
 	38, // 21: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
 	39, // 22: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	40, // 23: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
-	23, // 24: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	24, // 25: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	25, // 26: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	26, // 27: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	27, // 28: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	28, // 29: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	32, // 30: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	29, // 31: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	30, // 32: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	31, // 33: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	41, // 34: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	42, // 35: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	43, // 36: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	44, // 37: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	45, // 38: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	46, // 39: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	44, // 40: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 41: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 42: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	47, // 43: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	19, // 44: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	48, // 45: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	49, // 46: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	50, // 47: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	51, // 48: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	52, // 49: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	53, // 50: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 51: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	34, // 52: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	40, // 23: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	41, // 24: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
+	23, // 25: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	24, // 26: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	25, // 27: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	26, // 28: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	27, // 29: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	28, // 30: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	32, // 31: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	29, // 32: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	30, // 33: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	31, // 34: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	42, // 35: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	43, // 36: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	44, // 37: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	45, // 38: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	46, // 39: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	47, // 40: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	45, // 41: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 42: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 43: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	48, // 44: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	19, // 45: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	49, // 46: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	50, // 47: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	51, // 48: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	52, // 49: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	53, // 50: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	54, // 51: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 52: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	34, // 53: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3036,6 +3055,7 @@ func file_cluster_clusterpb_command_proto_init() {
 	if File_cluster_clusterpb_command_proto != nil {
 		return
 	}
+	file_cluster_clusterpb_advisories_proto_init()
 	file_cluster_clusterpb_audit_proto_init()
 	file_cluster_clusterpb_events_proto_init()
 	file_cluster_clusterpb_model_proto_init()
@@ -3062,6 +3082,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PutReservations)(nil),
 		(*Command_PutNetworkRules)(nil),
 		(*Command_PutAwsSdk)(nil),
+		(*Command_PutAdvisories)(nil),
 		(*Command_PutGrant)(nil),
 		(*Command_PutSource)(nil),
 		(*Command_DeleteSource)(nil),

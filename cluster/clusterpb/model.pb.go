@@ -621,6 +621,8 @@ type VersionConfig struct {
 	NodeSelector map[string]string `protobuf:"bytes,20,rep,name=node_selector,json=nodeSelector,proto3" json:"node_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Route calls with the same key to the same node while it remains eligible.
 	Affinity bool `protobuf:"varint,21,opt,name=affinity,proto3" json:"affinity,omitempty"`
+	// Digest of the list of the code's packages; empty if it could not be recorded.
+	Inventory string `protobuf:"bytes,150,opt,name=inventory,proto3" json:"inventory,omitempty"`
 	// Destinations that the version may connect to; empty means the current default.
 	Network []string `protobuf:"bytes,60,rep,name=network,proto3" json:"network,omitempty"`
 	// Lets the list include private destinations.
@@ -809,6 +811,13 @@ func (x *VersionConfig) GetAffinity() bool {
 		return x.Affinity
 	}
 	return false
+}
+
+func (x *VersionConfig) GetInventory() string {
+	if x != nil {
+		return x.Inventory
+	}
+	return ""
 }
 
 func (x *VersionConfig) GetNetwork() []string {
@@ -1359,8 +1368,9 @@ type Limits struct {
 	Concurrency          uint32 `protobuf:"varint,6,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	BodyBytes            uint64 `protobuf:"varint,7,opt,name=body_bytes,json=bodyBytes,proto3" json:"body_bytes,omitempty"`
 	// The storage quota. 0 means the default, which depends on the disk.
-	StorageBytes uint64        `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
-	Network      *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
+	StorageBytes uint64          `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	Advisories   *AdvisoryPolicy `protobuf:"bytes,150,opt,name=advisories,proto3" json:"advisories,omitempty"`
+	Network      *NetworkRules   `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
 	// A version without a list of permissions may do nothing.
 	RequirePermissions bool `protobuf:"varint,130,opt,name=require_permissions,json=requirePermissions,proto3" json:"require_permissions,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1451,6 +1461,13 @@ func (x *Limits) GetStorageBytes() uint64 {
 		return x.StorageBytes
 	}
 	return 0
+}
+
+func (x *Limits) GetAdvisories() *AdvisoryPolicy {
+	if x != nil {
+		return x.Advisories
+	}
+	return nil
 }
 
 func (x *Limits) GetNetwork() *NetworkRules {
@@ -2167,7 +2184,9 @@ type AwsSdk struct {
 	// Digest of the archive in the blob store; empty if there is none.
 	Digest string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The top-level packages with their versions, for display.
-	Packages      []string `protobuf:"bytes,2,rep,name=packages,proto3" json:"packages,omitempty"`
+	Packages []string `protobuf:"bytes,2,rep,name=packages,proto3" json:"packages,omitempty"`
+	// As in VersionConfig.
+	Inventory     string `protobuf:"bytes,150,opt,name=inventory,proto3" json:"inventory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2216,11 +2235,18 @@ func (x *AwsSdk) GetPackages() []string {
 	return nil
 }
 
+func (x *AwsSdk) GetInventory() string {
+	if x != nil {
+		return x.Inventory
+	}
+	return ""
+}
+
 var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\"\x97\x06\n" +
+	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\"\x97\x06\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2257,7 +2283,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\xcc\t\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\"\xeb\t\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -2285,7 +2311,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\vprovisioned\x18\x12 \x03(\v2\x1b.covey.cluster.v1.ProvisionR\vprovisioned\x12*\n" +
 	"\x04rate\x18\x13 \x01(\v2\x16.covey.cluster.v1.RateR\x04rate\x12V\n" +
 	"\rnode_selector\x18\x14 \x03(\v21.covey.cluster.v1.VersionConfig.NodeSelectorEntryR\fnodeSelector\x12\x1a\n" +
-	"\baffinity\x18\x15 \x01(\bR\baffinity\x12\x18\n" +
+	"\baffinity\x18\x15 \x01(\bR\baffinity\x12\x1d\n" +
+	"\tinventory\x18\x96\x01 \x01(\tR\tinventory\x12\x18\n" +
 	"\anetwork\x18< \x03(\tR\anetwork\x12*\n" +
 	"\x11deployed_by_admin\x18= \x01(\bR\x0fdeployedByAdmin\x12-\n" +
 	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x12@\n" +
@@ -2337,7 +2364,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aaliases\x18\x04 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliases\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x05 \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x06 \x01(\x03R\rupdatedUnixMs\x12!\n" +
-	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\x86\x03\n" +
+	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xc9\x03\n" +
 	"\x06Limits\x12\x1c\n" +
 	"\tfunctions\x18\x01 \x01(\rR\tfunctions\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
@@ -2348,7 +2375,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\vconcurrency\x18\x06 \x01(\rR\vconcurrency\x12\x1d\n" +
 	"\n" +
 	"body_bytes\x18\a \x01(\x04R\tbodyBytes\x12#\n" +
-	"\rstorage_bytes\x18\b \x01(\x04R\fstorageBytes\x128\n" +
+	"\rstorage_bytes\x18\b \x01(\x04R\fstorageBytes\x12A\n" +
+	"\n" +
+	"advisories\x18\x96\x01 \x01(\v2 .covey.cluster.v1.AdvisoryPolicyR\n" +
+	"advisories\x128\n" +
 	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\x120\n" +
 	"\x13require_permissions\x18\x82\x01 \x01(\bR\x12requirePermissions\"\x91\x01\n" +
 	"\x03App\x12\x12\n" +
@@ -2413,10 +2443,11 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05share\x18\x02 \x01(\rR\x05share\x12\x1c\n" +
 	"\treleasing\x18\x03 \x01(\rR\treleasing\x12\x14\n" +
-	"\x05since\x18\x04 \x01(\x04R\x05since\"<\n" +
+	"\x05since\x18\x04 \x01(\x04R\x05since\"[\n" +
 	"\x06AwsSdk\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1a\n" +
-	"\bpackages\x18\x02 \x03(\tR\bpackages*Q\n" +
+	"\bpackages\x18\x02 \x03(\tR\bpackages\x12\x1d\n" +
+	"\tinventory\x18\x96\x01 \x01(\tR\tinventory*Q\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rROLE_OBSERVER\x10\x01\x12\x10\n" +
@@ -2455,36 +2486,37 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
 var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
-	(Role)(0),             // 0: covey.cluster.v1.Role
-	(NetworkMode)(0),      // 1: covey.cluster.v1.NetworkMode
-	(TokenKind)(0),        // 2: covey.cluster.v1.TokenKind
-	(Scope)(0),            // 3: covey.cluster.v1.Scope
-	(*Member)(nil),        // 4: covey.cluster.v1.Member
-	(*NetworkRules)(nil),  // 5: covey.cluster.v1.NetworkRules
-	(*Artifact)(nil),      // 6: covey.cluster.v1.Artifact
-	(*VersionConfig)(nil), // 7: covey.cluster.v1.VersionConfig
-	(*Permissions)(nil),   // 8: covey.cluster.v1.Permissions
-	(*Grant)(nil),         // 9: covey.cluster.v1.Grant
-	(*Provision)(nil),     // 10: covey.cluster.v1.Provision
-	(*Rate)(nil),          // 11: covey.cluster.v1.Rate
-	(*Version)(nil),       // 12: covey.cluster.v1.Version
-	(*Alias)(nil),         // 13: covey.cluster.v1.Alias
-	(*Function)(nil),      // 14: covey.cluster.v1.Function
-	(*Limits)(nil),        // 15: covey.cluster.v1.Limits
-	(*App)(nil),           // 16: covey.cluster.v1.App
-	(*VersionRef)(nil),    // 17: covey.cluster.v1.VersionRef
-	(*Place)(nil),         // 18: covey.cluster.v1.Place
-	(*Assignment)(nil),    // 19: covey.cluster.v1.Assignment
-	(*Token)(nil),         // 20: covey.cluster.v1.Token
-	(*Usage)(nil),         // 21: covey.cluster.v1.Usage
-	(*Reservation)(nil),   // 22: covey.cluster.v1.Reservation
-	(*ReservedPlace)(nil), // 23: covey.cluster.v1.ReservedPlace
-	(*AwsSdk)(nil),        // 24: covey.cluster.v1.AwsSdk
-	nil,                   // 25: covey.cluster.v1.Member.VersionsEntry
-	nil,                   // 26: covey.cluster.v1.Member.LabelsEntry
-	nil,                   // 27: covey.cluster.v1.VersionConfig.EnvEntry
-	nil,                   // 28: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                   // 29: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(Role)(0),              // 0: covey.cluster.v1.Role
+	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
+	(TokenKind)(0),         // 2: covey.cluster.v1.TokenKind
+	(Scope)(0),             // 3: covey.cluster.v1.Scope
+	(*Member)(nil),         // 4: covey.cluster.v1.Member
+	(*NetworkRules)(nil),   // 5: covey.cluster.v1.NetworkRules
+	(*Artifact)(nil),       // 6: covey.cluster.v1.Artifact
+	(*VersionConfig)(nil),  // 7: covey.cluster.v1.VersionConfig
+	(*Permissions)(nil),    // 8: covey.cluster.v1.Permissions
+	(*Grant)(nil),          // 9: covey.cluster.v1.Grant
+	(*Provision)(nil),      // 10: covey.cluster.v1.Provision
+	(*Rate)(nil),           // 11: covey.cluster.v1.Rate
+	(*Version)(nil),        // 12: covey.cluster.v1.Version
+	(*Alias)(nil),          // 13: covey.cluster.v1.Alias
+	(*Function)(nil),       // 14: covey.cluster.v1.Function
+	(*Limits)(nil),         // 15: covey.cluster.v1.Limits
+	(*App)(nil),            // 16: covey.cluster.v1.App
+	(*VersionRef)(nil),     // 17: covey.cluster.v1.VersionRef
+	(*Place)(nil),          // 18: covey.cluster.v1.Place
+	(*Assignment)(nil),     // 19: covey.cluster.v1.Assignment
+	(*Token)(nil),          // 20: covey.cluster.v1.Token
+	(*Usage)(nil),          // 21: covey.cluster.v1.Usage
+	(*Reservation)(nil),    // 22: covey.cluster.v1.Reservation
+	(*ReservedPlace)(nil),  // 23: covey.cluster.v1.ReservedPlace
+	(*AwsSdk)(nil),         // 24: covey.cluster.v1.AwsSdk
+	nil,                    // 25: covey.cluster.v1.Member.VersionsEntry
+	nil,                    // 26: covey.cluster.v1.Member.LabelsEntry
+	nil,                    // 27: covey.cluster.v1.VersionConfig.EnvEntry
+	nil,                    // 28: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                    // 29: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AdvisoryPolicy)(nil), // 30: covey.cluster.v1.AdvisoryPolicy
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	25, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
@@ -2501,18 +2533,19 @@ var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	7,  // 11: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
 	12, // 12: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
 	13, // 13: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	5,  // 14: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
-	15, // 15: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	17, // 16: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	18, // 17: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
-	2,  // 18: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 19: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	23, // 20: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	30, // 14: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	5,  // 15: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
+	15, // 16: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
+	17, // 17: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	18, // 18: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
+	2,  // 19: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 20: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	23, // 21: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }
@@ -2520,6 +2553,7 @@ func file_cluster_clusterpb_model_proto_init() {
 	if File_cluster_clusterpb_model_proto != nil {
 		return
 	}
+	file_cluster_clusterpb_advisories_proto_init()
 	file_cluster_clusterpb_model_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -409,6 +409,7 @@ type SnapshotHeader struct {
 	EventsBootstrapNode string        `protobuf:"bytes,6,opt,name=events_bootstrap_node,json=eventsBootstrapNode,proto3" json:"events_bootstrap_node,omitempty"`
 	Network             *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
 	AwsSdk              *AwsSdk       `protobuf:"bytes,61,opt,name=aws_sdk,json=awsSdk,proto3" json:"aws_sdk,omitempty"`
+	Advisories          *Advisories   `protobuf:"bytes,150,opt,name=advisories,proto3" json:"advisories,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -495,6 +496,13 @@ func (x *SnapshotHeader) GetNetwork() *NetworkRules {
 func (x *SnapshotHeader) GetAwsSdk() *AwsSdk {
 	if x != nil {
 		return x.AwsSdk
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetAdvisories() *Advisories {
+	if x != nil {
+		return x.Advisories
 	}
 	return nil
 }
@@ -865,7 +873,7 @@ var File_cluster_clusterpb_snapshot_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xff\b\n" +
+	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xff\b\n" +
 	"\x0eSnapshotRecord\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .covey.cluster.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.covey.cluster.v1.MemberH\x00R\x06member\x12;\n" +
@@ -891,7 +899,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\x06domain\x18P \x01(\v2\x18.covey.cluster.v1.DomainH\x00R\x06domain\x122\n" +
 	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealed\x120\n" +
 	"\x05grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\x05grantB\b\n" +
-	"\x06record\"\xc5\x02\n" +
+	"\x06record\"\x84\x03\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x1d\n" +
@@ -902,7 +910,10 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"timeUnixMs\x122\n" +
 	"\x15events_bootstrap_node\x18\x06 \x01(\tR\x13eventsBootstrapNode\x128\n" +
 	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\x121\n" +
-	"\aaws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkR\x06awsSdk\"C\n" +
+	"\aaws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkR\x06awsSdk\x12=\n" +
+	"\n" +
+	"advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesR\n" +
+	"advisories\"C\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"[\n" +
@@ -965,8 +976,9 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Grant)(nil),           // 20: covey.cluster.v1.Grant
 	(*NetworkRules)(nil),    // 21: covey.cluster.v1.NetworkRules
 	(*AwsSdk)(nil),          // 22: covey.cluster.v1.AwsSdk
-	(*Usage)(nil),           // 23: covey.cluster.v1.Usage
-	(*Result)(nil),          // 24: covey.cluster.v1.Result
+	(*Advisories)(nil),      // 23: covey.cluster.v1.Advisories
+	(*Usage)(nil),           // 24: covey.cluster.v1.Usage
+	(*Result)(nil),          // 25: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -991,13 +1003,14 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	20, // 19: covey.cluster.v1.SnapshotRecord.grant:type_name -> covey.cluster.v1.Grant
 	21, // 20: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
 	22, // 21: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	23, // 22: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	24, // 23: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	23, // 22: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
+	24, // 23: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	25, // 24: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }
@@ -1005,6 +1018,7 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 	if File_cluster_clusterpb_snapshot_proto != nil {
 		return
 	}
+	file_cluster_clusterpb_advisories_proto_init()
 	file_cluster_clusterpb_audit_proto_init()
 	file_cluster_clusterpb_command_proto_init()
 	file_cluster_clusterpb_events_proto_init()

@@ -134,6 +134,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putNetworkRules(op.PutNetworkRules)
 	case *clusterpb.Command_PutAwsSdk:
 		return d.putAWSSDK(op.PutAwsSdk)
+	case *clusterpb.Command_PutAdvisories:
+		return d.putAdvisories(op.PutAdvisories)
 	case *clusterpb.Command_PutGrant:
 		return d.putGrant(op.PutGrant)
 	case *clusterpb.Command_RecordAudit:

@@ -36,6 +36,7 @@ var descriptions = map[protoreflect.Name]description{
 	"revoke_token":        {"delete", "", "token/${id}", ""},
 	"put_network_rules":   {"put", "", "network", "default ceiling private"},
 	"put_aws_sdk":         {"put", "", "aws-sdk", "digest"},
+	"put_advisories":      {"put", "", "advisories", "current.ecosystem current.records"},
 	"put_limits":          {"put", "${app}", "app/${app}", "limits"},
 	"put_grant":           {"put", "${app}", "grant/${to}", "rules"},
 	"deploy": {
@@ -126,6 +127,8 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 		return before.Member(NodeID(op.PutMember.GetMember().GetId())) == nil
 	case *clusterpb.Command_UseJoinToken: // PutMember follows
 		return r.GetOutcome() != AuditOK
+	case *clusterpb.Command_PutAdvisories: // otherwise it ends a rescan
+		return len(op.PutAdvisories.GetCurrent()) > 0
 	case *clusterpb.Command_SetDraining:
 		if !op.SetDraining.GetDraining() {
 			r.Action = "undrain"

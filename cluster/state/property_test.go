@@ -110,6 +110,9 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 		return &clusterpb.Command{Op: &clusterpb.Command_PutGrant{PutGrant: grant}}
 	case 10:
 		sdk := &clusterpb.AwsSdk{Digest: rapid.SampledFrom([]string{"", "bad", fmt.Sprintf("sha256:%064d", number)}).Draw(t, "sdk")}
+		if index := []*clusterpb.AdvisoryIndex{{Ecosystem: source, Digest: sdk.GetDigest()}}; rapid.Bool().Draw(t, "advisories") {
+			return &clusterpb.Command{Op: &clusterpb.Command_PutAdvisories{PutAdvisories: &clusterpb.Advisories{Current: index, Rescanned: index[:number%2]}}}
+		}
 		return &clusterpb.Command{Op: &clusterpb.Command_PutAwsSdk{PutAwsSdk: sdk}}
 	case 8:
 		return putEndpoint(source)

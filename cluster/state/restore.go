@@ -50,6 +50,7 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 	next.endpoints = v.endpoints // their templates survive, but their credentials must be set again
 	next.apps, next.functions, next.retired, next.usage, next.grants = v.apps, v.functions, v.retired, v.usage, v.grants
 	next.sources, next.triggers, next.bound, next.awsSDK = v.sources, v.triggers, v.bound, v.awsSDK
+	next.advisories = v.advisories
 	for d := range v.Domains() {
 		txn{next}.setDomain(&clusterpb.Domain{Name: d.GetName(), App: d.GetApp(), Manual: d.GetManual(), Revision: d.GetRevision()})
 	}
@@ -88,6 +89,7 @@ func (d *snapshotReader) read() (*View, error) {
 	v.index, v.timeMs = Index(head.GetIndex()), max(0, head.GetTimeUnixMs())
 	v.clusterID, v.level = ClusterID(head.GetClusterId()), head.GetFeatureLevel()
 	v.eventsBootstrapNode, v.network, v.awsSDK = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork(), head.GetAwsSdk()
+	v.advisories = head.GetAdvisories()
 	if err := unknownIn(rec); err != nil {
 		return nil, err
 	}

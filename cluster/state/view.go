@@ -24,6 +24,7 @@ type View struct {
 	eventsBootstrapNode NodeID
 	network             *clusterpb.NetworkRules
 	awsSDK              *clusterpb.AwsSdk
+	advisories          *clusterpb.Advisories
 
 	// Each table is a persistent tree. An insert copies one path and shares the rest
 	// with earlier views.
@@ -219,10 +220,10 @@ func (v *View) Tokens() []*Token { return slices.Collect(all(v.tokens, "")) }
 // AWSSDK returns the SDKs that nodes provide to functions, or nil.
 func (v *View) AWSSDK() *clusterpb.AwsSdk { return v.awsSDK }
 
-// Digests yields the digests of the SDKs and of all versions' code, possibly with duplicates.
+// Digests yields the digests of all blobs that the state refers to, possibly with duplicates.
 func (v *View) Digests() iter.Seq[string] {
 	return func(yield func(string) bool) {
-		if v.awsSDK != nil && !yield(v.awsSDK.GetDigest()) {
+		if v.awsSDK != nil && !yield(v.awsSDK.GetDigest()) || !v.advisoryDigests(yield) {
 			return
 		}
 		for f := range all(v.functions, "") {

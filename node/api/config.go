@@ -44,6 +44,8 @@ type Config struct {
 	Operations management.Operations
 	Storage    management.Storage
 	AccessKeys AccessKeys
+	// Scanner is required to deploy.
+	Scanner management.Scanner
 	// Notifier is required to create and test endpoints.
 	Notifier management.Notifier
 	// Audit may be nil. Records then name no caller, and only control commands have one.

@@ -258,7 +258,7 @@ func newServer(t testing.TB, n *fakeNode, change ...func(*Config)) *Server {
 	t.Helper()
 	cfg := DefaultConfig()
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = n, n, n, n
-	cfg.Storage = unlimited{}
+	cfg.Storage, cfg.Scanner = unlimited{}, noPackages{}
 	cfg.AccessKeys, cfg.Async = n, &n.calls
 	cfg.Registry = prometheus.NewRegistry()
 	if _, bench := t.(*testing.B); !bench {

@@ -978,6 +978,48 @@ paths:
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/advisories:
+    get:
+      operationId: getAdvisories
+      summary: Describe the advisory data
+      tags: [functions]
+      responses:
+        "200":
+          description: The data of each ecosystem
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/AdvisoryData"}}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+    patch:
+      operationId: importAdvisories
+      summary: Replace the advisories of some ecosystems, and rescan aliased versions
+      description: The digests name indexes that `covey advisories import` builds and uploads to /v1/code.
+      tags: [functions]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/AdvisoryImport"}
+      responses:
+        "200":
+          description: The data of each ecosystem
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/AdvisoryData"}}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/aws-sdk:
     get:
       operationId: getAWSSDK
@@ -1122,7 +1164,7 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
         "422":
-          description: The version failed to start (check_failed), or no node can run it (no_node). Nothing changed.
+          description: The version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can run it (no_node). Nothing changed.
           content:
             application/problem+json:
               schema: {$ref: "#/components/schemas/Problem"}
@@ -1152,7 +1194,7 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
         "422":
-          description: The version failed to start (check_failed), or no node can run it (no_node). Nothing changed.
+          description: The version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can run it (no_node). Nothing changed.
           content:
             application/problem+json:
               schema: {$ref: "#/components/schemas/Problem"}
@@ -1265,6 +1307,42 @@ paths:
           content:
             application/octet-stream:
               schema: {}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+  /v1/apps/{app}/functions/{name}/versions/{version}/sbom:
+    get:
+      operationId: getSBOM
+      summary: List a version's packages
+      tags: [versions]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Name"
+        - $ref: "#/components/parameters/VersionNumber"
+      responses:
+        "200":
+          description: A CycloneDX 1.6 document
+          content:
+            application/json:
+              schema: {type: object}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+  /v1/apps/{app}/functions/{name}/versions/{version}/vulnerabilities:
+    get:
+      operationId: scanVersion
+      summary: Match a version's packages against the advisories
+      tags: [versions]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Name"
+        - $ref: "#/components/parameters/VersionNumber"
+      responses:
+        "200":
+          description: The result
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Scan"}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
         "404": {$ref: "#/components/responses/NotFound"}
@@ -3043,6 +3121,63 @@ components:
         spec: {$ref: "#/components/schemas/FunctionSpec"}
         warnings: {type: array, items: {type: string}}
         changes: {type: array, items: {$ref: "#/components/schemas/Change"}}
+        scan: {$ref: "#/components/schemas/Scan"}
+    AdvisoryData:
+      type: object
+      required: [ecosystem, status]
+      properties:
+        ecosystem: {type: string}
+        status: {type: string, enum: [current, old, missing]}
+        records: {type: integer, minimum: 0}
+        newest: {type: string, format: date-time}
+    AdvisoryImport:
+      type: object
+      required: [digests]
+      properties:
+        digests: {type: array, items: {type: string}}
+        force: {type: boolean, description: Accept data that is older or much smaller than the cluster's.}
+    AdvisoryPolicy:
+      type: object
+      properties:
+        fail_on: {type: string, description: "The lowest severity that blocks a deploy: critical, high, medium, low or any."}
+        exceptions: {type: array, maxItems: 200, items: {$ref: "#/components/schemas/AdvisoryException"}}
+    AdvisoryException:
+      type: object
+      required: [id, reason, expires]
+      properties:
+        id: {type: string}
+        reason: {type: string}
+        expires: {type: string, format: date-time}
+    Scan:
+      type: object
+      description: A version has no known vulnerabilities only if vulnerabilities, unchecked and old are all absent.
+      required: [app, function, version, packages]
+      properties:
+        app: {type: string}
+        function: {type: string}
+        version: {type: integer, minimum: 0}
+        packages: {type: integer}
+        vulnerabilities: {type: array, items: {$ref: "#/components/schemas/Vulnerability"}}
+        omitted: {type: integer}
+        unchecked: {type: array, items: {type: string}}
+        old: {type: array, items: {type: string}}
+    Vulnerability:
+      type: object
+      required: [id, severity, ecosystem, package, version]
+      properties:
+        id: {type: string}
+        aliases: {type: array, items: {type: string}}
+        summary: {type: string}
+        severity: {type: string, enum: [critical, high, medium, low, unrated]}
+        score: {type: number}
+        ecosystem: {type: string}
+        package: {type: string}
+        version: {type: string}
+        fixed: {type: string}
+        path: {type: string}
+        provided: {type: boolean}
+        uncertain: {type: boolean}
+        exception: {$ref: "#/components/schemas/AdvisoryException"}
     Change:
       type: object
       required: [setting]
@@ -3057,6 +3192,7 @@ components:
         settings: {type: object, description: A JSON merge patch (RFC 7396) of the live version's FunctionSpec.}
         keep_live: {type: boolean}
         no_check: {type: boolean}
+        fail_on: {type: string, description: "As in AdvisoryPolicy, and in addition to it."}
     DeployRequest:
       type: object
       properties:
@@ -3085,6 +3221,7 @@ components:
         artifacts: {type: array, items: {$ref: "#/components/schemas/Artifact"}}
         keep_live: {type: boolean}
         no_check: {type: boolean}
+        fail_on: {type: string, description: "As in AdvisoryPolicy, and in addition to it."}
     DrainRequest:
       type: object
       properties:
@@ -3158,6 +3295,7 @@ components:
         concurrency: {type: integer, minimum: 0}
         body_bytes: {type: integer, minimum: 0}
         storage_bytes: {type: integer, minimum: 0, description: The storage quota. 0 selects the default.}
+        advisories: {$ref: "#/components/schemas/AdvisoryPolicy"}
         network: {$ref: "#/components/schemas/NetworkRules"}
         require_permissions: {type: boolean}
     Suggestion:

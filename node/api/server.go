@@ -113,7 +113,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		&management.Apps{Control: cfg.Control, Storage: cfg.Storage},
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Operations: cfg.Operations, Events: cfg.Events,
-			MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
+			Scanner: cfg.Scanner, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Endpoints{Notifier: cfg.Notifier, Clock: cfg.Clock},
 		&management.Triggers{

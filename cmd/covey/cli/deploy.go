@@ -32,6 +32,7 @@ type deployFlags struct {
 	keepLive bool
 	noCheck  bool
 	prune    bool
+	failOn   string
 }
 
 // deployCommand is `covey deploy`. Its flags cannot be set in the environment, because
@@ -76,6 +77,7 @@ warm on. If those instances fail to start, "live" does not move.`,
 	d.function.register(cmd, new(manifest.Manifest).Settings())
 	d.warmUp.register(cmd, &sess.printer)
 	versionFlags(cmd, &d.keepLive, &d.noCheck)
+	failOnFlag(cmd, &d.failOn)
 	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
 	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")
 	return cmd
@@ -125,7 +127,7 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 	if err != nil {
 		return err
 	}
-	request := wire.DeployRequest{FunctionSpec: spec, KeepLive: d.keepLive, NoCheck: d.noCheck}
+	request := wire.DeployRequest{FunctionSpec: spec, KeepLive: d.keepLive, NoCheck: d.noCheck, FailOn: d.failOn}
 	if err := triggers.createSources(cmd.Context(), c); err != nil {
 		return err
 	}
@@ -195,6 +197,7 @@ func showChanges(sess *session, version *wire.Deployed) {
 	for _, warning := range version.Warnings {
 		sess.say("warning: %s", warning)
 	}
+	showScan(sess, version.Scan)
 }
 
 func printVersion(sess *session, version *wire.Deployed) error {

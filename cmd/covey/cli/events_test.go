@@ -132,7 +132,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 	}
 	cfg := api.DefaultConfig()
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations, cfg.AccessKeys = c, c, unused{}, operations{}, unused{}
-	cfg.Storage = noStorage{}
+	cfg.Storage, cfg.Scanner = noStorage{}, noPackages{}
 	cfg.Async = unused{}
 	cfg.Events, cfg.Publisher = backend, publish.New(backend, nil, c, clock.System{})
 	cfg.Tables = tables.New(backend)
@@ -159,6 +159,17 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 // wantsEvents reports whether a script's name marks it as an events test.
 func wantsEvents(env *testscript.Env) bool {
 	return strings.HasPrefix(filepath.Base(env.WorkDir), "script-events")
+}
+
+// noPackages is the scanner for code without packages.
+type noPackages struct{ management.Scanner }
+
+func (noPackages) Record(context.Context, []*clusterpb.Artifact) (string, func()) {
+	return "", func() {}
+}
+
+func (noPackages) Scan(context.Context, *state.View, state.VersionKey, *clusterpb.VersionConfig) *wire.Scan {
+	return new(wire.Scan)
 }
 
 // noStorage reports a fixed usage and enforces nothing.

@@ -39,8 +39,8 @@ func TestEveryCommandHasValidExamples(t *testing.T) {
 func TestEachActionHasOneVerb(t *testing.T) {
 	t.Parallel()
 	walk(testRoot(), func(cmd *cobra.Command) {
-		if cmd.CommandPath() == "covey function update" {
-			return // it patches, whereas create replaces
+		if cmd.CommandPath() == "covey function update" || cmd.CommandPath() == "covey advisories update" {
+			return // they patch, whereas create replaces
 		}
 		if len(cmd.Aliases) > 0 || standardVerb(cmd.Name()) != cmd.Name() {
 			t.Errorf("%s must be named %s and have no aliases", cmd.CommandPath(), standardVerb(cmd.Name()))

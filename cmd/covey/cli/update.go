@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -46,6 +45,7 @@ The next covey deploy replaces all settings, so also record lasting changes in c
 	}
 	flags.register(cmd, updatable(new(manifest.Manifest)))
 	versionFlags(cmd, &in.KeepLive, &in.NoCheck)
+	failOnFlag(cmd, &in.FailOn)
 	cmd.Flags().StringSliceVar(&unset, "unset", nil, "settings to reset, such as timeout, or entries to remove, such as env.DEBUG")
 	return cmd
 }
@@ -116,20 +116,11 @@ To deploy a zip again, pass its --runtime, or Covey takes it for a Lambda packag
 		Example: "  covey function download hello\n  covey function download hello:3 old.zip",
 		Args:    between(1, 2, "a NAME and an optional FILE"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, name, qualifier, err := g.target(args[0])
-			if err != nil {
-				return err
-			}
-			versions, err := c.Versions(cmd.Context(), app, name)
+			v, err := g.versionOf(cmd.Context(), c, args[0])
 			if err != nil {
 				return fmt.Errorf("download %s: %w", args[0], err)
 			}
-			for _, v := range slices.Backward(versions) {
-				if qualifier == strconv.FormatUint(v.Number, 10) || qualifier == "$LATEST" || slices.Contains(v.Aliases, cmp.Or(qualifier, "live")) {
-					return g.download(cmd, c, &v, arch, strings.Join(args[1:], ""))
-				}
-			}
-			return fmt.Errorf("download %s: version or alias %w", args[0], client.ErrNotFound)
+			return g.download(cmd, c, v, arch, strings.Join(args[1:], ""))
 		}),
 	}
 	cmd.Flags().StringVar(&arch, "arch", "", "architecture to download, if the version has code for several")

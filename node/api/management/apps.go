@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -85,10 +86,14 @@ func (s *Apps) putLimits(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
+	policy, err := advisory.ParsePolicy(in.Advisories, time.Now())
+	if err != nil {
+		return rest.BadRequest(err.Error())
+	}
 	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{
 		App: c.R.PathValue("app"), ExpectedRevision: expected,
 		Limits: &clusterpb.Limits{
-			Functions: in.Functions, MemoryBytes: in.MemoryBytes, TimeoutMs: in.TimeoutMS,
+			Advisories: policy, Functions: in.Functions, MemoryBytes: in.MemoryBytes, TimeoutMs: in.TimeoutMS,
 			InvocationsPerSecond: in.InvocationsPerSecond, Burst: in.Burst,
 			Concurrency: in.Concurrency, BodyBytes: in.BodyBytes, StorageBytes: in.StorageBytes, Network: networkRulesOf(in.Network),
 			RequirePermissions: in.RequirePermissions,

@@ -24,12 +24,16 @@ func (s *Functions) putAWSSDK(c *rest.Request) error {
 	if err := c.Decode(&in); err != nil {
 		return err
 	}
+	sdk := &clusterpb.AwsSdk{Digest: in.Digest, Packages: in.Packages}
 	if in.Digest != "" {
 		if err := s.Operations.PrepareSDK(c.R.Context(), in.Digest); err != nil {
 			return rest.BadRequest("the archive is unusable: " + err.Error())
 		}
+		inventory, release := s.Scanner.Record(c.R.Context(), []*clusterpb.Artifact{{Digest: in.Digest}})
+		defer release()
+		sdk.Inventory = inventory
 	}
-	op := &clusterpb.Command_PutAwsSdk{PutAwsSdk: &clusterpb.AwsSdk{Digest: in.Digest, Packages: in.Packages}}
+	op := &clusterpb.Command_PutAwsSdk{PutAwsSdk: sdk}
 	if _, err := c.Propose(&clusterpb.Command{Op: op}); err != nil {
 		return err
 	}

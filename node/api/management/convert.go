@@ -7,6 +7,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -166,7 +167,7 @@ func appView(a *state.App) wire.App {
 	return wire.App{
 		Name: string(a.Name), Functions: a.Functions, Created: a.Created, Revision: a.Revision(),
 		Limits: wire.Limits{
-			Functions: l.GetFunctions(), MemoryBytes: l.GetMemoryBytes(), TimeoutMS: l.GetTimeoutMs(),
+			Advisories: advisory.PolicyOf(l.GetAdvisories()), Functions: l.GetFunctions(), MemoryBytes: l.GetMemoryBytes(), TimeoutMS: l.GetTimeoutMs(),
 			InvocationsPerSecond: l.GetInvocationsPerSecond(), Burst: l.GetBurst(),
 			Concurrency: l.GetConcurrency(), BodyBytes: l.GetBodyBytes(), StorageBytes: l.GetStorageBytes(),
 			Network: networkRulesView(l.GetNetwork()), RequirePermissions: l.GetRequirePermissions(),

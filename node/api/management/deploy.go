@@ -51,7 +51,7 @@ func (s *Functions) update(c *rest.Request) error {
 		return rest.Error(http.StatusConflict, wire.CodeConflict,
 			fmt.Sprintf("live is split between versions %d and %d; point it to one of them, or use --keep-live", live.Version, live.Other))
 	}
-	next := wire.DeployRequest{KeepLive: in.KeepLive, NoCheck: in.NoCheck}
+	next := wire.DeployRequest{KeepLive: in.KeepLive, NoCheck: in.NoCheck, FailOn: in.FailOn}
 	merged, _ := json.Marshal(mergePatch(settingsOf(f.Version(live.Version).Config), in.Settings)) // both came from JSON
 	if err := jsonv2.Unmarshal(merged, &next.FunctionSpec, jsonv2.RejectUnknownMembers(true)); err != nil {
 		return rest.BadRequest("invalid settings: " + err.Error())
@@ -70,10 +70,16 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	cfg.DeployedByAdmin = c.Caller.Allows(auth.Admin, auth.Cluster) == nil
 	op := &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, ExpectedLiveRevision: liveRevision}
 	var result *clusterpb.Result
+	var scan *wire.Scan
 	err := s.Storage.Deploy(c.R.Context(), c.Caller, string(app), cfg.GetArtifacts(), func() error {
 		// The code runs only once it has passed every limit and network rule.
 		version, err := view.Preview(op)
 		if err != nil {
+			return err
+		}
+		defer s.recordPackages(c.R.Context(), view, version.Key, cfg)()
+		scan = s.Scanner.Scan(c.R.Context(), view, version.Key, cfg)
+		if err := enforce(view, scan, in.FailOn); err != nil {
 			return err
 		}
 		able, err := nodesFor(view, cfg)
@@ -95,6 +101,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		},
 		Warnings: s.runnableWarnings(cfg),
 	}
+	out.Scan, scan.Version = scan, out.Number
 	if before, err := view.Resolve(app, state.FunctionName(name), "", 1); err == nil {
 		out.Changes = changes(before.Config, cfg)
 	}

@@ -39,6 +39,7 @@ type Functions struct {
 	Control     rest.Control
 	Code        Code
 	Storage     Storage
+	Scanner     Scanner
 	Operations  Operations
 	Events      Broker
 	MaxCode     int64
@@ -74,6 +75,10 @@ func (s *Functions) Routes() []rest.Route {
 		{Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Unaudited: true, Handle: s.uploadCode},
 		{Method: "GET", Path: "/v1/aws-sdk", Action: auth.Read, On: rest.OnVisible, Handle: s.getAWSSDK},
 		{Method: "PUT", Path: "/v1/aws-sdk", Action: auth.Admin, On: rest.OnCluster, Handle: s.putAWSSDK},
+		{Method: "GET", Path: "/v1/advisories", Action: auth.Read, On: rest.OnVisible, Handle: s.getAdvisories},
+		{Method: "PATCH", Path: "/v1/advisories", Action: auth.Admin, On: rest.OnCluster, Handle: s.importAdvisories},
+		{Method: "GET", Path: function + "/versions/{version}/sbom", Action: auth.Read, Handle: s.getSBOM},
+		{Method: "GET", Path: function + "/versions/{version}/vulnerabilities", Action: auth.Read, Handle: s.getVulnerabilities},
 	}
 }
 

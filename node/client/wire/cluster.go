@@ -244,6 +244,8 @@ type Limits struct {
 	BodyBytes            uint64 `json:"body_bytes,omitempty"`
 	StorageBytes         uint64 `json:"storage_bytes,omitempty"`
 
+	Advisories AdvisoryPolicy `json:"advisories,omitzero"`
+
 	Network NetworkRules `json:"network,omitzero"`
 	// RequirePermissions refuses deploys without a list of permissions, and denies existing
 	// versions without one everything.

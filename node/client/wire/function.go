@@ -98,6 +98,8 @@ type DeployRequest struct {
 	KeepLive bool `json:"keep_live,omitempty"`
 	// NoCheck creates the version without starting an instance of it first.
 	NoCheck bool `json:"no_check,omitempty"`
+	// FailOn is a threshold as in [AdvisoryPolicy], which applies in addition to the app's.
+	FailOn string `json:"fail_on,omitempty"`
 }
 
 // UpdateRequest is the body of a PATCH on a function. See [DeployRequest] for its options.
@@ -106,6 +108,7 @@ type UpdateRequest struct {
 	Settings map[string]any `json:"settings"`
 	KeepLive bool           `json:"keep_live,omitempty"`
 	NoCheck  bool           `json:"no_check,omitempty"`
+	FailOn   string         `json:"fail_on,omitempty"`
 }
 
 // Change is a setting in which a new version differs from the one that was live.
@@ -133,6 +136,7 @@ type Deployed struct {
 	// Warnings explains, for example, why some nodes cannot run the version.
 	Warnings []string `json:"warnings,omitempty"`
 	Changes  []Change `json:"changes,omitempty"`
+	Scan     *Scan    `json:"scan,omitempty"`
 }
 
 // Alias is a movable name for a version, or for a weighted pair.

@@ -20,6 +20,7 @@ const (
 	CodeTooDeep         Code = "too_deep"
 	CodeStartFailed     Code = "start_failed"
 	CodeCheckFailed     Code = "check_failed"
+	CodeVulnerable      Code = "vulnerable"
 	CodeFunctionError   Code = "function_error"
 	CodeUnknownOutcome  Code = "unknown_outcome"
 	CodeTimeout         Code = "timeout"

@@ -1,0 +1,170 @@
+// Package advisory finds known vulnerabilities in deployed code.
+//
+// A deploy records the version's inventory, the list of its packages, as a blob. The advisories
+// are one more blob per ecosystem. The replicated state holds only their digests, so every node
+// can scan and backups have everything. Results are not stored; a scan computes them anew.
+package advisory
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/rs/zerolog"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/sbom"
+)
+
+const (
+	// maxJobs limits the concurrent reads of code, and separately the concurrent scans. Others
+	// wait. Each job takes a few megabytes, or some tens for the largest code.
+	maxJobs = 2
+	// jobTimeout limits a job, including that wait.
+	jobTimeout = time.Minute
+)
+
+// Blobs is the part of the blob store that a Scanner needs.
+type Blobs interface {
+	Open(ctx context.Context, d blob.Digest) (*os.File, error)
+	PutPinned(ctx context.Context, r io.Reader) (blob.Digest, int64, error)
+	Unpin(d blob.Digest)
+}
+
+// Scanner lists and checks the packages of versions. It is safe for concurrent use.
+type Scanner struct {
+	blobs        Blobs
+	scratch      string
+	clock        clock.Clock
+	log          zerolog.Logger
+	reads, scans *semaphore.Weighted
+}
+
+// NewScanner returns a Scanner that keeps temporary files in the directory scratch.
+func NewScanner(blobs Blobs, scratch string, clock clock.Clock, log zerolog.Logger) *Scanner {
+	return &Scanner{
+		blobs: blobs, scratch: scratch, clock: clock, log: log.With().Str("component", "advisory").Logger(),
+		reads: semaphore.NewWeighted(maxJobs), scans: semaphore.NewWeighted(maxJobs),
+	}
+}
+
+// Record stores the inventory of some code and returns its digest. Call release once the
+// state refers to it. If that fails, the digest is empty, and each scan reads the code itself.
+func (s *Scanner) Record(ctx context.Context, code []*clusterpb.Artifact) (digest string, release func()) {
+	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+	defer cancel()
+	inv, err := s.read(ctx, code)
+	if err == nil {
+		text, _ := json.Marshal(inv) // it holds only strings
+		var d blob.Digest
+		if d, _, err = s.blobs.PutPinned(ctx, bytes.NewReader(text)); err == nil {
+			return d.String(), func() { s.blobs.Unpin(d) }
+		}
+	}
+	s.log.Warn().Err(err).Msg("packages were not recorded")
+	return "", func() {}
+}
+
+// read lists the packages of all platforms' code.
+func (s *Scanner) read(ctx context.Context, code []*clusterpb.Artifact) (*sbom.Inventory, error) {
+	if err := s.reads.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer s.reads.Release(1)
+	all := new(sbom.Inventory)
+	for _, a := range code {
+		err := s.open(ctx, a.GetDigest(), func(f *os.File, size int64) error {
+			inv, err := sbom.Read(ctx, f, size, s.scratch)
+			if err == nil {
+				all.Languages, all.Incomplete = inv.Languages, cmp.Or(all.Incomplete, inv.Incomplete)
+				all.Add(inv.Packages)
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// open calls use with a blob.
+func (s *Scanner) open(ctx context.Context, digest string, use func(f *os.File, size int64) error) error {
+	d, err := blob.ParseDigest(digest)
+	if err != nil {
+		return err
+	}
+	f, err := s.blobs.Open(ctx, d)
+	if err != nil {
+		return err
+	}
+	defer f.Close() // read-only
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return use(f, info.Size())
+}
+
+// load returns a recorded inventory, or reads the code if there is none.
+func (s *Scanner) load(ctx context.Context, digest string, code []*clusterpb.Artifact) (*sbom.Inventory, error) {
+	inv := new(sbom.Inventory)
+	if digest != "" && s.open(ctx, digest, func(f *os.File, _ int64) error { return json.NewDecoder(f).Decode(inv) }) == nil {
+		return inv, nil
+	}
+	return s.read(ctx, code)
+}
+
+// WithInventory calls use with a version's packages, including those of the cluster's AWS SDKs
+// that it can load. It limits the number of inventories in memory, so use must not keep it.
+func (s *Scanner) WithInventory(ctx context.Context, view *state.View, cfg *clusterpb.VersionConfig, use func(context.Context, *sbom.Inventory) error) error {
+	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+	defer cancel()
+	if err := s.scans.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.scans.Release(1)
+	inv, err := s.load(ctx, cfg.GetInventory(), cfg.GetArtifacts())
+	if err != nil {
+		return fmt.Errorf("read the code's packages: %w", err)
+	}
+	languages, known := map[string][]sbom.Ecosystem{"python": {sbom.PyPI}, "nodejs": {sbom.NPM}, "wasm": nil}[cfg.GetRuntime()]
+	if !known {
+		languages = inv.Languages
+	}
+	if sdk := view.AWSSDK(); sdk != nil && len(languages) > 0 {
+		provided, err := s.load(ctx, sdk.GetInventory(), []*clusterpb.Artifact{{Digest: sdk.GetDigest()}})
+		if err != nil {
+			return fmt.Errorf("read the packages of AWS's SDKs: %w", err)
+		}
+		addProvided(inv, provided, languages)
+	}
+	return use(ctx, inv)
+}
+
+// addProvided adds the SDKs' packages in the given languages. A function's own Python package
+// hides theirs, whereas Node.js may load both.
+func addProvided(inv, sdk *sbom.Inventory, languages []sbom.Ecosystem) {
+	own := map[string]bool{}
+	for _, p := range inv.Packages {
+		own[p.Name] = own[p.Name] || p.Ecosystem == sbom.PyPI
+	}
+	var visible []sbom.Package
+	for _, p := range sdk.Packages {
+		if p.Provided = true; slices.Contains(languages, p.Ecosystem) && (p.Ecosystem != sbom.PyPI || !own[p.Name]) {
+			visible = append(visible, p)
+		}
+	}
+	inv.Incomplete = cmp.Or(inv.Incomplete, sdk.Incomplete)
+	inv.Add(visible)
+}

@@ -1,0 +1,129 @@
+package management
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/sbom"
+	"github.com/covey-dev/covey/node/advisory"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Scanner finds known vulnerabilities. Package advisory implements and documents it.
+type Scanner interface {
+	Record(ctx context.Context, code []*clusterpb.Artifact) (digest string, release func())
+	WithInventory(ctx context.Context, view *state.View, cfg *clusterpb.VersionConfig, use func(context.Context, *sbom.Inventory) error) error
+	Scan(ctx context.Context, view *state.View, key state.VersionKey, cfg *clusterpb.VersionConfig) *wire.Scan
+	Describe(ctx context.Context, digest string) (*clusterpb.AdvisoryIndex, error)
+}
+
+// getAdvisories serves GET /v1/advisories.
+func (s *Functions) getAdvisories(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, wire.List[wire.AdvisoryData]{Items: advisory.Status(view.Advisories().GetCurrent(), s.Clock.Now())})
+}
+
+// importAdvisories serves PATCH /v1/advisories.
+func (s *Functions) importAdvisories(c *rest.Request) error {
+	var in wire.AdvisoryImport
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	if len(in.Digests) == 0 || len(in.Digests) > len(sbom.Ecosystems()) {
+		return rest.BadRequest("give one digest for each ecosystem to replace")
+	}
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	}
+	op, current := new(clusterpb.Advisories), view.Advisories().GetCurrent()
+	for _, digest := range in.Digests {
+		x, err := s.Scanner.Describe(c.R.Context(), digest)
+		if err != nil {
+			return rest.BadRequest("the data is unusable: " + err.Error())
+		}
+		// Either would make vulnerabilities disappear.
+		if old := advisory.IndexOf(current, x.GetEcosystem()); !in.Force && (x.GetNewestUnixMs() < old.GetNewestUnixMs() || x.GetRecords()*2 < old.GetRecords()) {
+			day := func(x *clusterpb.AdvisoryIndex) string {
+				return time.UnixMilli(x.GetNewestUnixMs()).UTC().Format(time.DateOnly)
+			}
+			return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf(
+				"the data for %s (%d records up to %s) is older or much smaller than the cluster's (%d up to %s); --force imports it anyway",
+				x.GetEcosystem(), x.GetRecords(), day(x), old.GetRecords(), day(old)))
+		}
+		op.Current = append(op.Current, x)
+	}
+	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutAdvisories{PutAdvisories: op}}); err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, wire.List[wire.AdvisoryData]{Items: advisory.Status(slices.Concat(op.Current, current), s.Clock.Now())})
+}
+
+// getSBOM serves GET …/versions/{version}/sbom.
+func (s *Functions) getSBOM(c *rest.Request) error {
+	f, v, err := findVersion(c)
+	if err != nil {
+		return err
+	}
+	rest.SetReadDeadline(c.W, time.Time{})
+	var doc any
+	err = s.Scanner.WithInventory(c.R.Context(), s.Control.View(), v.Config, func(ctx context.Context, inv *sbom.Inventory) error {
+		doc = inv.CycloneDX(string(f.App)+"/"+string(f.Name), fmt.Sprint(v.Key.Number), v.Created)
+		return budget.From(ctx).Take(int64(len(inv.Packages)) << 10)
+	})
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, doc)
+}
+
+// getVulnerabilities serves GET …/versions/{version}/vulnerabilities.
+func (s *Functions) getVulnerabilities(c *rest.Request) error {
+	_, v, err := findVersion(c)
+	if err != nil {
+		return err
+	}
+	rest.SetReadDeadline(c.W, time.Time{})
+	return c.Reply(http.StatusOK, s.Scanner.Scan(c.R.Context(), s.Control.View(), v.Key, v.Config))
+}
+
+// recordPackages sets the inventory of a new version. Call release after committing it.
+func (s *Functions) recordPackages(ctx context.Context, view *state.View, key state.VersionKey, cfg *clusterpb.VersionConfig) (release func()) {
+	sameCode := func(a, b *clusterpb.Artifact) bool { return a.GetDigest() == b.GetDigest() }
+	if live, err := view.Resolve(key.App, key.Function, "", 0); err == nil && live.Config.GetInventory() != "" &&
+		slices.EqualFunc(live.Config.GetArtifacts(), cfg.GetArtifacts(), sameCode) {
+		cfg.Inventory = live.Config.GetInventory()
+		return func() {}
+	}
+	cfg.Inventory, release = s.Scanner.Record(ctx, cfg.GetArtifacts())
+	return release
+}
+
+// enforce refuses a version that fails the request's threshold or its app's. The request
+// therefore cannot loosen the policy.
+func enforce(view *state.View, scan *wire.Scan, failOn string) error {
+	if err := advisory.CheckThreshold(failOn); err != nil {
+		return rest.BadRequest("fail_on: " + err.Error())
+	}
+	policy := view.AdvisoryPolicy(state.AppName(scan.App)).GetFailOn()
+	refuse := func(rule string, cause error) error {
+		return rest.Error(http.StatusUnprocessableEntity, wire.CodeVulnerable, fmt.Sprintf("refused by %s: %v", rule, cause))
+	}
+	if err := advisory.Enforce(scan, policy); err != nil {
+		return refuse("the app's policy (fail on "+policy+")", err)
+	}
+	if err := advisory.Enforce(scan, failOn); err != nil {
+		return refuse("--fail-on "+failOn, err)
+	}
+	return nil
+}
