@@ -94,9 +94,9 @@ func TestSignedRequestsInvoke(t *testing.T) {
 		t.Errorf("bearer token: %d", w.Code)
 	}
 	// Other routes reject signatures, with an error in the AWS format.
-	for _, path := range []string{"/2015-03-31/functions", "/v1/tokens"} {
+	for path, operation := range map[string]string{"/2015-03-31/functions": "CreateFunction", "/v1/tokens": "POST /v1/tokens"} {
 		w := signed(s, sig, path, "{}")
-		if w.Code != http.StatusBadRequest || w.Header().Get("X-Amzn-Errortype") != "UnknownOperationException" || !strings.Contains(w.Body.String(), "POST "+path) {
+		if w.Code != http.StatusBadRequest || w.Header().Get("X-Amzn-Errortype") != "UnknownOperationException" || !strings.Contains(w.Body.String(), operation) {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}
 	}

@@ -245,7 +245,7 @@ func TestIntegrationAWSCommandInvokes(t *testing.T) {
 	// Other Lambda operations fail with a clear error.
 	cmd := exec.Command(awsCLI, "lambda", "list-functions", "--endpoint-url", "http://"+c.nodes[0].api)
 	cmd.Env = awsEnvironment(t, "AWS_ACCESS_KEY_ID="+id, "AWS_SECRET_ACCESS_KEY="+secret)
-	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "(UnknownOperationException) when calling the ListFunctions operation: Covey does not support the lambda operation GET /2015-03-31/functions") {
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "(UnknownOperationException) when calling the ListFunctions operation: Covey does not support the lambda operation ListFunctions") {
 		t.Errorf("list-functions: %v\n%s", err, out)
 	}
 	c.covey("token", "delete", "--yes", id, "--data-dir", c.nodes[0].dir)

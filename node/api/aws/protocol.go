@@ -50,7 +50,7 @@ func protocolOf(r *http.Request) protocol {
 }
 
 // operation returns the operation as the request names it: Action, Prefix.Action or, in
-// the REST protocols, a method and a path.
+// the REST protocols other than Lambda's, a method and a path.
 func (p protocol) operation(r *http.Request, body []byte) string {
 	switch p {
 	case json10, json11, cbor11:
@@ -64,6 +64,11 @@ func (p protocol) operation(r *http.Request, body []byte) string {
 			}
 		}
 		if name := r.URL.Query().Get("Action"); name != "" {
+			return name
+		}
+	}
+	if sigv4.Service(r) == "lambda" {
+		if name := lambdaOperation(r); name != "" {
 			return name
 		}
 	}

@@ -16,8 +16,10 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -91,10 +93,33 @@ func main() {
 			os.Exit(1)
 		}
 	}
+	if *botocore == "" {
+		return
+	}
+	if err := extractRoutes(filepath.Join(*botocore, "data", "lambda", "2015-03-31", "service-2.json.gz")); err != nil {
+		fmt.Fprintf(os.Stderr, "extract Lambda's routes: %v\n", err)
+		os.Exit(1)
+	}
 }
 
-// extract writes the operations and the shapes that they use to dir's model.json.
-func extract(from, dir string, operations []string) error {
+// extractRoutes lists Lambda's operations, so that a node can refuse them by name.
+func extractRoutes(from string) error {
+	var full struct {
+		Operations map[string]struct {
+			HTTP struct{ Method, RequestURI string }
+		}
+	}
+	if err := readModel(from, &full); err != nil {
+		return err
+	}
+	var text []byte
+	for _, name := range slices.Sorted(maps.Keys(full.Operations)) {
+		text = fmt.Appendln(text, name, full.Operations[name].HTTP.Method, full.Operations[name].HTTP.RequestURI)
+	}
+	return os.WriteFile(filepath.Join("node", "api", "aws", "lambda_routes.txt"), text, 0o644)
+}
+
+func readModel(from string, into any) error {
 	file, err := os.Open(from)
 	if err != nil {
 		return err
@@ -104,8 +129,13 @@ func extract(from, dir string, operations []string) error {
 	if err != nil {
 		return err
 	}
+	return json.NewDecoder(text).Decode(into)
+}
+
+// extract writes the operations and the shapes that they use to dir's model.json.
+func extract(from, dir string, operations []string) error {
 	var full model
-	if err := json.NewDecoder(text).Decode(&full); err != nil {
+	if err := readModel(from, &full); err != nil {
 		return err
 	}
 	part := model{full.Metadata, map[string]operation{}, map[string]shape{}}
