@@ -140,3 +140,11 @@ func FuzzParseResponse(f *testing.F) {
 		}
 	})
 }
+
+func TestNullResponseHeadersAreLeftOut(t *testing.T) {
+	t.Parallel()
+	r, err := format.ParseResponse([]byte(`{"statusCode":204,"headers":{"Content-Type":null,"Empty":""},"multiValueHeaders":{"A":[null],"B":null}}`))
+	if err != nil || len(r.Header) != 1 || r.Header["Empty"] == nil {
+		t.Errorf("got %q, %v", r.Header, err)
+	}
+}

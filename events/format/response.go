@@ -28,7 +28,7 @@ func ParseResponse(reply []byte) (Response, error) {
 	var r struct {
 		StatusCode        json.RawMessage            `json:"statusCode"`
 		Headers           map[string]json.RawMessage `json:"headers"`
-		MultiValueHeaders map[string][]string        `json:"multiValueHeaders"`
+		MultiValueHeaders map[string][]*string       `json:"multiValueHeaders"`
 		Cookies           []string                   `json:"cookies"`
 		Body              *string                    `json:"body"`
 		IsBase64Encoded   bool                       `json:"isBase64Encoded"`
@@ -48,11 +48,17 @@ func ParseResponse(reply []byte) (Response, error) {
 		return Response{}, fmt.Errorf("%w: statusCode is %s, not a number from 200 to 599", errReply, r.StatusCode)
 	}
 	for name, raw := range r.Headers {
-		out.add(name, scalar(raw))
+		if string(raw) != "null" { // ASP.NET sends a null Content-Type with an empty body
+			out.add(name, scalar(raw))
+		}
 	}
 	for name, values := range r.MultiValueHeaders {
 		delete(out.Header, http.CanonicalHeaderKey(name)) // the list includes the single value
-		out.add(name, values...)
+		for _, value := range values {
+			if value != nil {
+				out.add(name, *value)
+			}
+		}
 	}
 	out.add("Set-Cookie", r.Cookies...)
 	if err := out.checkHeader(); err != nil {

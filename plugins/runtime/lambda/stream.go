@@ -143,10 +143,14 @@ func (p *prelude) apply(call *call) {
 		covey.SetAttribute(call.ctx, name, value)
 	}
 	for name, value := range p.Headers {
-		set(name, fmt.Sprint(value))
+		if value != nil {
+			set(name, fmt.Sprint(value))
+		}
 	}
 	for name, values := range p.MultiValueHeaders {
-		set(name, strings.Join(values, ", "))
+		if value := strings.Join(values, ", "); value != "" { // [null] decodes as [""]
+			set(name, value)
+		}
 	}
 	for _, cookie := range p.Cookies {
 		set("Set-Cookie", cookie)
