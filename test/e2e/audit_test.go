@@ -51,7 +51,7 @@ func TestEachChangeIsAuditedOnceWhenTheLeaderDies(t *testing.T) {
 	change := func(i int64, via int) int {
 		for giveUp := time.Now().Add(3 * time.Minute); ; via++ {
 			status := sendRequest(t, c.nodes[via%3], fmt.Sprint("PUT /v1/apps/shop/sources/topic/t", i%50), fmt.Sprintf(`{"description":"%d"}`, i),
-				withBearer(c.token), wire.HeaderRequestID, fmt.Sprint("change-", i))
+				withBearer(c.token), wire.HeaderRequestID, fmt.Sprintf("%064d", i)) // the longest valid id
 			if status/100 == 2 {
 				return via
 			}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -156,8 +155,7 @@ func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	if err != nil {
 		return nil, BadRequest("a name or a value cannot be stored: " + err.Error())
 	}
-	sum := sha256.Sum256(content)
-	cmd.Id = c.ID + "/" + hex.EncodeToString(sum[:8])
+	cmd.Id = fmt.Sprintf("%.47s/%.8x", c.ID, sha256.Sum256(append(content, c.ID...))) // at most 64 bytes
 	result, err := c.router.Control.Propose(c.R.Context(), cmd)
 	if err != nil {
 		return nil, err
