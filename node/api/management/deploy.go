@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	jsonv2 "github.com/go-json-experiment/json"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -100,6 +101,9 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 			App: string(app), Function: name, Number: result.GetVersion(), Created: s.Clock.Now().UTC(), Spec: specOf(cfg),
 		},
 		Warnings: s.runnableWarnings(cfg),
+	}
+	if now := s.Control.View(); !proto.Equal(now.Advisories(), view.Advisories()) { // their rescan may have missed this version
+		scan = s.Scanner.Scan(c.R.Context(), now, state.VersionKey{App: app, Function: state.FunctionName(name)}, cfg)
 	}
 	out.Scan, scan.Version = scan, out.Number
 	if before, err := view.Resolve(app, state.FunctionName(name), "", 1); err == nil {
