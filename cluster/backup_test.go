@@ -43,10 +43,10 @@ func TestBackupBecomesANewCluster(t *testing.T) {
 	}
 
 	n := fresh.Empty()
-	if _, err := cluster.Restore(ctx, n.Config(), bytes.NewReader(b.Bytes()[:b.Len()-3])); err == nil {
+	if _, err := cluster.Restore(ctx, n.Config(), bytes.NewReader(b.Bytes()[:b.Len()-3]), nil); err == nil {
 		t.Error("cut backup restored")
 	}
-	result, err := cluster.Restore(ctx, n.Config(), &b)
+	result, err := cluster.Restore(ctx, n.Config(), &b, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

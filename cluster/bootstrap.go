@@ -42,9 +42,8 @@ type InitResult struct {
 	// JoinToken lets machines join for an hour. Empty if the peer port is not known
 	// yet; see Cluster.CreateJoinToken.
 	JoinToken string
-	// LostKeys lists the access keys that Restore dropped because backups omit the key
-	// that decrypts them. They must be reissued.
-	LostKeys []*state.Token
+	// Lost describes what Restore could not bring back without the key-encryption key.
+	Lost []string
 }
 
 // Init creates the data directory of a new cluster's first node: IDs, certificate
@@ -52,7 +51,7 @@ type InitResult struct {
 // directory already holds a node, Init returns ErrExists, so a second cluster cannot be
 // created by accident.
 func Init(_ context.Context, cfg Config) (*InitResult, error) {
-	result, err := bootstrap(cfg, nil)
+	result, err := bootstrap(cfg, nil, nil)
 	if err != nil {
 		return nil, fmt.Errorf("init cluster: %w", err)
 	}
@@ -60,8 +59,8 @@ func Init(_ context.Context, cfg Config) (*InitResult, error) {
 }
 
 // bootstrap creates the data directory of a new cluster. If view is not nil, it becomes
-// the initial state.
-func bootstrap(cfg Config, view *state.View) (*InitResult, error) {
+// the initial state. ring holds the keys of its sealed values, or is nil.
+func bootstrap(cfg Config, view *state.View, ring pki.Keyring) (*InitResult, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
@@ -80,7 +79,7 @@ func bootstrap(cfg Config, view *state.View) (*InitResult, error) {
 		return nil, err
 	}
 	now := cfg.Clock.Now()
-	id, authority, err := bootstrapKeys(dir, now)
+	id, authority, err := bootstrapKeys(dir, now, ring)
 	if err != nil {
 		return nil, err
 	}
@@ -90,13 +89,14 @@ func bootstrap(cfg Config, view *state.View) (*InitResult, error) {
 		return nil, err
 	}
 	if view != nil {
-		for _, k := range view.Tokens() {
-			if k.Kind == clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY {
-				result.LostKeys = append(result.LostKeys, k)
-			}
+		next := view.ForNewCluster(id.Cluster)
+		if ring != nil {
+			next = next.WithSealed(view)
+		} else {
+			result.Lost = view.DescribeSealed()
 		}
 		var b bytes.Buffer
-		if err := view.ForNewCluster(id.Cluster).Snapshot(&b); err != nil {
+		if err := next.Snapshot(&b); err != nil {
 			return nil, err
 		}
 		if err := integrity.WriteFile(dir.file(restoreFile), b.Bytes()); err != nil {
@@ -117,7 +117,7 @@ func bootstrap(cfg Config, view *state.View) (*InitResult, error) {
 }
 
 // bootstrapKeys creates the CA and the first node's certificate.
-func bootstrapKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error) {
+func bootstrapKeys(dir *dataDir, now time.Time, ring pki.Keyring) (identity, *pki.Authority, error) {
 	fail := func(err error) (identity, *pki.Authority, error) { return identity{}, nil, err }
 	cluster := state.ClusterID(uuid.NewString())
 	authority, err := pki.NewAuthority(cluster)
@@ -144,7 +144,10 @@ func bootstrapKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error
 	if err != nil {
 		return fail(err)
 	}
-	_, err = pki.CreateCredentials(dir.file(keysDir), authority, own, pki.NewSymmetricKey(), pki.NewSymmetricKey())
+	if ring == nil {
+		ring = pki.NewSymmetricKey()
+	}
+	_, err = pki.CreateCredentials(dir.file(keysDir), authority, own, pki.NewSymmetricKey(), ring)
 	return identity{ID: node, Cluster: cluster, Created: now}, authority, err
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // sendCAKeys sends the CA keys to node and waits until it has stored them. It runs on
-// the leader.
+// a voter.
 func (c *Cluster) sendCAKeys(ctx context.Context, node state.NodeID) error {
 	keys, ok := c.creds.CAKeys()
 	if !ok {
@@ -46,8 +46,8 @@ func (c *Cluster) storeCAKeys(keys pki.CAKeys) error {
 	return nil
 }
 
-// wipeCAKeys deletes the CA keys once this node is no longer a voter. A standby that
-// just received them for its promotion gets a grace period.
+// wipeCAKeys deletes retired keys, and all CA keys once this node is no longer a voter. A
+// standby that just received them for its promotion gets a grace period.
 func (c *Cluster) wipeCAKeys(ctx context.Context) error {
 	grace := c.cfg.Timings.Raft.Stable + 4*c.cfg.Timings.Raft.Reconcile
 	tick := time.NewTicker(grace)
@@ -57,6 +57,9 @@ func (c *Cluster) wipeCAKeys(ctx context.Context) error {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
+		}
+		if err := c.creds.DropKEKs(c.View().Retired); err != nil {
+			c.log.Error().Err(err).Msg("failed to delete a retired sealing key")
 		}
 		if !c.wipeDue(grace) {
 			continue

@@ -340,8 +340,8 @@ func (c *Cluster) Changed() <-chan struct{} {
 	return changed
 }
 
-// KEK returns the key-encryption key for secrets, or nil if this node is not a voter.
-func (c *Cluster) KEK() []byte { return c.creds.KEK() }
+// KEK returns the key-encryption keys for secrets, or nil if this node is not a voter.
+func (c *Cluster) KEK() pki.Keyring { return c.creds.KEK() }
 
 // LeaderWork registers work to run each time this node becomes leader. Its context is
 // canceled when leadership is lost, and the next run waits for it to return. Call

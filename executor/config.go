@@ -13,13 +13,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/netpolicy"
-	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -40,6 +40,8 @@ type Config struct {
 	Runtimes []runtimes.Runtime
 	// Host serves host calls from functions. If nil, they are all refused.
 	Host func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error)
+	// Unseal returns what an instance starts with. It may block. Optional.
+	Unseal func(context.Context, *Spec) (Secrets, error)
 	// Attach is called before each instance starts. Optional.
 	Attach func(Guest) Attachment
 	// Scale decides whether the queued calls justify another instance. It is called
@@ -141,7 +143,7 @@ func (k Key) String() string {
 }
 
 // Spec describes how to run a version on this node. Queue, Max and Min are this node's
-// shares and may differ between calls, as may Network and SDK; the other fields are fixed for a
+// shares and may differ between calls, as may Network, SDK and Revision; the other fields are fixed for a
 // version. A Spec must not be modified after it is passed to the executor.
 type Spec struct {
 	Key
@@ -178,13 +180,15 @@ type Spec struct {
 	// Reserved limits concurrent calls, across all versions, to Config.Share.
 	Reserved bool
 
-	// Env is the function's environment.
+	// Env is the function's environment if Config.Unseal is nil.
 	Env map[string]string
 	// Network says what instances may connect to. Reconcile applies changes to open
 	// connections.
 	Network netpolicy.Policy
-	// Permissions is the version's list, for Config.Host and Config.Attach.
-	Permissions *permission.List
+	// Source is the version itself, for the hooks in Config.
+	Source *state.Version
+	// Revision makes the executor gracefully replace instances whose Secrets.Revision is lower.
+	Revision uint64
 	// MinLevel is the minimum sandbox level required to start an instance.
 	MinLevel sandbox.Level
 }

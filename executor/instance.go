@@ -110,6 +110,7 @@ type instance struct {
 	*launched // set by the supervisor once the process is running
 	log       *instanceLog
 	attached  Attachment // supervisor only
+	secrets   Secrets    // set by the supervisor before the instance is ready
 
 	// ctx is cancelled when a stop is requested or the instance exits.
 	ctx    context.Context
@@ -135,6 +136,8 @@ type instance struct {
 	calls         uint64    // total calls received
 	speculative   bool      // prewarmed for a predicted call that has not arrived
 	expectedUntil time.Time // end of the predicted arrival window
+	replacement   bool      // takes the place of an instance with old secrets
+	replaced      bool      // has old secrets, and stops when idle
 	yielding      bool      // will stop when idle, to free memory for another version
 	checked       time.Time // by watchMemory
 	lastUsed      time.Time

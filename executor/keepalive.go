@@ -62,6 +62,7 @@ func (e *Executor) maintainOnce() {
 		p.reap(now)
 		p.endIsolation(now)
 		p.shed(now)
+		p.replaceStale(now)
 		p.ensureMin()
 		p.prewarm(now)
 		if !e.launch.limitsMemory() {

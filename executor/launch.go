@@ -70,6 +70,10 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	if in.spec.Runtime == runtimeGo {
 		spawn = l.execute
 	}
+	mounts, unstage, err := l.stageSecrets(in)
+	if err != nil {
+		return nil, err
+	}
 	var sp *spawned
 	var readers sync.WaitGroup
 	stdout, stderr := in.log.writer(StreamStdout), in.log.writer(StreamStderr)
@@ -78,7 +82,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		FlushOutput: in.log.flush, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
 		Web: in.spec.Runtime == plugins.RuntimeHTTP,
 		Spawn: func(ctx context.Context, filter plugins.HandshakeFilter) (_ plugins.Spawned, err error) {
-			if sp, err = spawn(ctx, in, filter); err != nil {
+			if sp, err = spawn(ctx, in, mounts, filter); err != nil {
 				return plugins.Spawned{}, err
 			}
 			for _, o := range in.log.outputs {
@@ -87,7 +91,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			return plugins.Spawned{Process: sp.process, Conn: sp.conn, Setup: sp.setup}, nil
 		},
 	}
-	guest := Guest{Spec: in.spec, Policy: in.policy, Call: in.log.calls.anonymous, Log: in.notice}
+	guest := Guest{Spec: in.spec, Env: in.secrets.Env, Policy: in.policy, Call: in.log.calls.anonymous, Log: in.notice}
 	if l.host != nil {
 		config.Host = func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 			call.Depth = in.log.calls.depth(call.RequestID)
@@ -100,6 +104,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	client, err := plugins.Start(ctx, config)
 	if err != nil {
 		in.attached.release()
+		unstage()
 		return nil, errors.Join(err, in.log.abort())
 	}
 	return &launched{
@@ -111,6 +116,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		spawn:   sp.spawn,
 		close: func() {
 			in.attached.release()
+			unstage()
 			stdout.finish()
 			stderr.finish()
 			in.log.close(&readers)
@@ -133,7 +139,7 @@ func (l *processLauncher) reserver(app string) frame.ReserveFunc {
 }
 
 // execute starts the function's own binary.
-func (l *processLauncher) execute(ctx context.Context, in *instance, filter plugins.HandshakeFilter) (*spawned, error) {
+func (l *processLauncher) execute(ctx context.Context, in *instance, mounts []sandbox.Mount, filter plugins.HandshakeFilter) (*spawned, error) {
 	begun := time.Now()
 	code, err := l.code(ctx, in.spec.Digest)
 	if err != nil {
@@ -160,7 +166,8 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, filter plug
 		Instance: in.id,
 		Code:     code,
 		Args:     []string{in.spec.Function},
-		Env:      environment(in.spec, in.attached.Env),
+		Env:      append(functionEnvironment(in), plugins.Environment()...),
+		Mounts:   mounts,
 		DirEnv:   plugins.SocketDirKey,
 		Files:    []*os.File{theirs},
 		Stdout:   stdout,
@@ -176,12 +183,12 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, filter plug
 }
 
 // takeRuntime takes a process of the version's runtime and builds its SETUP message.
-func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, filter plugins.HandshakeFilter) (*spawned, error) {
+func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts []sandbox.Mount, filter plugins.HandshakeFilter) (*spawned, error) {
 	spec := in.spec
 	if level := l.sandbox.Level(); level < spec.MinLevel {
 		return nil, fmt.Errorf("%w: %v is required, this node has %v", sandbox.ErrLevel, spec.MinLevel, level)
 	}
-	h, err := l.hosts.Take(ctx, runtimes.Function{Runtime: spec.Runtime, Digest: spec.Digest, Handler: spec.Handler, SDK: spec.SDK, Memory: spec.Memory})
+	h, err := l.hosts.Take(ctx, runtimes.Function{Runtime: spec.Runtime, Digest: spec.Digest, Handler: spec.Handler, SDK: spec.SDK, Memory: spec.Memory, Mounts: mounts})
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +204,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, filter 
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
 		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, maxAutoConcurrency)),
 	}
-	for _, pair := range functionEnvironment(spec, in.attached.Env) {
+	for _, pair := range functionEnvironment(in) {
 		name, value, _ := strings.Cut(pair, "=")
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
 	}
@@ -212,14 +219,10 @@ func (l *processLauncher) limitsMemory() bool {
 	return l.sandbox.Level() >= sandbox.LevelLimited
 }
 
-// environment returns the function's environment plus go-plugin's handshake variables.
-func environment(spec *Spec, attached map[string]string) []string {
-	return append(functionEnvironment(spec, attached), plugins.Environment()...)
-}
-
 // functionEnvironment builds a function's environment. Platform variables override the
 // function's, which override the defaults.
-func functionEnvironment(spec *Spec, attached map[string]string) []string {
+func functionEnvironment(in *instance) []string {
+	spec, own := in.spec, in.secrets.Env
 	ours := map[string]string{
 		"COVEY_APP":                   spec.App,
 		"COVEY_FUNCTION":              spec.Function,
@@ -227,22 +230,22 @@ func functionEnvironment(spec *Spec, attached map[string]string) []string {
 		"COVEY_FUNCTION_MEMORY_BYTES": strconv.FormatInt(spec.Memory, 10),
 	}
 	defaults := runtimes.DefaultEnvironment()
-	maps.Copy(defaults, attached)
+	maps.Copy(defaults, in.attached.Env)
 	if spec.Runtime == runtimeGo {
 		// Make the garbage collector work harder before the process is OOM-killed.
 		defaults["GOMEMLIMIT"] = strconv.FormatInt(spec.Memory/10*9, 10)
 	}
-	env := make([]string, 0, len(ours)+len(defaults)+len(spec.Env)+2)
+	env := make([]string, 0, len(ours)+len(defaults)+len(own)+2)
 	for name, value := range ours {
 		env = append(env, name+"="+value)
 	}
-	for name, value := range spec.Env {
+	for name, value := range own {
 		if _, taken := ours[name]; !taken && !plugins.ReservedVariable(name) {
 			env = append(env, name+"="+value)
 		}
 	}
 	for name, value := range defaults {
-		if _, taken := spec.Env[name]; !taken {
+		if _, taken := own[name]; !taken {
 			env = append(env, name+"="+value)
 		}
 	}

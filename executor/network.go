@@ -8,6 +8,8 @@ import (
 // Guest describes an instance to Config.Attach and Config.Host.
 type Guest struct {
 	*Spec
+	// Env is the function's environment, with its secrets.
+	Env map[string]string
 	// Policy returns the current network rules.
 	Policy func() *netpolicy.Policy
 	// Call returns the depth and trace for a request that does not name its call. The trace is

@@ -49,6 +49,7 @@ type pool struct {
 	queue             waitQueue              // guarded by mu
 	failing           crashLoop              // guarded by mu
 	warmRequest       warmRequest            // guarded by mu; set by Warm
+	sealedUntil       time.Time              // guarded by mu; until then, the memory backoff may be for lack of secrets
 	memoryDeniedUntil time.Time              // guarded by mu; end of the memory backoff, or zero
 	meanRun           time.Duration          // guarded by mu; moving average, 0 while unknown
 	meanHandler       time.Duration          // guarded by mu; like meanRun, but as instances report it
@@ -273,6 +274,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		p.offerLocked(in, now)
 		p.stopIfRetiredLocked(in)
 	}
+	p.stopIfReplacedLocked(in)
 	p.killIfExpiredLocked(in)
 	idle := in.idleLocked()
 	if contended && p.queue.n == 0 {

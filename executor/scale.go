@@ -13,7 +13,7 @@ import (
 
 // startLocked starts an instance on a new goroutine. If Run has stopped, it closes the
 // pool instead.
-func (p *pool) startLocked(spec *Spec, now time.Time) {
+func (p *pool) startLocked(spec *Spec, now time.Time) *instance {
 	e := p.e
 	in := &instance{
 		id:          e.boot + "-" + strconv.FormatUint(e.serial.Add(1), 36),
@@ -30,10 +30,11 @@ func (p *pool) startLocked(spec *Spec, now time.Time) {
 		in.cancel()
 		p.closed = ErrClosed
 		p.refuseLocked(0, ErrClosed)
-		return
+		return in
 	}
 	p.starting.Add(1)
 	p.all[in] = struct{}{}
+	return in
 }
 
 // grow starts instances while more calls are queued than the starting instances can
@@ -144,7 +145,7 @@ func (p *pool) confirm(in *instance) bool {
 	spec := p.spec.Load()
 	pending := int(p.starting.Load()) - 1 // excluding this one
 	alone := p.ready.Load() == 0 && pending == 0
-	floor := int(p.ready.Load())+pending < p.minInstancesLocked(time.Now()) || in.speculative
+	floor := int(p.ready.Load())+pending < p.minInstancesLocked(time.Now()) || in.speculative || in.replacement
 	waiting := p.queue.n > pending*p.concurrency()
 	if !floor && waiting && !alone && p.queue.n <= spec.Queue+pending*p.concurrency() {
 		ask := p.scaleInputLocked(time.Now(), pending)
@@ -193,6 +194,9 @@ func (p *pool) markReady(in *instance) {
 	p.queue.keepAll() // the rest are now queued behind running calls
 	p.queued.Store(int32(p.queue.n))
 	p.offerLocked(in, now)
+	if in.replacement {
+		p.dropStaleLocked()
+	}
 	p.stopIfRetiredLocked(in)
 	p.e.notify()
 }

@@ -34,6 +34,9 @@ func (in *instance) start() error {
 	if err := e.launch.compile(in.ctx, in.spec); err != nil {
 		return fmt.Errorf("launch: %w", err)
 	}
+	if err := in.unseal(); err != nil {
+		return err
+	}
 	if err := e.startSlots.enter(in.ctx, p.key); err != nil {
 		return err
 	}
@@ -99,6 +102,12 @@ func (in *instance) startFailed(err error) error {
 		return nil
 	case stopped || in.ctx.Err() != nil: // not the function's fault
 		return closed
+	case errors.Is(err, errSealed):
+		p.mu.Lock()
+		p.memoryDeniedUntil = time.Now().Add(memoryBackoff) // calls go to other nodes meanwhile
+		p.sealedUntil = p.memoryDeniedUntil.Add(probeFor)
+		p.mu.Unlock()
+		return err
 	case errors.Is(err, ErrNoCapacity):
 		p.m.starts.WithLabelValues("no_memory").Inc()
 		p.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,17 +16,21 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/raftgroup"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // A backup is a tar file with the control state, the event store, every blob that they
 // reference, and an end marker that detects truncation.
 const (
 	backupState = "state"
+	// backupKey follows it if the backup has recipients, and holds the sealing keys encrypted to them.
+	backupKey = "key.age"
 	// backupEvents holds the event store. It is absent until the events group has been
 	// created.
 	backupEvents = "events"
@@ -37,7 +42,14 @@ const (
 var ErrIncompleteBackup = errors.New("backup is incomplete")
 
 // backup writes a consistent copy of the state and the blobs that it references.
-func (n *Node) backup(ctx context.Context, w io.Writer) error {
+func (n *Node) backup(ctx context.Context, w io.Writer, recipients []string) (err error) {
+	var key []byte
+	before := n.cluster.View().SealingKey().GetRevision()
+	if len(recipients) > 0 {
+		if key, err = n.exportKeys(ctx, recipients); err != nil {
+			return err
+		}
+	}
 	scratch, err := os.CreateTemp(n.cfg.DataDir, "backup-*")
 	if err != nil {
 		return fmt.Errorf("back up: %w", err)
@@ -46,6 +58,9 @@ func (n *Node) backup(ctx context.Context, w io.Writer) error {
 	view, err := n.cluster.Backup(ctx, scratch)
 	if err != nil {
 		return controlError(err)
+	}
+	if key != nil && view.SealingKey().GetRevision() != before {
+		return rest.Error(http.StatusConflict, wire.CodeConflict, "the sealing key was rotated during the backup; try again")
 	}
 	named := map[string]bool{}
 	var pinned []blob.Digest
@@ -67,6 +82,12 @@ func (n *Node) backup(ctx context.Context, w io.Writer) error {
 	out := tar.NewWriter(w)
 	if err := addFile(out, backupState, scratch); err != nil {
 		return err
+	}
+	if key != nil {
+		err := out.WriteHeader(&tar.Header{Name: backupKey, Mode: 0o600, Size: int64(len(key))})
+		if _, failed := out.Write(key); err != nil || failed != nil {
+			return fmt.Errorf("write backup: %w", errors.Join(err, failed))
+		}
 	}
 	if err := n.backupEvents(ctx, out, include); err != nil {
 		return err
@@ -133,15 +154,22 @@ func addFile(out *tar.Writer, name string, f *os.File) error {
 type Restored struct {
 	// AdminToken is the new cluster's admin token.
 	AdminToken string
-	// LostKeys lists the access keys that must be recreated, because backups omit the
-	// key that decrypts their secrets.
-	LostKeys []*state.Token
+	// Lost describes the sealed values that were not restored for lack of the key.
+	Lost []string
+}
+
+// RestoreOptions say what to do with a backup's sealing key. If it has one, one of them must be set.
+type RestoreOptions struct {
+	// Identity is the content of an age key file that decrypts the key.
+	Identity []byte
+	// WithoutKey gives up the sealed values.
+	WithoutKey bool
 }
 
 // Restore initializes cfg.DataDir from a backup, as the first node of a new cluster.
 // The node and the cluster get new ids. After an error, delete the directory before
 // retrying.
-func Restore(ctx context.Context, cfg Config, r io.Reader) (*Restored, error) {
+func Restore(ctx context.Context, cfg Config, r io.Reader, opts RestoreOptions) (*Restored, error) {
 	ccfg := cluster.DefaultConfig()
 	ccfg.DataDir, ccfg.Name, ccfg.Logger = cfg.DataDir, cfg.Name, cfg.Logger
 	ccfg.Peer = cluster.Endpoint{Bind: cfg.Peer, Advertise: cfg.Advertise}
@@ -164,22 +192,24 @@ func Restore(ctx context.Context, cfg Config, r io.Reader) (*Restored, error) {
 	if _, err := io.Copy(scratch, in); err != nil {
 		return nil, fmt.Errorf("restore state: %w", err)
 	}
-	if err := restoreRest(ctx, cfg, in); err != nil {
+	ring, err := restoreRest(ctx, cfg, in, opts)
+	if err != nil {
 		return nil, err
 	}
 	if _, err := scratch.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("restore state: %w", err)
 	}
 	ccfg.AdminToken = adminTokenFor(cfg.DataDir)
-	result, err := cluster.Restore(ctx, ccfg, scratch)
+	result, err := cluster.Restore(ctx, ccfg, scratch, ring)
 	if err != nil {
 		return nil, err
 	}
-	return &Restored{AdminToken: result.AdminToken, LostKeys: result.LostKeys}, nil
+	return &Restored{AdminToken: result.AdminToken, Lost: result.Lost}, nil
 }
 
-// restoreRest restores the event store and the blobs, and requires the end marker.
-func restoreRest(ctx context.Context, cfg Config, in *tar.Reader) error {
+// restoreRest restores the event store and the blobs, and requires the end marker. It
+// returns the sealing keys, or nil.
+func restoreRest(ctx context.Context, cfg Config, in *tar.Reader, opts RestoreOptions) (ring pki.Keyring, _ error) {
 	const self = "restore"
 	bcfg := blob.DefaultConfig()
 	bcfg.Dir, bcfg.Self, bcfg.Logger, bcfg.Transport = filepath.Join(cfg.DataDir, blobDir), self, cfg.Logger, &blobTransport{}
@@ -188,35 +218,51 @@ func restoreRest(ctx context.Context, cfg Config, in *tar.Reader) error {
 	bcfg.Referenced = func(context.Context) (iter.Seq[blob.Digest], error) { return nil, errBehind }
 	store, err := blob.Open(bcfg)
 	if err != nil {
-		return fmt.Errorf("restore code: %w", err)
+		return nil, fmt.Errorf("restore code: %w", err)
 	}
 	defer store.Close()
 	for {
 		head, err := in.Next()
 		if err != nil {
-			return fmt.Errorf("restore code: %w", errors.Join(ErrIncompleteBackup, err))
+			return nil, fmt.Errorf("restore code: %w", errors.Join(ErrIncompleteBackup, err))
 		}
 		if head.Name == backupEnd {
-			return nil
+			return ring, nil
+		}
+		if head.Name == backupKey {
+			if ring, err = opts.keyring(in); err != nil {
+				return nil, err
+			}
+			continue
 		}
 		if head.Name == backupEvents {
 			if err := broker.Restore(cluster.GroupDir(cfg.DataDir, eventsGroup), in); err != nil {
-				return err
+				return nil, err
 			}
 			continue
 		}
 		want, ok := strings.CutPrefix(head.Name, backupBlobs)
 		if !ok {
-			return fmt.Errorf("restore code: unknown entry %q: %w", head.Name, ErrIncompleteBackup)
+			return nil, fmt.Errorf("restore code: unknown entry %q: %w", head.Name, ErrIncompleteBackup)
 		}
 		got, _, err := store.Put(ctx, in)
 		if err != nil {
-			return fmt.Errorf("restore code %s: %w", want, err)
+			return nil, fmt.Errorf("restore code %s: %w", want, err)
 		}
 		if d, err := blob.ParseDigest(want); err != nil || d != got {
-			return fmt.Errorf("restore code %s: %w", want, blob.ErrMismatch)
+			return nil, fmt.Errorf("restore code %s: %w", want, blob.ErrMismatch)
 		}
 	}
+}
+
+func (o RestoreOptions) keyring(encrypted io.Reader) (pki.Keyring, error) {
+	switch {
+	case o.Identity != nil:
+		return importKeys(encrypted, o.Identity)
+	case o.WithoutKey:
+		return nil, nil
+	}
+	return nil, errors.New("the backup has an encrypted sealing key; give its --identity, or --without-key to lose all secrets and variables")
 }
 
 // Recover makes this node the only voter after the others are permanently lost; see

@@ -45,7 +45,7 @@ func TestFunctionInvokesOthersOfItsApp(t *testing.T) {
 		}
 		for _, tc := range []struct{ name, target, data, says string }{
 			{"unknown function", "nobody", inner, "unknown function"},
-			{"another app", "shop/callee", inner, "own app"},
+			{"another app", "shop/callee", inner, "NAME@APP"},
 			{"callee's error", "callee", nested(t, program.Input{Op: program.OpError, Type: "NoWings", Data: "cannot fly"}), "cannot fly"},
 		} {
 			_, err := through(tc.target, tc.data)

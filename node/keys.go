@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"crypto/hkdf"
 	"crypto/sha256"
@@ -47,7 +48,7 @@ func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (s
 	if !auth.ValidDay(day, a.node.cfg.Clock.Now()) {
 		return sigv4.Key{}, auth.ErrUnknownKey // its signature is refused anyway
 	}
-	if kek := a.node.cluster.KEK(); kek != nil {
+	if kek := a.node.completeKeyring(); kek != nil {
 		return dayKey(kek, key, day)
 	}
 	var out sigv4.Key
@@ -99,8 +100,8 @@ func (n *Node) sweepKeys(ctx context.Context) error {
 }
 
 // dayKey decrypts an access key's secret and derives the signing key for a day.
-func dayKey(kek []byte, key *state.Token, day string) (sigv4.Key, error) {
-	secret, err := pki.Unseal(kek, auth.SealName(key.ID), key.Sealed)
+func dayKey(kek pki.Keyring, key *state.Token, day string) (sigv4.Key, error) {
+	secret, err := kek.Unseal(auth.SealName(key.ID), key.Sealed)
 	if err != nil {
 		return sigv4.Key{}, fmt.Errorf("access key %s: %w: %w", key.ID, auth.ErrLostKey, err)
 	}
@@ -110,7 +111,7 @@ func dayKey(kek []byte, key *state.Token, day string) (sigv4.Key, error) {
 // Day implements nodepb.KeysServer. It consults only this node's state, so a caller
 // cannot revive a revoked key.
 func (s *keyServer) Day(_ context.Context, req *nodepb.DayRequest) (*nodepb.DayReply, error) {
-	kek := s.node.cluster.KEK()
+	kek := s.node.completeKeyring()
 	if kek == nil {
 		return nil, fmt.Errorf("derive key: %w", cluster.ErrTryAnother)
 	}
@@ -129,8 +130,8 @@ func (s *keyServer) Day(_ context.Context, req *nodepb.DayRequest) (*nodepb.DayR
 
 // matchesV2 checks a version 2 signature. A node that is not a voter asks one each time.
 func (a accessKeys) matchesV2(ctx context.Context, key *state.Token, claim sigv2.Claim) (matches bool, err error) {
-	if kek := a.node.cluster.KEK(); kek != nil {
-		secret, err := pki.Unseal(kek, auth.SealName(key.ID), key.Sealed)
+	if kek := a.node.completeKeyring(); kek != nil {
+		secret, err := kek.Unseal(auth.SealName(key.ID), key.Sealed)
 		if err != nil {
 			return false, fmt.Errorf("access key %s: %w: %w", key.ID, auth.ErrLostKey, err)
 		}
@@ -154,7 +155,7 @@ func (a accessKeys) matchesV2(ctx context.Context, key *state.Token, claim sigv2
 // MatchV2 implements nodepb.KeysServer.
 func (s *keyServer) MatchV2(ctx context.Context, req *nodepb.MatchV2Request) (*nodepb.MatchV2Reply, error) {
 	key, err := auth.FindKey(s.node.cluster.View(), req.GetId(), s.node.cfg.Clock.Now())
-	if err != nil || s.node.cluster.KEK() == nil {
+	if err != nil || s.node.completeKeyring() == nil {
 		return nil, fmt.Errorf("check signature: %w", cluster.ErrTryAnother)
 	}
 	claim := sigv2.Claim{Signature: string(req.GetSignature())}
@@ -166,8 +167,8 @@ func (s *keyServer) MatchV2(ctx context.Context, req *nodepb.MatchV2Request) (*n
 }
 
 // FunctionRoot implements nodepb.KeysServer.
-func (s *keyServer) FunctionRoot(context.Context, *nodepb.FunctionRootRequest) (*nodepb.FunctionRootReply, error) {
-	kek := s.node.cluster.KEK()
+func (s *keyServer) FunctionRoot(_ context.Context, req *nodepb.FunctionRootRequest) (*nodepb.FunctionRootReply, error) {
+	kek := s.node.cluster.KEK().Find(req.GetFingerprint())
 	if kek == nil {
 		return nil, fmt.Errorf("derive key: %w", cluster.ErrTryAnother)
 	}
@@ -175,25 +176,31 @@ func (s *keyServer) FunctionRoot(context.Context, *nodepb.FunctionRootRequest) (
 	return &nodepb.FunctionRootReply{Key: key}, err
 }
 
-// fetchFunctionRoot gets the root of the functions' access keys, which stays in memory. It
-// retries until a voter responds.
-func (n *Node) fetchFunctionRoot(ctx context.Context) error {
+// followFunctionRoot keeps the root of the functions' access keys in memory. The root derives
+// from the current sealing key. It retries until a voter responds.
+func (n *Node) followFunctionRoot(ctx context.Context) error {
+	var have *nodepb.FunctionRootRequest
 	for {
 		changed := n.cluster.Changed() // a new node learns of the voters
-		reply, err := (&keyServer{node: n}).FunctionRoot(ctx, nil)
-		if err != nil {
-			err = vault{n}.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (_ bool, err error) {
-				reply, err = voter.FunctionRoot(ctx, &nodepb.FunctionRootRequest{})
-				return err == nil, err
-			})
-		}
-		if err == nil {
-			n.services.functionKeys.SetRoot(reply.GetKey())
-			return nil
+		req := &nodepb.FunctionRootRequest{Fingerprint: n.cluster.View().SealingKey().GetCurrent()}
+		var again <-chan time.Time
+		if have == nil || !bytes.Equal(have.GetFingerprint(), req.GetFingerprint()) {
+			reply, err := (&keyServer{node: n}).FunctionRoot(ctx, req)
+			if err != nil {
+				err = vault{n}.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (_ bool, err error) {
+					reply, err = voter.FunctionRoot(ctx, req)
+					return err == nil, err
+				})
+			}
+			if again = time.After(voterTimeout); err == nil {
+				n.services.functionKeys.SetRoot(reply.GetKey())
+				have, again = req, nil
+				n.rootOf.Store(new(string(req.GetFingerprint())))
+			}
 		}
 		select {
 		case <-changed:
-		case <-time.After(voterTimeout):
+		case <-again:
 		case <-ctx.Done():
 			return nil
 		}

@@ -144,7 +144,7 @@ func TestSecretsOfAccessKeysAreNowhere(t *testing.T) {
 	var backup bytes.Buffer
 	cl := c.Client()
 	defer cl.Close()
-	if err := cl.Backup(t.Context(), &backup); err != nil {
+	if _, err := cl.Backup(t.Context(), &backup); err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Contains(backup.Bytes(), []byte(key.ID)) {
@@ -187,11 +187,11 @@ func TestSecretsOfAccessKeysAreNowhere(t *testing.T) {
 	cfg := corenode.DefaultConfig()
 	cfg.DataDir, cfg.Name, cfg.Advertise, cfg.Logger = filepath.Join(t.TempDir(), "restored"), "restored", "127.0.0.1", nodetest.Logger(t)
 	cfg.API, cfg.Peer, cfg.Gossip = loopback.Address(t), loopback.Address(t), loopback.Address(t)
-	restored, err := corenode.Restore(t.Context(), cfg, &backup)
+	restored, err := corenode.Restore(t.Context(), cfg, &backup, corenode.RestoreOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if restored.AdminToken == "" || len(restored.LostKeys) != 1 || string(restored.LostKeys[0].ID) != key.ID || restored.LostKeys[0].Description != "for a test" {
+	if restored.AdminToken == "" || len(restored.Lost) != 1 || restored.Lost[0] != "access key "+key.ID+" (for a test)" {
 		t.Errorf("restored as %+v", restored)
 	}
 }

@@ -41,6 +41,7 @@ import (
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/invoke/peer"
 	"github.com/covey-dev/covey/node/nodepb"
@@ -95,12 +96,15 @@ type Node struct {
 	keyring     *auth.Keyring
 	audit       *audit.Recorder
 	credentials *auth.Directory
-	guard       *auth.Guard
-	access      *access.Log
-	meter       *usage.Meter
-	journal     *usage.Journal
-	api         *api.Server
-	planner     *assign.Loop
+	secrets     *secrets.Store
+	// rootOf is the fingerprint of the sealing key from which functionKeys derives.
+	rootOf  atomic.Pointer[string]
+	guard   *auth.Guard
+	access  *access.Log
+	meter   *usage.Meter
+	journal *usage.Journal
+	api     *api.Server
+	planner *assign.Loop
 	// contacts holds the results of this node's pings while it leads.
 	contacts contacts
 	lease    *lease
@@ -156,7 +160,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
 		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
-		n.openAudit, n.openGuard,
+		n.openAudit, n.openGuard, n.openSecrets,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
@@ -361,6 +365,7 @@ func (n *Node) openExecutor(context.Context) error {
 	cfg.Code, cfg.Runtimes = codeStore{n.blobs}.open, n.runtimes.Runtimes
 	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, scheduler.ShouldStart, n.announceWarm, n.metered
 	cfg.Share, cfg.Budget, cfg.Attach = n.reservedShare, n.budget, n.services.interceptor.Attach
+	cfg.Unseal = n.unseal
 	cfg.Memory, cfg.MaxBody = n.memory(), int(n.cfg.MaxBody)
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	e, err := executor.New(cfg)
@@ -432,7 +437,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
 	cfg.Listener = n.listener
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.quotas, codeStore{n.blobs}}, n.path, operations{n}
-	cfg.AccessKeys, cfg.Async = accessKeys{n}, n.async
+	cfg.AccessKeys, cfg.Async, cfg.Secrets = accessKeys{n}, n.async, n.secrets
 	cfg.Events, cfg.Publisher, cfg.Notifier = n.events, n.services.publisher, n.notifier
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock

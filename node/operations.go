@@ -227,4 +227,6 @@ func (o operations) Ready(context.Context) []wire.Check {
 }
 
 // Backup implements management.Operations.
-func (o operations) Backup(ctx context.Context, w io.Writer) error { return o.node.backup(ctx, w) }
+func (o operations) Backup(ctx context.Context, w io.Writer, recipients []string) error {
+	return o.node.backup(ctx, w, recipients)
+}

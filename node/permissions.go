@@ -44,7 +44,7 @@ func (n *Node) permitDestination(app, function string, to dispatch.Destination) 
 	} else if err != nil {
 		return err
 	}
-	return n.guard.Check(auth.Caller{Version: v.Key, Permissions: state.PermissionsOf(v.Config)}, trigger.SendRequest(app, to))
+	return n.guard.Check(auth.Caller{Version: v.Key, Config: v.Config}, trigger.SendRequest(app, to))
 }
 
 // Access implements nodepb.QueryServer.

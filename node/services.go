@@ -16,8 +16,10 @@ import (
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/aws/kinesis"
 	"github.com/covey-dev/covey/node/api/aws/s3"
+	"github.com/covey-dev/covey/node/api/aws/secretsmanager"
 	"github.com/covey-dev/covey/node/api/aws/sns"
 	"github.com/covey-dev/covey/node/api/aws/sqs"
+	"github.com/covey-dev/covey/node/api/aws/ssm"
 	"github.com/covey-dev/covey/node/api/aws/sts"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/auth"
@@ -90,8 +92,10 @@ func (n *Node) openServices(context.Context) (err error) {
 	s.aws, err = aws.NewServer(n.log, n.registry,
 		eventbridge.New(s.publisher),
 		kinesis.New(s.publisher),
+		secretsmanager.New(n.secrets),
 		sns.New(s.publisher),
 		sqs.New(n.events, s.publisher, control{n.cluster}),
+		ssm.New(n.secrets),
 		sts.New(),
 	)
 	return err

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"strings"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
@@ -22,7 +25,7 @@ type vault struct{ node *Node }
 // Seal encrypts a secret for the replicated state. Open needs the same name, which has
 // the form KIND:ID.
 func (v vault) Seal(ctx context.Context, name string, secret []byte) (sealed []byte, err error) {
-	if kek := v.node.cluster.KEK(); kek != nil {
+	if kek := v.node.currentKEK(); kek != nil {
 		return pki.Seal(kek, name, secret)
 	}
 	err = v.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
@@ -38,18 +41,35 @@ func (v vault) Seal(ctx context.Context, name string, secret []byte) (sealed []b
 
 // Open decrypts the output of Seal. It does not cache.
 func (v vault) Open(ctx context.Context, name string, sealed []byte) (secret []byte, err error) {
-	if kek := v.node.cluster.KEK(); kek != nil {
-		return pki.Unseal(kek, name, sealed)
+	if ring := v.node.completeKeyring(); ring != nil {
+		return ring.Unseal(name, sealed)
 	}
+	var lost bool
 	err = v.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
 		reply, err := voter.Unseal(ctx, &nodepb.UnsealRequest{Name: name, Sealed: sealed})
-		secret = reply.GetSecret()
+		secret, lost = reply.GetSecret(), status.Code(err) == codes.DataLoss
 		return err == nil, err
 	})
-	if err != nil {
-		return nil, fmt.Errorf("ask a voter to open %s: %w", name, err)
+	if lost {
+		return nil, fmt.Errorf("open %s: %w", name, pki.ErrOtherKey)
+	} else if err != nil {
+		return nil, fmt.Errorf("ask a voter to open %s: %w: %w", name, rest.ErrNoQuorum, err)
 	}
 	return secret, nil
+}
+
+// currentKEK returns the key that seals new values, or nil if this node lacks it.
+func (n *Node) currentKEK() []byte {
+	return n.cluster.KEK().Find(n.cluster.View().SealingKey().GetCurrent())
+}
+
+// completeKeyring returns nil unless this node has the current key, and so all that are in use.
+// A former voter may have missed a rotation.
+func (n *Node) completeKeyring() pki.Keyring {
+	if n.currentKEK() == nil {
+		return nil
+	}
+	return n.cluster.KEK()
 }
 
 // askVoters calls ask for each voter in turn until it reports success. Otherwise it
@@ -105,7 +125,7 @@ type keyServer struct {
 
 // Seal implements nodepb.KeysServer.
 func (s *keyServer) Seal(_ context.Context, req *nodepb.SealRequest) (*nodepb.SealReply, error) {
-	kek := s.node.cluster.KEK()
+	kek := s.node.currentKEK()
 	if kek == nil {
 		return nil, fmt.Errorf("seal: %w", cluster.ErrTryAnother)
 	}
@@ -121,10 +141,13 @@ func (s *keyServer) Unseal(_ context.Context, req *nodepb.UnsealRequest) (*nodep
 	if strings.HasPrefix(req.GetName(), auth.SealName("")) {
 		return nil, fmt.Errorf("the secrets of access keys stay on the voters: %w", cluster.ErrDenied)
 	}
-	kek := s.node.cluster.KEK()
-	if kek == nil {
+	ring := s.node.completeKeyring()
+	if ring == nil {
 		return nil, fmt.Errorf("unseal: %w", cluster.ErrTryAnother)
 	}
-	secret, err := pki.Unseal(kek, req.GetName(), req.GetSealed())
+	secret, err := ring.Unseal(req.GetName(), req.GetSealed())
+	if errors.Is(err, pki.ErrOtherKey) {
+		return nil, status.Error(codes.DataLoss, err.Error())
+	}
 	return &nodepb.UnsealReply{Secret: secret}, err
 }

@@ -151,6 +151,10 @@ type Command struct {
 	//	*Command_PutAwsSdk
 	//	*Command_PutAdvisories
 	//	*Command_PutGrant
+	//	*Command_PutSecret
+	//	*Command_UseSealingKey
+	//	*Command_Reseal
+	//	*Command_RetireSealingKeys
 	//	*Command_PutSource
 	//	*Command_DeleteSource
 	//	*Command_PutEndpoint
@@ -454,6 +458,42 @@ func (x *Command) GetPutGrant() *Grant {
 	return nil
 }
 
+func (x *Command) GetPutSecret() *Secret {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutSecret); ok {
+			return x.PutSecret
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUseSealingKey() *UseSealingKey {
+	if x != nil {
+		if x, ok := x.Op.(*Command_UseSealingKey); ok {
+			return x.UseSealingKey
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReseal() *Reseal {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Reseal); ok {
+			return x.Reseal
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRetireSealingKeys() *RetireSealingKeys {
+	if x != nil {
+		if x, ok := x.Op.(*Command_RetireSealingKeys); ok {
+			return x.RetireSealingKeys
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutSource() *PutSource {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutSource); ok {
@@ -647,6 +687,23 @@ type Command_PutGrant struct {
 	PutGrant *Grant `protobuf:"bytes,130,opt,name=put_grant,json=putGrant,proto3,oneof"`
 }
 
+type Command_PutSecret struct {
+	// Sets a secret. One without a value is deleted.
+	PutSecret *Secret `protobuf:"bytes,140,opt,name=put_secret,json=putSecret,proto3,oneof"`
+}
+
+type Command_UseSealingKey struct {
+	UseSealingKey *UseSealingKey `protobuf:"bytes,141,opt,name=use_sealing_key,json=useSealingKey,proto3,oneof"`
+}
+
+type Command_Reseal struct {
+	Reseal *Reseal `protobuf:"bytes,142,opt,name=reseal,proto3,oneof"`
+}
+
+type Command_RetireSealingKeys struct {
+	RetireSealingKeys *RetireSealingKeys `protobuf:"bytes,143,opt,name=retire_sealing_keys,json=retireSealingKeys,proto3,oneof"`
+}
+
 type Command_PutSource struct {
 	PutSource *PutSource `protobuf:"bytes,40,opt,name=put_source,json=putSource,proto3,oneof"`
 }
@@ -734,6 +791,14 @@ func (*Command_PutAwsSdk) isCommand_Op() {}
 func (*Command_PutAdvisories) isCommand_Op() {}
 
 func (*Command_PutGrant) isCommand_Op() {}
+
+func (*Command_PutSecret) isCommand_Op() {}
+
+func (*Command_UseSealingKey) isCommand_Op() {}
+
+func (*Command_Reseal) isCommand_Op() {}
+
+func (*Command_RetireSealingKeys) isCommand_Op() {}
 
 func (*Command_PutSource) isCommand_Op() {}
 
@@ -2488,6 +2553,151 @@ func (x *Sealed) GetValue() []byte {
 	return nil
 }
 
+// UseSealingKey makes a key current. Every voter must have it.
+type UseSealingKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Fingerprint   []byte                 `protobuf:"bytes,1,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UseSealingKey) Reset() {
+	*x = UseSealingKey{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UseSealingKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UseSealingKey) ProtoMessage() {}
+
+func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UseSealingKey.ProtoReflect.Descriptor instead.
+func (*UseSealingKey) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *UseSealingKey) GetFingerprint() []byte {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return nil
+}
+
+// Reseal replaces sealed values by the same values under another key. Those that have changed
+// in the meantime are skipped.
+type Reseal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Parallel lists: the SHA-256 of an old value, and its replacement.
+	Old           [][]byte `protobuf:"bytes,1,rep,name=old,proto3" json:"old,omitempty"`
+	New           [][]byte `protobuf:"bytes,2,rep,name=new,proto3" json:"new,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reseal) Reset() {
+	*x = Reseal{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reseal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reseal) ProtoMessage() {}
+
+func (x *Reseal) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reseal.ProtoReflect.Descriptor instead.
+func (*Reseal) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *Reseal) GetOld() [][]byte {
+	if x != nil {
+		return x.Old
+	}
+	return nil
+}
+
+func (x *Reseal) GetNew() [][]byte {
+	if x != nil {
+		return x.New
+	}
+	return nil
+}
+
+// RetireSealingKeys is refused while one of the keys is current or seals a value.
+type RetireSealingKeys struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Fingerprints  [][]byte               `protobuf:"bytes,1,rep,name=fingerprints,proto3" json:"fingerprints,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetireSealingKeys) Reset() {
+	*x = RetireSealingKeys{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetireSealingKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetireSealingKeys) ProtoMessage() {}
+
+func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetireSealingKeys.ProtoReflect.Descriptor instead.
+func (*RetireSealingKeys) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *RetireSealingKeys) GetFingerprints() [][]byte {
+	if x != nil {
+		return x.Fingerprints
+	}
+	return nil
+}
+
 // BootstrapEvents chooses the node that bootstraps the events group. The first choice
 // is final.
 type BootstrapEvents struct {
@@ -2499,7 +2709,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2721,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2734,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2544,7 +2754,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2556,7 +2766,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2569,7 +2779,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2591,7 +2801,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2603,7 +2813,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2616,7 +2826,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2654,7 +2864,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2666,7 +2876,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2679,7 +2889,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2728,7 +2938,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xcc\x13\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xe1\x15\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2761,7 +2971,12 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12:\n" +
 	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12F\n" +
 	"\x0eput_advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesH\x00R\rputAdvisories\x127\n" +
-	"\tput_grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\bputGrant\x12<\n" +
+	"\tput_grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\bputGrant\x12:\n" +
+	"\n" +
+	"put_secret\x18\x8c\x01 \x01(\v2\x18.covey.cluster.v1.SecretH\x00R\tputSecret\x12J\n" +
+	"\x0fuse_sealing_key\x18\x8d\x01 \x01(\v2\x1f.covey.cluster.v1.UseSealingKeyH\x00R\ruseSealingKey\x123\n" +
+	"\x06reseal\x18\x8e\x01 \x01(\v2\x18.covey.cluster.v1.ResealH\x00R\x06reseal\x12V\n" +
+	"\x13retire_sealing_keys\x18\x8f\x01 \x01(\v2#.covey.cluster.v1.RetireSealingKeysH\x00R\x11retireSealingKeys\x12<\n" +
 	"\n" +
 	"put_source\x18( \x01(\v2\x1b.covey.cluster.v1.PutSourceH\x00R\tputSource\x12E\n" +
 	"\rdelete_source\x18) \x01(\v2\x1e.covey.cluster.v1.DeleteSourceH\x00R\fdeleteSource\x12B\n" +
@@ -2887,7 +3102,14 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"2\n" +
 	"\x06Sealed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"%\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"1\n" +
+	"\rUseSealingKey\x12 \n" +
+	"\vfingerprint\x18\x01 \x01(\fR\vfingerprint\",\n" +
+	"\x06Reseal\x12\x10\n" +
+	"\x03old\x18\x01 \x03(\fR\x03old\x12\x10\n" +
+	"\x03new\x18\x02 \x03(\fR\x03new\"7\n" +
+	"\x11RetireSealingKeys\x12\"\n" +
+	"\ffingerprints\x18\x01 \x03(\fR\ffingerprints\"%\n" +
 	"\x0fBootstrapEvents\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"8\n" +
 	"\x11RaiseFeatureLevel\x12#\n" +
@@ -2930,7 +3152,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -2964,32 +3186,36 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*PutDomain)(nil),         // 29: covey.cluster.v1.PutDomain
 	(*DeleteDomain)(nil),      // 30: covey.cluster.v1.DeleteDomain
 	(*Sealed)(nil),            // 31: covey.cluster.v1.Sealed
-	(*BootstrapEvents)(nil),   // 32: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 33: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 34: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 35: covey.cluster.v1.Result
-	(*Actor)(nil),             // 36: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 37: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 38: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 39: covey.cluster.v1.AwsSdk
-	(*Advisories)(nil),        // 40: covey.cluster.v1.Advisories
-	(*Grant)(nil),             // 41: covey.cluster.v1.Grant
-	(*Member)(nil),            // 42: covey.cluster.v1.Member
-	(Role)(0),                 // 43: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 44: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 45: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 46: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 47: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 48: covey.cluster.v1.Token
-	(*Limits)(nil),            // 49: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 50: covey.cluster.v1.Usage
-	(*Source)(nil),            // 51: covey.cluster.v1.Source
-	(*Endpoint)(nil),          // 52: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 53: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 54: covey.cluster.v1.Domain
+	(*UseSealingKey)(nil),     // 32: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 33: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 34: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 35: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 36: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 37: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 38: covey.cluster.v1.Result
+	(*Actor)(nil),             // 39: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 40: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 41: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 42: covey.cluster.v1.AwsSdk
+	(*Advisories)(nil),        // 43: covey.cluster.v1.Advisories
+	(*Grant)(nil),             // 44: covey.cluster.v1.Grant
+	(*Secret)(nil),            // 45: covey.cluster.v1.Secret
+	(*Member)(nil),            // 46: covey.cluster.v1.Member
+	(Role)(0),                 // 47: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 48: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 49: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 50: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 51: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 52: covey.cluster.v1.Token
+	(*Limits)(nil),            // 53: covey.cluster.v1.Limits
+	(*Usage)(nil),             // 54: covey.cluster.v1.Usage
+	(*Source)(nil),            // 55: covey.cluster.v1.Source
+	(*Endpoint)(nil),          // 56: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 57: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 58: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	36, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	39, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
@@ -3007,47 +3233,51 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	18, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
 	21, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
 	22, // 17: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	37, // 18: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	33, // 19: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	40, // 18: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	36, // 19: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
 	13, // 20: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	38, // 21: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	39, // 22: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	40, // 23: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	41, // 24: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
-	23, // 25: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	24, // 26: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	25, // 27: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	26, // 28: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	27, // 29: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	28, // 30: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	32, // 31: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	29, // 32: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	30, // 33: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	31, // 34: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	42, // 35: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	43, // 36: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	44, // 37: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	45, // 38: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	46, // 39: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	47, // 40: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	45, // 41: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 42: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 43: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	48, // 44: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	19, // 45: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	49, // 46: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	50, // 47: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	51, // 48: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	52, // 49: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	53, // 50: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	54, // 51: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 52: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	34, // 53: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	41, // 21: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	42, // 22: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	43, // 23: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	44, // 24: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
+	45, // 25: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
+	32, // 26: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	33, // 27: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	34, // 28: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	23, // 29: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	24, // 30: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	25, // 31: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	26, // 32: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	27, // 33: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	28, // 34: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	35, // 35: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	29, // 36: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	30, // 37: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	31, // 38: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	46, // 39: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	47, // 40: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	48, // 41: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	49, // 42: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	50, // 43: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	51, // 44: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	49, // 45: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 46: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 47: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	52, // 48: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	19, // 49: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	53, // 50: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	54, // 51: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	55, // 52: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	56, // 53: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	57, // 54: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	58, // 55: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 56: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	37, // 57: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3084,6 +3314,10 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PutAwsSdk)(nil),
 		(*Command_PutAdvisories)(nil),
 		(*Command_PutGrant)(nil),
+		(*Command_PutSecret)(nil),
+		(*Command_UseSealingKey)(nil),
+		(*Command_Reseal)(nil),
+		(*Command_RetireSealingKeys)(nil),
 		(*Command_PutSource)(nil),
 		(*Command_DeleteSource)(nil),
 		(*Command_PutEndpoint)(nil),
@@ -3101,7 +3335,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   35,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

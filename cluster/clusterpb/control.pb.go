@@ -834,9 +834,10 @@ func (x *SignResponse) GetCertificate() []byte {
 
 // StoreCAKeysRequest carries the CA key and the key-encryption key.
 type StoreCAKeysRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	AuthorityKey  []byte                 `protobuf:"bytes,1,opt,name=authority_key,json=authorityKey,proto3" json:"authority_key,omitempty"`
-	Kek           []byte                 `protobuf:"bytes,2,opt,name=kek,proto3" json:"kek,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	AuthorityKey []byte                 `protobuf:"bytes,1,opt,name=authority_key,json=authorityKey,proto3" json:"authority_key,omitempty"`
+	// The key-encryption keys, concatenated.
+	Kek           []byte `protobuf:"bytes,2,opt,name=kek,proto3" json:"kek,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

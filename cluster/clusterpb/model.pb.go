@@ -598,8 +598,13 @@ type VersionConfig struct {
 	// Cluster-wide instance limit; 0 means limited only by memory.
 	Max uint32 `protobuf:"varint,8,opt,name=max,proto3" json:"max,omitempty"`
 	// How long an idle instance is kept in the absence of memory pressure.
-	IdleTtlMs uint64            `protobuf:"varint,9,opt,name=idle_ttl_ms,json=idleTtlMs,proto3" json:"idle_ttl_ms,omitempty"`
-	Env       map[string]string `protobuf:"bytes,10,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	IdleTtlMs uint64 `protobuf:"varint,9,opt,name=idle_ttl_ms,json=idleTtlMs,proto3" json:"idle_ttl_ms,omitempty"`
+	// The sorted names of the environment variables, and a sealed JSON object of their values.
+	EnvNames  []string `protobuf:"bytes,140,rep,name=env_names,json=envNames,proto3" json:"env_names,omitempty"`
+	SealedEnv []byte   `protobuf:"bytes,141,opt,name=sealed_env,json=sealedEnv,proto3" json:"sealed_env,omitempty"`
+	// The secrets that instances get as variables and as files, each as NAME or VARIABLE=NAME.
+	Secrets     []string `protobuf:"bytes,142,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	SecretFiles []string `protobuf:"bytes,143,rep,name=secret_files,json=secretFiles,proto3" json:"secret_files,omitempty"`
 	// Invocations may be retried after an unknown outcome.
 	Idempotent bool `protobuf:"varint,11,opt,name=idempotent,proto3" json:"idempotent,omitempty"`
 	// Minimum sandbox level that this version requires.
@@ -729,9 +734,30 @@ func (x *VersionConfig) GetIdleTtlMs() uint64 {
 	return 0
 }
 
-func (x *VersionConfig) GetEnv() map[string]string {
+func (x *VersionConfig) GetEnvNames() []string {
 	if x != nil {
-		return x.Env
+		return x.EnvNames
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetSealedEnv() []byte {
+	if x != nil {
+		return x.SealedEnv
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetSecrets() []string {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetSecretFiles() []string {
+	if x != nil {
+		return x.SecretFiles
 	}
 	return nil
 }
@@ -2242,6 +2268,157 @@ func (x *AwsSdk) GetInventory() string {
 	return ""
 }
 
+// Secret is a sealed value that belongs to an app.
+type Secret struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	App    string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Sealed []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// Set by the state machine. Revision is the log index at which the value was set.
+	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	UpdatedUnixMs int64  `protobuf:"varint,5,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Secret) Reset() {
+	*x = Secret{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Secret) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Secret) ProtoMessage() {}
+
+func (x *Secret) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Secret.ProtoReflect.Descriptor instead.
+func (*Secret) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Secret) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Secret) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Secret) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+func (x *Secret) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Secret) GetUpdatedUnixMs() int64 {
+	if x != nil {
+		return x.UpdatedUnixMs
+	}
+	return 0
+}
+
+// SealingKey says which of the voters' key-encryption keys are in use. Keys are named by their
+// fingerprints.
+type SealingKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key that seals new values. Empty means the cluster's first.
+	Current []byte `protobuf:"bytes,1,opt,name=current,proto3" json:"current,omitempty"`
+	// The log index and the time at which it became current.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	RotatedUnixMs int64  `protobuf:"varint,3,opt,name=rotated_unix_ms,json=rotatedUnixMs,proto3" json:"rotated_unix_ms,omitempty"`
+	// The latest keys that no value uses any more, and that voters delete.
+	Retired       [][]byte `protobuf:"bytes,4,rep,name=retired,proto3" json:"retired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SealingKey) Reset() {
+	*x = SealingKey{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SealingKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SealingKey) ProtoMessage() {}
+
+func (x *SealingKey) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SealingKey.ProtoReflect.Descriptor instead.
+func (*SealingKey) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *SealingKey) GetCurrent() []byte {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+func (x *SealingKey) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SealingKey) GetRotatedUnixMs() int64 {
+	if x != nil {
+		return x.RotatedUnixMs
+	}
+	return 0
+}
+
+func (x *SealingKey) GetRetired() [][]byte {
+	if x != nil {
+		return x.Retired
+	}
+	return nil
+}
+
 var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
@@ -2283,7 +2460,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\xeb\t\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\"\xfa\t\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -2295,9 +2472,12 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"max_queued\x18\x06 \x01(\rH\x00R\tmaxQueued\x88\x01\x01\x12\x10\n" +
 	"\x03min\x18\a \x01(\rR\x03min\x12\x10\n" +
 	"\x03max\x18\b \x01(\rR\x03max\x12\x1e\n" +
-	"\vidle_ttl_ms\x18\t \x01(\x04R\tidleTtlMs\x12:\n" +
-	"\x03env\x18\n" +
-	" \x03(\v2(.covey.cluster.v1.VersionConfig.EnvEntryR\x03env\x12\x1e\n" +
+	"\vidle_ttl_ms\x18\t \x01(\x04R\tidleTtlMs\x12\x1c\n" +
+	"\tenv_names\x18\x8c\x01 \x03(\tR\benvNames\x12\x1e\n" +
+	"\n" +
+	"sealed_env\x18\x8d\x01 \x01(\fR\tsealedEnv\x12\x19\n" +
+	"\asecrets\x18\x8e\x01 \x03(\tR\asecrets\x12\"\n" +
+	"\fsecret_files\x18\x8f\x01 \x03(\tR\vsecretFiles\x12\x1e\n" +
 	"\n" +
 	"idempotent\x18\v \x01(\bR\n" +
 	"idempotent\x12\x1f\n" +
@@ -2316,17 +2496,15 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\anetwork\x18< \x03(\tR\anetwork\x12*\n" +
 	"\x11deployed_by_admin\x18= \x01(\bR\x0fdeployedByAdmin\x12-\n" +
 	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x12@\n" +
-	"\vpermissions\x18\x82\x01 \x01(\v2\x1d.covey.cluster.v1.PermissionsR\vpermissions\x1a6\n" +
-	"\bEnvEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
+	"\vpermissions\x18\x82\x01 \x01(\v2\x1d.covey.cluster.v1.PermissionsR\vpermissions\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
 	"\x11NodeSelectorEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
-	"\v_max_queued\"#\n" +
+	"\v_max_queuedJ\x04\b\n" +
+	"\x10\v\"#\n" +
 	"\vPermissions\x12\x14\n" +
 	"\x05rules\x18\x01 \x03(\tR\x05rules\"?\n" +
 	"\x05Grant\x12\x10\n" +
@@ -2447,7 +2625,19 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x06AwsSdk\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1a\n" +
 	"\bpackages\x18\x02 \x03(\tR\bpackages\x12\x1d\n" +
-	"\tinventory\x18\x96\x01 \x01(\tR\tinventory*Q\n" +
+	"\tinventory\x18\x96\x01 \x01(\tR\tinventory\"\x8a\x01\n" +
+	"\x06Secret\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\x12&\n" +
+	"\x0fupdated_unix_ms\x18\x05 \x01(\x03R\rupdatedUnixMs\"\x84\x01\n" +
+	"\n" +
+	"SealingKey\x12\x18\n" +
+	"\acurrent\x18\x01 \x01(\fR\acurrent\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12&\n" +
+	"\x0frotated_unix_ms\x18\x03 \x01(\x03R\rrotatedUnixMs\x12\x18\n" +
+	"\aretired\x18\x04 \x03(\fR\aretired*Q\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rROLE_OBSERVER\x10\x01\x12\x10\n" +
@@ -2484,7 +2674,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),              // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
@@ -2511,41 +2701,41 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*Reservation)(nil),    // 22: covey.cluster.v1.Reservation
 	(*ReservedPlace)(nil),  // 23: covey.cluster.v1.ReservedPlace
 	(*AwsSdk)(nil),         // 24: covey.cluster.v1.AwsSdk
-	nil,                    // 25: covey.cluster.v1.Member.VersionsEntry
-	nil,                    // 26: covey.cluster.v1.Member.LabelsEntry
-	nil,                    // 27: covey.cluster.v1.VersionConfig.EnvEntry
-	nil,                    // 28: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                    // 29: covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	(*AdvisoryPolicy)(nil), // 30: covey.cluster.v1.AdvisoryPolicy
+	(*Secret)(nil),         // 25: covey.cluster.v1.Secret
+	(*SealingKey)(nil),     // 26: covey.cluster.v1.SealingKey
+	nil,                    // 27: covey.cluster.v1.Member.VersionsEntry
+	nil,                    // 28: covey.cluster.v1.Member.LabelsEntry
+	nil,                    // 29: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                    // 30: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AdvisoryPolicy)(nil), // 31: covey.cluster.v1.AdvisoryPolicy
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	25, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	27, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	26, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	28, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
-	27, // 4: covey.cluster.v1.VersionConfig.env:type_name -> covey.cluster.v1.VersionConfig.EnvEntry
-	28, // 5: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
-	6,  // 6: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
-	10, // 7: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
-	11, // 8: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	29, // 9: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	8,  // 10: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
-	7,  // 11: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
-	12, // 12: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
-	13, // 13: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	30, // 14: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
-	5,  // 15: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
-	15, // 16: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	17, // 17: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	18, // 18: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
-	2,  // 19: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 20: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	23, // 21: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	29, // 4: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	6,  // 5: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
+	10, // 6: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
+	11, // 7: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
+	30, // 8: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	8,  // 9: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
+	7,  // 10: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
+	12, // 11: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
+	13, // 12: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
+	31, // 13: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	5,  // 14: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
+	15, // 15: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
+	17, // 16: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	18, // 17: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
+	2,  // 18: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 19: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	23, // 20: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }
@@ -2561,7 +2751,7 @@ func file_cluster_clusterpb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -48,6 +48,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Trailer
 	//	*SnapshotRecord_Domain
 	//	*SnapshotRecord_Sealed
+	//	*SnapshotRecord_Secret
 	//	*SnapshotRecord_Grant
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
@@ -262,6 +263,15 @@ func (x *SnapshotRecord) GetSealed() *Sealed {
 	return nil
 }
 
+func (x *SnapshotRecord) GetSecret() *Secret {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Secret); ok {
+			return x.Secret
+		}
+	}
+	return nil
+}
+
 func (x *SnapshotRecord) GetGrant() *Grant {
 	if x != nil {
 		if x, ok := x.Record.(*SnapshotRecord_Grant); ok {
@@ -351,6 +361,10 @@ type SnapshotRecord_Sealed struct {
 	Sealed *Sealed `protobuf:"bytes,81,opt,name=sealed,proto3,oneof"`
 }
 
+type SnapshotRecord_Secret struct {
+	Secret *Secret `protobuf:"bytes,140,opt,name=secret,proto3,oneof"`
+}
+
 type SnapshotRecord_Grant struct {
 	Grant *Grant `protobuf:"bytes,130,opt,name=grant,proto3,oneof"`
 }
@@ -393,6 +407,8 @@ func (*SnapshotRecord_Domain) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Sealed) isSnapshotRecord_Record() {}
 
+func (*SnapshotRecord_Secret) isSnapshotRecord_Record() {}
+
 func (*SnapshotRecord_Grant) isSnapshotRecord_Record() {}
 
 // SnapshotHeader starts a stream.
@@ -410,6 +426,7 @@ type SnapshotHeader struct {
 	Network             *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
 	AwsSdk              *AwsSdk       `protobuf:"bytes,61,opt,name=aws_sdk,json=awsSdk,proto3" json:"aws_sdk,omitempty"`
 	Advisories          *Advisories   `protobuf:"bytes,150,opt,name=advisories,proto3" json:"advisories,omitempty"`
+	SealingKey          *SealingKey   `protobuf:"bytes,140,opt,name=sealing_key,json=sealingKey,proto3" json:"sealing_key,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -503,6 +520,13 @@ func (x *SnapshotHeader) GetAwsSdk() *AwsSdk {
 func (x *SnapshotHeader) GetAdvisories() *Advisories {
 	if x != nil {
 		return x.Advisories
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetSealingKey() *SealingKey {
+	if x != nil {
+		return x.SealingKey
 	}
 	return nil
 }
@@ -873,7 +897,7 @@ var File_cluster_clusterpb_snapshot_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xff\b\n" +
+	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xb4\t\n" +
 	"\x0eSnapshotRecord\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .covey.cluster.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.covey.cluster.v1.MemberH\x00R\x06member\x12;\n" +
@@ -897,9 +921,10 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\atrigger\x18\x0e \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailer\x122\n" +
 	"\x06domain\x18P \x01(\v2\x18.covey.cluster.v1.DomainH\x00R\x06domain\x122\n" +
-	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealed\x120\n" +
+	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealed\x123\n" +
+	"\x06secret\x18\x8c\x01 \x01(\v2\x18.covey.cluster.v1.SecretH\x00R\x06secret\x120\n" +
 	"\x05grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\x05grantB\b\n" +
-	"\x06record\"\x84\x03\n" +
+	"\x06record\"\xc4\x03\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x1d\n" +
@@ -913,7 +938,9 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\aaws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkR\x06awsSdk\x12=\n" +
 	"\n" +
 	"advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesR\n" +
-	"advisories\"C\n" +
+	"advisories\x12>\n" +
+	"\vsealing_key\x18\x8c\x01 \x01(\v2\x1c.covey.cluster.v1.SealingKeyR\n" +
+	"sealingKey\"C\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"[\n" +
@@ -973,12 +1000,14 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Trigger)(nil),         // 17: covey.cluster.v1.Trigger
 	(*Domain)(nil),          // 18: covey.cluster.v1.Domain
 	(*Sealed)(nil),          // 19: covey.cluster.v1.Sealed
-	(*Grant)(nil),           // 20: covey.cluster.v1.Grant
-	(*NetworkRules)(nil),    // 21: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),          // 22: covey.cluster.v1.AwsSdk
-	(*Advisories)(nil),      // 23: covey.cluster.v1.Advisories
-	(*Usage)(nil),           // 24: covey.cluster.v1.Usage
-	(*Result)(nil),          // 25: covey.cluster.v1.Result
+	(*Secret)(nil),          // 20: covey.cluster.v1.Secret
+	(*Grant)(nil),           // 21: covey.cluster.v1.Grant
+	(*NetworkRules)(nil),    // 22: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),          // 23: covey.cluster.v1.AwsSdk
+	(*Advisories)(nil),      // 24: covey.cluster.v1.Advisories
+	(*SealingKey)(nil),      // 25: covey.cluster.v1.SealingKey
+	(*Usage)(nil),           // 26: covey.cluster.v1.Usage
+	(*Result)(nil),          // 27: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -1000,17 +1029,19 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	2,  // 16: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
 	18, // 17: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
 	19, // 18: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
-	20, // 19: covey.cluster.v1.SnapshotRecord.grant:type_name -> covey.cluster.v1.Grant
-	21, // 20: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
-	22, // 21: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	23, // 22: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
-	24, // 23: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	25, // 24: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	20, // 19: covey.cluster.v1.SnapshotRecord.secret:type_name -> covey.cluster.v1.Secret
+	21, // 20: covey.cluster.v1.SnapshotRecord.grant:type_name -> covey.cluster.v1.Grant
+	22, // 21: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
+	23, // 22: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	24, // 23: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
+	25, // 24: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
+	26, // 25: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	27, // 26: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }
@@ -1043,6 +1074,7 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_Domain)(nil),
 		(*SnapshotRecord_Sealed)(nil),
+		(*SnapshotRecord_Secret)(nil),
 		(*SnapshotRecord_Grant)(nil),
 	}
 	type x struct{}

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/covey-dev/covey/internal/fsync"
@@ -33,7 +34,7 @@ const SymmetricKeySize = 32
 // CAKeys holds the keys that only voters have. The zero value means no keys.
 type CAKeys struct {
 	AuthorityKey *ecdsa.PrivateKey
-	KEK          []byte // Key-encryption key for secrets in the replicated state.
+	KEK          Keyring // Seals the secrets in the replicated state.
 }
 
 // Credentials holds a node's keys in memory and persists them in a directory. It is
@@ -45,7 +46,7 @@ type Credentials struct {
 	mu        sync.RWMutex
 	authority *Authority
 	identity  *Identity
-	kek       []byte // Nil unless this node has the CA keys.
+	kek       Keyring // Nil unless this node has the CA keys.
 }
 
 // NewSymmetricKey returns a random AES-256 key.
@@ -176,8 +177,8 @@ func (c *Credentials) Identity() *Identity {
 // GossipKey returns the gossip encryption key.
 func (c *Credentials) GossipKey() []byte { return c.gossipKey }
 
-// KEK returns the key-encryption key, or nil if this node does not have the CA keys.
-func (c *Credentials) KEK() []byte {
+// KEK returns the key-encryption keys, or nil if this node does not have the CA keys.
+func (c *Credentials) KEK() Keyring {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.kek
@@ -208,12 +209,12 @@ func (c *Credentials) CAKeys() (keys CAKeys, ok bool) {
 	return CAKeys{AuthorityKey: c.authority.key, KEK: c.kek}, c.authority.key != nil
 }
 
-// StoreCAKeys stores the CA keys. It returns ErrWrongCA if they do not match the
+// StoreCAKeys stores the CA keys, and keeps any other key-encryption keys. It returns ErrWrongCA if they do not match the
 // cluster's CA.
 func (c *Credentials) StoreCAKeys(keys CAKeys) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if keys.AuthorityKey == nil || len(keys.KEK) != SymmetricKeySize {
+	if keys.AuthorityKey == nil || len(keys.KEK) == 0 || len(keys.KEK)%SymmetricKeySize != 0 {
 		return fmt.Errorf("store CA keys: %w: incomplete keys", ErrBadRequest)
 	}
 	authority, err := ParseAuthority(c.authority.Certificate(), keys.AuthorityKey)
@@ -225,13 +226,38 @@ func (c *Credentials) StoreCAKeys(keys CAKeys) error {
 		return fmt.Errorf("store CA keys: %w", err)
 	}
 	// Write the CA key last, because its presence means that both keys are stored.
-	if err := integrity.WriteFile(filepath.Join(c.dir, kekFile), encodePEM("COVEY KEY ENCRYPTION KEY", keys.KEK)); err != nil {
+	ring := slices.Clone(c.kek)
+	for _, key := range keys.KEK.Keys() {
+		if ring.Find(Fingerprint(key)) == nil {
+			ring = append(ring, key...)
+		}
+	}
+	if err := c.writeKeyring(ring); err != nil {
 		return err
 	}
 	if err := integrity.WriteFile(filepath.Join(c.dir, authorityKeyFile), encodePEM("EC PRIVATE KEY", keyDER)); err != nil {
 		return err
 	}
-	c.authority, c.kek = authority, keys.KEK
+	c.authority, c.kek = authority, ring
+	return nil
+}
+
+func (c *Credentials) writeKeyring(ring Keyring) error {
+	return integrity.WriteFile(filepath.Join(c.dir, kekFile), encodePEM("COVEY KEY ENCRYPTION KEY", ring))
+}
+
+// DropKEKs deletes the key-encryption keys whose fingerprints are retired, unless none would remain.
+func (c *Credentials) DropKEKs(retired func(fingerprint []byte) bool) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ring := slices.Concat(slices.DeleteFunc(c.kek.Keys(), func(key []byte) bool { return retired(Fingerprint(key)) })...)
+	if len(ring) == 0 || len(ring) == len(c.kek) {
+		return nil
+	}
+	if err := c.writeKeyring(ring); err != nil {
+		return err
+	}
+	c.kek = ring
 	return nil
 }
 

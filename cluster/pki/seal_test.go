@@ -18,9 +18,11 @@ func TestSealedSecretsOpenUnderTheirKeyAndName(t *testing.T) {
 	if bytes.Contains(sealed, secret[:8]) {
 		t.Error("sealed data contains the plaintext")
 	}
-	again, err := pki.Seal(kek, "access-key:A", secret)
-	if err != nil || bytes.Equal(sealed, again) {
-		t.Errorf("two sealings are the same (%v)", err)
+	again, _ := pki.Seal(kek, "access-key:A", secret)
+	renamed, _ := pki.Seal(kek, "access-key:B", secret)
+	changed, _ := pki.Seal(kek, "access-key:A", append(secret, 0))
+	if nonce := sealed[9:21]; !bytes.Equal(sealed, again) || bytes.Contains(renamed, nonce) || bytes.Contains(changed, nonce) {
+		t.Error("the nonce must depend on the name and the secret, and on nothing else")
 	}
 	got, err := pki.Unseal(kek, "access-key:A", sealed)
 	if err != nil || !bytes.Equal(got, secret) {

@@ -70,7 +70,7 @@ func (d txn) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
 			"the command needs feature level %d, the cluster is at %d", cmd.GetLevel(), d.level)
 	}
-	return nil
+	return d.checkSealed(cmd)
 }
 
 // run dispatches a command to its handler.
@@ -136,6 +136,14 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putAWSSDK(op.PutAwsSdk)
 	case *clusterpb.Command_PutAdvisories:
 		return d.putAdvisories(op.PutAdvisories)
+	case *clusterpb.Command_PutSecret:
+		return d.putSecret(op.PutSecret)
+	case *clusterpb.Command_UseSealingKey:
+		return d.useSealingKey(op.UseSealingKey.GetFingerprint())
+	case *clusterpb.Command_Reseal:
+		return d.reseal(op.Reseal)
+	case *clusterpb.Command_RetireSealingKeys:
+		return d.retireSealingKeys(op.RetireSealingKeys.GetFingerprints())
 	case *clusterpb.Command_PutGrant:
 		return d.putGrant(op.PutGrant)
 	case *clusterpb.Command_RecordAudit:

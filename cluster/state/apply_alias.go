@@ -37,6 +37,13 @@ func (d txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.
 	if refusal := checkRevision(current, op.GetExpectedRevision()); refusal != nil {
 		return refusal
 	}
+	for _, n := range []VersionNumber{a.Version, a.Other} {
+		if v := old.Version(n); v != nil {
+			if refusal := d.checkSecrets(key.App, v.Config); refusal != nil {
+				return refusal
+			}
+		}
+	}
 	f := old.clone()
 	res.Revision = d.moveAlias(f, a)
 	if op.GetRollback() {

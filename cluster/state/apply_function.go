@@ -29,7 +29,7 @@ func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refu
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
 	f, fresh := d.functionToDeploy(key)
 	cfg := d.WithNetworkRules(key.App, op.GetConfig())
-	if refusal := cmp.Or(d.checkNetwork(key.App, cfg), d.checkPermissions(key.App, cfg), d.checkDeploy(op, cfg, f, fresh)); refusal != nil {
+	if refusal := cmp.Or(d.checkNetwork(key.App, cfg), d.checkPermissions(key.App, cfg), d.checkSecrets(key.App, cfg), d.checkDeploy(op, cfg, f, fresh)); refusal != nil {
 		return refusal
 	}
 

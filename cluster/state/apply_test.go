@@ -102,17 +102,24 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 		{"artifacts: got 0", func(c *clusterpb.VersionConfig) { c.Artifacts = nil }},
 		{"not a sha256", func(c *clusterpb.VersionConfig) { c.Artifacts[0].Digest = "abc" }},
 		{"duplicate artifact for linux/amd64", func(c *clusterpb.VersionConfig) { c.Artifacts = append(c.Artifacts, c.Artifacts[0]) }},
-		{`"COVEY_X": names that begin`, func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"COVEY_X": "1"} }},
-		{`"A=B" is not a valid environment variable`, func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"A=B": "1"} }},
-		{"env has", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"A": strings.Repeat("x", maxEnvBytes)} }},
+		{`"COVEY_X": names that begin`, func(c *clusterpb.VersionConfig) { c.EnvNames = []string{"COVEY_X"} }},
+		{`"A=B" is not a valid environment variable`, func(c *clusterpb.VersionConfig) { c.EnvNames = []string{"A=B"} }},
+		{"A is set twice", func(c *clusterpb.VersionConfig) { c.EnvNames, c.Secrets = []string{"A"}, []string{"A=b"} }},
+		{"VARIABLE=a/b", func(c *clusterpb.VersionConfig) { c.SecretFiles = []string{"a/b"} }},
+		{"covey secret set shop/A", func(c *clusterpb.VersionConfig) { c.Secrets = []string{"A"} }},
 		{"description has", func(c *clusterpb.VersionConfig) { c.Description = strings.Repeat("x", maxText+1) }},
 	}
 	for _, c := range cases {
 		l.no(deploy("f", c.change), codeInvalid, c.words)
 	}
-	secret := deploy("f", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"A": "s3cret\x00"} })
-	if msg := l.do(secret).GetRefusal().GetMessage(); strings.Contains(msg, "s3cret") {
-		t.Fatalf("the refusal shows a value: %s", msg)
+	for words, env := range map[string]map[string]string{
+		"not a valid":   {"A": "s3cret\x00"},
+		"env has":       {"A": strings.Repeat("s3cret", maxEnvBytes)},
+		"runtime: http": {"COVEY_EXEC_MODE": "http"},
+	} {
+		if err := CheckEnv(env); err == nil || !strings.Contains(err.Error(), words) || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("got %v, want %q and no value", err, words)
+		}
 	}
 }
 
@@ -121,12 +128,10 @@ func TestRuntimeSettingsMayUseTheReservedPrefix(t *testing.T) {
 	l := newHarness(t)
 	l.ok(member("n1"))
 	setting := func(name string) *clusterpb.Command {
-		return deploy("f", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{name: "1"} })
+		return deploy("f", func(c *clusterpb.VersionConfig) { c.EnvNames = []string{name} })
 	}
 	l.ok(setting("COVEY_HTTP_HEALTH"))
 	l.no(setting("COVEY_EXECUTOR"), codeInvalid, "are reserved")
-	web := deploy("f", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"COVEY_EXEC_MODE": "http"} })
-	l.no(web, codeInvalid, "runtime: http")
 }
 
 func TestNamesFollowLambdaAndDNS(t *testing.T) {

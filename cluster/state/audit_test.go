@@ -45,7 +45,7 @@ func TestAuditDescribesChangesAndRefusalsOnce(t *testing.T) {
 	l.ok(member("n1"))
 	l.ok(accessKey("CVKA1", 0, func(k *clusterpb.Token) { k.App, k.Description = "shop", "ci" }))
 	for i, cmd := range []*clusterpb.Command{
-		deploy("cart", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"B": "hunter2", "A": "hunter2"} }),
+		deploy("cart", func(c *clusterpb.VersionConfig) { c.EnvNames, c.SealedEnv = []string{"A", "B"}, []byte("hunter2") }),
 		deploy("cart", func(c *clusterpb.VersionConfig) { c.Runtime = "\x1b[2J" }),
 		usage("n1", 1, 1, hourOf, "cart", 1),
 		putTrigger("hook", "cart", "", "", routeTo("/"), func(t *clusterpb.Trigger) {
@@ -66,7 +66,7 @@ func TestAuditDescribesChangesAndRefusalsOnce(t *testing.T) {
 	code := digest("code")[:12]
 	want := "1 covey() create :cluster/cluster-1 ok() \n" + `2 covey() join :node/n1 ok() name=host-n1 peer_address=127.0.0.1:7071
 3 covey() create shop:token/CVKA1 ok() kind=access_key scopes=invoke description=ci
-4 CVKA1(ci) deploy shop:function/cart ok() version=1 runtime=go digest=` + code + ` env=A,B
+4 CVKA1(ci) deploy shop:function/cart ok() version=1 runtime=go digest=` + code + ` env_names=A,B
 5 CVKA1(ci) deploy shop:function/cart refused(invalid) runtime=?[2J digest=` + code + `
 6 CVKA1(ci) put shop:trigger/hook ok() function=cart auth=open
 7 CVKA1(ci) put shop:app/shop ok() limits=(functions=9)

@@ -38,10 +38,12 @@ var descriptions = map[protoreflect.Name]description{
 	"put_aws_sdk":         {"put", "", "aws-sdk", "digest"},
 	"put_advisories":      {"put", "", "advisories", "current.ecosystem current.records"},
 	"put_limits":          {"put", "${app}", "app/${app}", "limits"},
+	"put_secret":          {"put", "${app}", "secret/${name}", ""},
+	"use_sealing_key":     {"put", "", "sealing-key", ""},
 	"put_grant":           {"put", "${app}", "grant/${to}", "rules"},
 	"deploy": {
 		"deploy", "${app}", "function/${name}",
-		"config.runtime config.artifacts.digest keep_live config.env config.network config.permissions.rules",
+		"config.runtime config.artifacts.digest keep_live config.env_names config.secrets config.secret_files config.network config.permissions.rules",
 	},
 	"delete_function": {"delete", "${app}", "function/${name}", "with_triggers"},
 	"delete_version":  {"delete", "${version.app}", "function/${version.function}:${version.version}", ""},
@@ -59,14 +61,16 @@ var descriptions = map[protoreflect.Name]description{
 	"put_domain":     {"put", "${domain.app}", "domain/${domain.name}", "domain.manual domain.certificate.issuer domain.failures"},
 	"delete_domain":  {"delete", "", "domain/${name}", ""},
 
-	"set_role":         bookkeeping,
-	"bootstrap_events": bookkeeping,
-	"put_assignments":  bookkeeping,
-	"put_reservations": bookkeeping,
-	"put_sealed":       bookkeeping, // the ACME client's storage
-	"touch_tokens":     bookkeeping,
-	"record_usage":     bookkeeping,
-	"record_audit":     bookkeeping,
+	"set_role":            bookkeeping,
+	"bootstrap_events":    bookkeeping,
+	"put_assignments":     bookkeeping,
+	"put_reservations":    bookkeeping,
+	"put_sealed":          bookkeeping, // the ACME client's storage
+	"reseal":              bookkeeping,
+	"retire_sealing_keys": bookkeeping,
+	"touch_tokens":        bookkeeping,
+	"record_usage":        bookkeeping,
+	"record_audit":        bookkeeping,
 }
 
 // describe returns the audit record of a command, or nil if it needs none.
@@ -132,6 +136,10 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 	case *clusterpb.Command_SetDraining:
 		if !op.SetDraining.GetDraining() {
 			r.Action = "undrain"
+		}
+	case *clusterpb.Command_PutSecret:
+		if len(op.PutSecret.GetSealed()) == 0 {
+			r.Action = "delete"
 		}
 	case *clusterpb.Command_DeleteDomain:
 		r.App = before.Domain(op.DeleteDomain.GetName()).GetApp()

@@ -54,7 +54,7 @@ func (v *View) checkGrant(app AppName, q permission.Request) error {
 	q.App = ""
 	grant, _ := v.grants.Get([]byte(owner + "/" + string(app)))
 	if _, ok := permission.List(grant.GetRules()).Match(q); !ok {
-		return fmt.Errorf("app %s has not granted it; a deployer of that app can run: covey permissions grant %[1]s --to %s '%.300s'", clip(owner), app, q.Rule())
+		return fmt.Errorf("app %s has not granted it; a deployer of that app can run: covey permissions grant %[1]s --to-app %s '%.300s'", clip(owner), app, q.Rule())
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 		cmd = draining(node, number%2 == 0)
 	case 4, 5, 6:
 		cmd = deploy(fn, limited(small, 10), func(c *clusterpb.VersionConfig) {
-			c.Min, c.Env = small/2, map[string]string{"A": fn, "B": node, "C": "3"}
+			c.Min, c.EnvNames, c.SealedEnv = small/2, []string{"A"}, []byte("1key-0001"+fn+node)
 			if number == 1 {
 				c.Affinity, c.NodeSelector = small > 3, map[string]string{"disk": fn}
 			}
@@ -104,7 +104,15 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 		func(t *clusterpb.Trigger) { t.OnFailure = &clusterpb.Destination{Kind: string(kind), Name: source} },
 		func(t *clusterpb.Trigger) { t.OnSuccess = &clusterpb.Destination{Kind: "function", Name: "b:live"} },
 	}[number]
-	switch rapid.IntRange(0, 11).Draw(t, "change") {
+	switch rapid.IntRange(0, 12).Draw(t, "change") {
+	case 12:
+		key := fmt.Appendf(nil, "key-%04d", number)
+		return rapid.SampledFrom([]*clusterpb.Command{
+			{Op: &clusterpb.Command_PutSecret{PutSecret: &clusterpb.Secret{App: "shop", Name: source, Sealed: append([]byte{1}, key...)}}},
+			{Op: &clusterpb.Command_PutSecret{PutSecret: &clusterpb.Secret{App: "shop", Name: source}}},
+			{Op: &clusterpb.Command_UseSealingKey{UseSealingKey: &clusterpb.UseSealingKey{Fingerprint: key}}},
+			{Op: &clusterpb.Command_RetireSealingKeys{RetireSealingKeys: &clusterpb.RetireSealingKeys{Fingerprints: [][]byte{key}}}},
+		}).Draw(t, "sealed")
 	case 11:
 		grant := &clusterpb.Grant{App: "shop", To: source, Rules: []string{"queue/s: send", "table/*: get", "bad"}[:number%4]}
 		return &clusterpb.Command{Op: &clusterpb.Command_PutGrant{PutGrant: grant}}

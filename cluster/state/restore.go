@@ -10,6 +10,7 @@ import (
 	"io"
 
 	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
@@ -40,9 +41,9 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 }
 
 // ForNewCluster turns a backup into the initial state of a new cluster, at index 0. It
-// keeps apps, functions, sources, triggers, domains, limits, API tokens, usage and the audit log, and
-// drops everything tied to the old nodes. It also drops access keys and certificates, because
-// the key that decrypts them is not in the backup.
+// keeps apps, functions, sources, triggers, domains, limits, API tokens, usage and the audit log, and drops
+// everything tied to the old nodes. It also drops secrets, access keys and certificates;
+// see WithSealed.
 func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
 	next.audit = v.audit
@@ -60,6 +61,27 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 		}
 	}
 	return next
+}
+
+// WithSealed adds to the result of ForNewCluster what only the key-encryption keys of the
+// old view can open.
+func (v *View) WithSealed(old *View) *View {
+	next := *v
+	next.domains, next.sealed = old.domains, old.sealed
+	if next.sealingKey = proto.CloneOf(old.sealingKey); next.sealingKey != nil {
+		next.sealingKey.Revision = 0 // log indexes start again
+	}
+	for s := range all(old.secrets, "") {
+		s = proto.CloneOf(s)
+		s.Revision = 0
+		txn{&next}.setSecret(s)
+	}
+	for k := range all(old.tokens, "") {
+		if k.Kind == clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY {
+			txn{&next}.setToken(k)
+		}
+	}
+	return &next
 }
 
 type snapshotReader struct {
@@ -90,6 +112,7 @@ func (d *snapshotReader) read() (*View, error) {
 	v.clusterID, v.level = ClusterID(head.GetClusterId()), head.GetFeatureLevel()
 	v.eventsBootstrapNode, v.network, v.awsSDK = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork(), head.GetAwsSdk()
 	v.advisories = head.GetAdvisories()
+	v.sealingKey = head.GetSealingKey()
 	if err := unknownIn(rec); err != nil {
 		return nil, err
 	}
@@ -193,6 +216,8 @@ func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 		d.setSource(r.Source)
 	case *clusterpb.SnapshotRecord_Trigger:
 		d.setTrigger(r.Trigger)
+	case *clusterpb.SnapshotRecord_Secret:
+		d.setSecret(r.Secret)
 	case *clusterpb.SnapshotRecord_Grant:
 		d.setGrant(r.Grant)
 	case *clusterpb.SnapshotRecord_Domain:

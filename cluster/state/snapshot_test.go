@@ -29,7 +29,8 @@ func goldenHarness(t testing.TB) *harness {
 	l.ok(draining("n3", true))
 	l.ok(&clusterpb.Command{Op: &clusterpb.Command_SetRole{SetRole: &clusterpb.SetRole{Id: "n1", Role: clusterpb.Role_ROLE_VOTER}}})
 	l.ok(deploy("cart", limited(5, 64), func(c *clusterpb.VersionConfig) {
-		c.Min, c.Env, c.Labels = 2, map[string]string{"MODE": "fast", "ZONE": "b"}, map[string]string{"team": "shop"}
+		c.EnvNames, c.SealedEnv = []string{"MODE", "ZONE"}, []byte("sealed")
+		c.Min, c.Labels = 2, map[string]string{"team": "shop"}
 	}))
 	named := deploy("cart")
 	named.Id = "01K0GOLDEN"

@@ -123,7 +123,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.nodeLabels("node_selector", cfg.GetNodeSelector())
 	p.network("--network", cfg.GetNetwork())
 	p.add(permission.List(cfg.GetPermissions().GetRules()).Validate())
-	p.env(cfg.GetEnv())
+	p.variables(cfg)
 	p.labels(cfg.GetLabels())
 	p.artifacts(cfg.GetArtifacts())
 	return p.err()
@@ -156,9 +156,10 @@ func between[T uint32 | uint64](p *problems, field string, n, lo, hi T) {
 	p.check(n >= lo && n <= hi, "%s is %d, must be between %d and %d", field, n, lo, hi)
 }
 
-// env validates environment variables. Its messages never include values, which may be
-// secrets, and must not depend on map order.
-func (p *problems) env(env map[string]string) {
+// CheckEnv validates environment variables before they are sealed. Its messages never include
+// values, and do not depend on map order.
+func CheckEnv(env map[string]string) error {
+	p := new(problems)
 	size, bad, reserved := 0, "", ""
 	for k, v := range env {
 		size += len(k) + len(v)
@@ -174,6 +175,7 @@ func (p *problems) env(env map[string]string) {
 	p.check(reserved == "", "env: %q: names that begin with COVEY_ are reserved", reserved)
 	p.check(env["COVEY_EXEC_MODE"] != "http", "env: COVEY_EXEC_MODE is not supported; to run a web server, remove it and set runtime: http")
 	p.check(size <= maxEnvBytes, "env has %d bytes, at most %d are allowed", size, maxEnvBytes)
+	return p.err()
 }
 
 // isRuntimeSetting reports whether name has the form COVEY_<RUNTIME>_<SETTING>.

@@ -23,6 +23,7 @@ type View struct {
 	// eventsBootstrapNode is empty until a node is chosen.
 	eventsBootstrapNode NodeID
 	network             *clusterpb.NetworkRules
+	sealingKey          *clusterpb.SealingKey
 	awsSDK              *clusterpb.AwsSdk
 	advisories          *clusterpb.Advisories
 
@@ -44,6 +45,8 @@ type View struct {
 	sources  *iradix.Tree[*clusterpb.Source]
 	triggers *iradix.Tree[*clusterpb.Trigger]
 	bound    *iradix.Tree[*clusterpb.Trigger]
+	// secrets is keyed by app and name.
+	secrets *iradix.Tree[*clusterpb.Secret]
 	// grants is keyed by the owning app and the grantee.
 	grants *iradix.Tree[*clusterpb.Grant]
 	// domains and sealed are keyed by name.
@@ -81,6 +84,7 @@ func newView() *View {
 		sources:      iradix.New[*clusterpb.Source](),
 		triggers:     iradix.New[*clusterpb.Trigger](),
 		bound:        iradix.New[*clusterpb.Trigger](),
+		secrets:      iradix.New[*clusterpb.Secret](),
 		grants:       iradix.New[*clusterpb.Grant](),
 		domains:      iradix.New[*clusterpb.Domain](),
 		sealed:       iradix.New[*clusterpb.Sealed](),

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -31,7 +32,9 @@ type credentials struct {
 }
 
 // SealName returns the name under which an endpoint's credentials are sealed.
-func SealName(e *clusterpb.Endpoint) string { return "endpoint:" + e.GetApp() + "/" + e.GetName() }
+func SealName(e *clusterpb.Endpoint) string {
+	return state.SealedEndpoint + e.GetApp() + "/" + e.GetName()
+}
 
 // Settings describes the settings of an endpoint, with the values of e that are not sealed.
 func Settings(e *clusterpb.Endpoint) setting.List { return settings(e, new(credentials)) }

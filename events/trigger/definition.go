@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -186,7 +187,7 @@ func Warnings(view *state.View, t *clusterpb.Trigger) []string {
 	if w := t.GetRoute().GetWebhook(); w != nil {
 		v, err := view.Resolve(app, state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
 		for _, name := range w.GetSecrets() {
-			if err == nil && v.Config.GetEnv()[name] == "" {
+			if err == nil && !slices.Contains(state.VariableNames(v.Config), name) {
 				all = append(all, fmt.Sprintf("webhook: the function has no variable %s yet: requests are refused", name))
 			}
 		}

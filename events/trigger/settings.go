@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -181,8 +182,11 @@ func destinationValue(to **clusterpb.Destination) setting.Text {
 	set := func(text string) error {
 		kind, name, _ := strings.Cut(text, "/")
 		if kind == "https:" || kind == "http:" {
-			if u, err := url.Parse(text); err != nil || u.Host == "" || u.User != nil {
-				return errors.New("the URL must have a host and no user name or password")
+			if u, err := url.Parse(text); err != nil || u.Host == "" {
+				return errors.New("the URL must have a host")
+			} else if u.User != nil || u.RawQuery != "" || tokenLike.MatchString(u.Path) {
+				return errors.New("a URL is stored unencrypted, so it must have no password, query or token; " +
+					"seal it with `covey endpoint create`, and write endpoint/NAME here")
 			}
 			kind, name = "url", text
 		} else if name == "" || !slices.Contains([]string{"function", "queue", "topic", "bus", "stream", "endpoint"}, kind) {
@@ -193,3 +197,6 @@ func destinationValue(to **clusterpb.Destination) setting.Text {
 	}
 	return setting.Text{Get: get, Set: set}
 }
+
+// tokenLike matches the keys and UUIDs that services such as Slack put in the paths of webhooks.
+var tokenLike = regexp.MustCompile(`[A-Za-z0-9]{20}|[0-9a-f]{8}-[0-9a-f]{4}-`)

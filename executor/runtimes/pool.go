@@ -133,6 +133,8 @@ type Function struct {
 	SDK string
 	// Memory is the limit in bytes.
 	Memory int64
+	// Mounts are added to those of the code.
+	Mounts []sandbox.Mount
 }
 
 // Take returns a prewarmed or new runtime process, with the code mounted and its memory
@@ -159,7 +161,7 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 			h.Release()
 		}
 	}()
-	mounts := []sandbox.Mount{{Source: t.path, Target: sandbox.TaskDir}}
+	mounts := append([]sandbox.Mount{{Source: t.path, Target: sandbox.TaskDir}}, f.Mounts...)
 	if opt := filepath.Join(t.path, "opt"); isDir(opt) { // the function's layers
 		mounts = append(mounts, sandbox.Mount{Source: opt, Target: sandbox.OptDir})
 	}

@@ -52,7 +52,7 @@ var (
 // includes an empty runDir in which to mount the private directory.
 func hostLayout(runDir string, links [][2]string) rootLayout {
 	var l rootLayout
-	l.mkdir("/proc", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir)
+	l.mkdir("/proc", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir)
 	if !inTmp(runDir) {
 		l.mkdir(runDir)
 	}

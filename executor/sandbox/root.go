@@ -37,6 +37,13 @@ func (p *plan) attach() error {
 		}
 		s.moveMount("mount "+v.path, p.own(tree), v.path)
 	}
+	for _, m := range p.spec.Mounts {
+		tree, err := openTree(m.Source, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+		if err != nil {
+			return err
+		}
+		s.moveMount("mount "+m.Target, p.own(tree), m.Target)
+	}
 	return nil
 }
 

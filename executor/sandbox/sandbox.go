@@ -122,6 +122,7 @@ func (s *Sandbox) tryMode(m mode, shim []byte) error {
 	if err := s.saveLeftovers(); err != nil {
 		return err
 	}
+	s.dropSecrets()
 	s.layout = hostLayout(s.runDir, s.cfg.Links)
 	if m.ownNetwork() {
 		if err := s.layout.override(s.runDir, s.cfg.Overrides); err != nil {

@@ -21,13 +21,15 @@ const (
 	OptDir = "/opt"
 	// RuntimeDir is for packages that the cluster provides.
 	RuntimeDir = "/var/runtime"
+	// SecretsDir is for the mount that StageSecrets returns.
+	SecretsDir = "/run/secrets"
 )
 
 // Mount maps a host directory to a path in an instance.
 type Mount struct {
 	// Source is an absolute path on the host.
 	Source string
-	// Target is TaskDir, CacheDir, OptDir or RuntimeDir, and must not be mounted yet.
+	// Target is one of the mount points above, and must not be mounted yet.
 	Target string
 }
 
@@ -75,8 +77,7 @@ type Spec struct {
 	Network *network.Owner
 	// ReadPaths lists additional absolute paths that the instance may read.
 	ReadPaths []string
-	// Mounts are added read-only if the instance has a mount namespace and CanMount is false.
-	// Otherwise they are ignored.
+	// Mounts are added read-only if the instance has a mount namespace, and are ignored otherwise.
 	Mounts []Mount
 	// ReadProc lets child processes read /proc/self under landlock. That takes access
 	// to all of /proc, including the command lines of other processes.

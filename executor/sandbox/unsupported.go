@@ -49,6 +49,11 @@ func (*Sandbox) Describe() Description { return Description{} }
 // Start returns ErrUnsupported.
 func (*Sandbox) Start(context.Context, Spec) (*Process, error) { return nil, ErrUnsupported }
 
+// StageSecrets returns ErrUnsupported.
+func (*Sandbox) StageSecrets(map[string][]byte) (Mount, func(), error) {
+	return Mount{}, nil, ErrUnsupported
+}
+
 // TempDir returns "".
 func (*Sandbox) TempDir() string { return "" }
 

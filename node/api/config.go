@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/certs"
 )
 
@@ -46,6 +47,8 @@ type Config struct {
 	AccessKeys AccessKeys
 	// Scanner is required to deploy.
 	Scanner management.Scanner
+	// Secrets is required for secrets and for functions with variables.
+	Secrets *secrets.Store
 	// Notifier is required to create and test endpoints.
 	Notifier management.Notifier
 	// Audit may be nil. Records then name no caller, and only control commands have one.

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
@@ -82,7 +83,15 @@ func (n *fakeNode) Logs(ctx context.Context, q wire.LogQuery) iter.Seq2[wire.Log
 func (n *fakeNode) Explain(_ context.Context, id string) (*invoke.Record, error) {
 	return n.explain(id)
 }
-func (n *fakeNode) Backup(_ context.Context, w io.Writer) error { return n.backup(w) }
+func (n *fakeNode) Backup(_ context.Context, w io.Writer, _ []string) error { return n.backup(w) }
+
+func (n *fakeNode) RotateKey(context.Context) (int, error) { return 0, nil }
+
+// clearVault stores values as they are.
+type clearVault struct{}
+
+func (clearVault) Seal(_ context.Context, _ string, b []byte) ([]byte, error) { return b, nil }
+func (clearVault) Open(_ context.Context, _ string, b []byte) ([]byte, error) { return b, nil }
 
 func (n *fakeNode) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return n.invoke(ctx, req)
@@ -198,7 +207,7 @@ func (n *fakeNode) function(app, name string, idempotent bool) {
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
 		App: app, Name: name, Config: state.WithDefaults(&clusterpb.VersionConfig{
 			Runtime: "go", Idempotent: idempotent,
-			Env:       map[string]string{"SECRET": "hunter2"},
+			EnvNames: []string{"SECRET"}, SealedEnv: []byte(`{"SECRET":"hunter2"}`),
 			Artifacts: []*clusterpb.Artifact{{Os: "linux", Arch: "amd64", Digest: testDigest, Size: 3}},
 		}),
 	}}})
@@ -259,6 +268,7 @@ func newServer(t testing.TB, n *fakeNode, change ...func(*Config)) *Server {
 	cfg := DefaultConfig()
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = n, n, n, n
 	cfg.Storage, cfg.Scanner = unlimited{}, noPackages{}
+	cfg.Secrets = &secrets.Store{View: n.View, Vault: clearVault{}}
 	cfg.AccessKeys, cfg.Async = n, &n.calls
 	cfg.Registry = prometheus.NewRegistry()
 	if _, bench := t.(*testing.B); !bench {

@@ -978,6 +978,75 @@ paths:
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/apps/{app}/secrets:
+    get:
+      operationId: listSecrets
+      summary: List an app's secrets, without their values
+      tags: [apps]
+      parameters:
+        - $ref: "#/components/parameters/App"
+      responses:
+        "200":
+          description: The secrets
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Secret"}}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+  /v1/apps/{app}/secrets/{name}:
+    put:
+      operationId: putSecret
+      summary: Set a secret, and replace the instances that use it
+      tags: [apps]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Secret"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/SecretValue"}
+      responses:
+        "204":
+          description: Set
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    delete:
+      operationId: deleteSecret
+      summary: Delete a secret that no version with an alias names
+      tags: [apps]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Secret"
+      responses:
+        "204":
+          description: Deleted
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/sealing-key/rotate:
+    post:
+      operationId: rotateKey
+      summary: Replace the key that seals secrets
+      tags: [cluster]
+      responses:
+        "200":
+          description: No value uses the old key any more
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Rotation"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/advisories:
     get:
       operationId: getAdvisories
@@ -2464,9 +2533,11 @@ paths:
       operationId: backup
       summary: Take a backup of state and code at one index
       tags: [cluster]
+      parameters:
+        - $ref: "#/components/parameters/Recipient"
       responses:
         "200":
-          description: The backup
+          description: The backup. Without a recipient, the header Covey-Warning says what a restore would lose.
           content:
             "*/*":
               schema: {}
@@ -2562,6 +2633,17 @@ components:
       required: true
       description: The app.
       schema: {type: string}
+    Secret:
+      name: name
+      in: path
+      required: true
+      description: Write a slash in the name as %2F.
+      schema: {type: string}
+    Recipient:
+      name: recipient
+      in: query
+      description: The age public keys to which the sealing key is encrypted.
+      schema: {type: array, items: {type: string}}
     Grantee:
       name: to
       in: path
@@ -3210,6 +3292,8 @@ components:
         rate: {$ref: "#/components/schemas/Rate"}
         idle_ttl_ms: {type: integer, minimum: 0}
         env: {type: object, additionalProperties: {type: string}}
+        secrets: {type: array, maxItems: 64, items: {type: string}, description: "Each is NAME or VARIABLE=NAME."}
+        secret_files: {type: array, maxItems: 64, items: {type: string}, description: "Like secrets, but the variable holds the path of a file."}
         idempotent: {type: boolean}
         network: {type: array, maxItems: 64, items: {type: string}}
         permissions: {type: array, items: {type: string}, description: "Such as \"queue/orders: send\". Without it, the function may use its own app."}
@@ -3265,6 +3349,8 @@ components:
         rate: {$ref: "#/components/schemas/Rate"}
         idle_ttl_ms: {type: integer, minimum: 0}
         env: {type: object, additionalProperties: {type: string}}
+        secrets: {type: array, maxItems: 64, items: {type: string}, description: "Each is NAME or VARIABLE=NAME."}
+        secret_files: {type: array, maxItems: 64, items: {type: string}, description: "Like secrets, but the variable holds the path of a file."}
         idempotent: {type: boolean}
         network: {type: array, maxItems: 64, items: {type: string}}
         permissions: {type: array, items: {type: string}, description: "Such as \"queue/orders: send\". Without it, the function may use its own app."}
@@ -3307,6 +3393,24 @@ components:
         denied: {type: array, items: {type: string}, description: What the function tried without being allowed to.}
         unused: {type: array, items: {type: string}, description: What the live version lists but never needed.}
         warnings: {type: array, items: {type: string}}
+    Secret:
+      type: object
+      required: [app, name, updated]
+      properties:
+        app: {type: string}
+        name: {type: string}
+        updated: {type: string, format: date-time}
+        used_by: {type: array, items: {type: string}}
+    SecretValue:
+      type: object
+      required: [value]
+      properties:
+        value: {type: string, format: byte}
+    Rotation:
+      type: object
+      required: [resealed]
+      properties:
+        resealed: {type: integer}
     Grant:
       type: object
       required: [permissions]

@@ -102,7 +102,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	calls := &invocation.Handler{
 		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys, FunctionKeys: cfg.FunctionKeys,
 		Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
-		Files: cfg.Files, Proxies: cfg.Proxies, Audit: cfg.Audit, Logger: cfg.Logger,
+		Secrets: cfg.Secrets, Files: cfg.Files, Proxies: cfg.Proxies, Audit: cfg.Audit, Logger: cfg.Logger,
 	}
 	s.port.ServeDomain = calls.ServeDomain
 	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, Clock: cfg.Clock}
@@ -113,8 +113,9 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		&management.Apps{Control: cfg.Control, Storage: cfg.Storage},
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Operations: cfg.Operations, Events: cfg.Events,
-			Scanner: cfg.Scanner, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
+			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
+		&management.Secrets{Store: cfg.Secrets, Operations: cfg.Operations},
 		&management.Endpoints{Notifier: cfg.Notifier, Clock: cfg.Clock},
 		&management.Triggers{
 			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Clock: cfg.Clock, Logger: cfg.Logger,

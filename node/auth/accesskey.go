@@ -30,7 +30,7 @@ func NewAccessKey() (id state.TokenID, secret string) {
 }
 
 // SealName returns the name under which an access key's secret is sealed.
-func SealName(id state.TokenID) string { return "access-key:" + string(id) }
+func SealName(id state.TokenID) string { return state.SealedAccessKey + string(id) }
 
 // Keys looks up access keys. [state.View] implements it.
 type Keys interface {

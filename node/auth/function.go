@@ -96,7 +96,7 @@ func (k *FunctionKeys) find(id string, presigned bool) (Principal, string, error
 	if stored == nil {
 		return Principal{}, "", ErrUnknownKey
 	}
-	return k.guard.Principal(Caller{Version: version, Permissions: state.PermissionsOf(stored.Config)}), secret, err
+	return k.guard.Principal(Caller{Version: version, Config: stored.Config}), secret, err
 }
 
 func (k *FunctionKeys) derive(id string, key state.VersionKey) (secret string, err error) {

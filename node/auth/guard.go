@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/permission"
@@ -12,9 +13,9 @@ import (
 // Caller is the function behind a request.
 type Caller struct {
 	Version state.VersionKey
-	// Permissions is the version's list, or nil. It travels with the caller, because an
+	// Config has the version's permissions and secrets. It travels with the caller, because an
 	// instance can run before its version is committed and after it is deleted.
-	Permissions *permission.List
+	Config *clusterpb.VersionConfig
 	// Depth and Trace apply to the invocations and events that the request causes.
 	Depth uint8
 	Trace string
@@ -26,8 +27,7 @@ type Caller struct {
 
 // CallerOf returns the caller that an instance is.
 func CallerOf(g executor.Guest) Caller {
-	version := state.VersionKey{App: state.AppName(g.App), Function: state.FunctionName(g.Function), Number: state.VersionNumber(g.Version)}
-	return Caller{Version: version, Permissions: g.Permissions, Log: g.Log}
+	return Caller{Version: g.Source.Key, Config: g.Source.Config, Log: g.Log}
 }
 
 // ID returns "app/function:version".
@@ -46,15 +46,12 @@ type Guard struct {
 
 // Check returns an error that wraps [ErrDenied] unless the function may do q. q.App must be set.
 func (g *Guard) Check(c Caller, q permission.Request) error {
-	err := g.View().Permits(c.Version.App, c.Permissions, q)
+	err := g.View().Permits(c.Version.App, state.PermissionsOf(c.Config), q)
 	if err != nil && g.Denied != nil {
 		g.Denied(c, q)
 	}
 	if g.Observe != nil {
-		var list permission.List
-		if c.Permissions != nil {
-			list = *c.Permissions
-		}
+		list := permission.List(c.Config.GetPermissions().GetRules())
 		if q.App == string(c.Version.App) {
 			q.App = ""
 		}
@@ -100,5 +97,5 @@ func (p Principal) May(scope Action, q permission.Request) error {
 // Lists reports whether a listing of an app's resources includes this one. It records nothing.
 func (p Principal) Lists(kind, app, name string) bool {
 	f, q := p.Function, permission.Request{Kind: kind, App: app, Name: name, Action: permission.Describe}
-	return f == nil || f.guard.View().Permits(f.Version.App, f.Permissions, q) == nil
+	return f == nil || f.guard.View().Permits(f.Version.App, state.PermissionsOf(f.Config), q) == nil
 }

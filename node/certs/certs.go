@@ -106,7 +106,7 @@ func rsaBits(chain []byte) int {
 	return 0
 }
 
-func sealName(domain string) string { return "certificate:" + domain }
+func sealName(domain string) string { return state.SealedCertificate + domain }
 
 // Get returns a domain's certificate. The domain must have one.
 func (s *Store) Get(ctx context.Context, d *clusterpb.Domain) (*tls.Certificate, error) {

@@ -29,5 +29,6 @@ func (c *Client) Scan(ctx context.Context, app, name string, version uint64) (*w
 
 // SBOM writes a version's packages to w, as CycloneDX JSON.
 func (c *Client) SBOM(ctx context.Context, app, name string, version uint64, w io.Writer) error {
-	return c.copyTo(ctx, w, functionPath(app, name, "versions", strconv.FormatUint(version, 10), "sbom"))
+	_, err := c.copyTo(ctx, w, functionPath(app, name, "versions", strconv.FormatUint(version, 10), "sbom"))
+	return err
 }

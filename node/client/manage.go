@@ -97,7 +97,8 @@ func (c *Client) Update(ctx context.Context, app, name string, in wire.UpdateReq
 
 // Download writes a version's code to w. An empty arch selects its first artifact.
 func (c *Client) Download(ctx context.Context, v *wire.Version, arch string, w io.Writer) error {
-	return c.copyTo(ctx, w, functionPath(v.App, v.Function, "versions", strconv.FormatUint(v.Number, 10), "code")+"?arch="+url.QueryEscape(arch))
+	_, err := c.copyTo(ctx, w, functionPath(v.App, v.Function, "versions", strconv.FormatUint(v.Number, 10), "code")+"?arch="+url.QueryEscape(arch))
+	return err
 }
 
 // list fetches the items of a list route.

@@ -142,14 +142,18 @@ func lines[T any](ctx context.Context, c *Client, path string, limit int) iter.S
 }
 
 // Backup writes a backup of the cluster to w: state and code at one index.
-func (c *Client) Backup(ctx context.Context, w io.Writer) error {
-	return c.copyTo(ctx, w, "/v1/backup")
+// Sealed values can be restored only with the identity of one of the age recipients. Without
+// recipients, warning says what a restore would lose.
+func (c *Client) Backup(ctx context.Context, w io.Writer, recipients ...string) (warning string, err error) {
+	header, err := c.copyTo(ctx, w, "/v1/backup?"+url.Values{"recipient": recipients}.Encode())
+	return header.Get(wire.HeaderWarning), err
 }
 
 // copyTo writes the body of a GET to w.
-func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) error {
+func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) (header http.Header, err error) {
 	req := &request{method: http.MethodGet, path: path, id: newID(), idempotent: true}
-	return c.do(ctx, req, func(resp *http.Response) error {
+	err = c.do(ctx, req, func(resp *http.Response) error {
+		header = resp.Header
 		if resp.StatusCode/100 != 2 {
 			return readProblem(resp, resp.Request.URL.Host)
 		}
@@ -158,6 +162,7 @@ func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) error {
 		}
 		return nil
 	})
+	return header, err
 }
 
 // logsPath returns the path and query of a log request.

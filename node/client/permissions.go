@@ -9,14 +9,12 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Suggest returns the lists that cover what a function has done within the given time, or
-// with 0 as far back as the nodes remember.
-func (c *Client) Suggest(ctx context.Context, app, name string, within time.Duration) (*wire.Suggestion, error) {
+// Suggest returns the lists that cover what a function has done since a time, or
+// with the zero time as far back as the nodes remember.
+func (c *Client) Suggest(ctx context.Context, app, name string, since time.Time) (*wire.Suggestion, error) {
 	var out wire.Suggestion
 	values := url.Values{}
-	if within > 0 {
-		values.Set("since", within.String())
-	}
+	setTime(values, "since", since)
 	return &out, c.fetch(ctx, http.MethodGet, withQuery(appPath(app, "functions", name, "permissions"), values), nil, &out, true)
 }
 

@@ -120,9 +120,9 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		IdleTTL:      time.Duration(c.GetIdleTtlMs()) * time.Millisecond,
 		StartTimeout: time.Duration(c.GetStartTimeoutMs()) * time.Millisecond,
 		Concurrency:  int(c.GetConcurrency()),
-		Env:          c.GetEnv(),
+		Source:       ver,
+		Revision:     view.SecretsRevision(ver),
 		Network:      view.NetworkPolicy(ver.Key.App, c),
-		Permissions:  state.PermissionsOf(c),
 		MinLevel:     sandbox.Level(c.GetMinSandbox()),
 	}, true
 }

@@ -281,15 +281,194 @@ func (x *MatchV2Reply) GetMatches() bool {
 	return false
 }
 
-type FunctionRootRequest struct {
+type RotateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateRequest) Reset() {
+	*x = RotateRequest{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateRequest) ProtoMessage() {}
+
+func (x *RotateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
+func (*RotateRequest) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{4}
+}
+
+type RotateReply struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Resealed uint64                 `protobuf:"varint,1,opt,name=resealed,proto3" json:"resealed,omitempty"`
+	// Why the rotation is incomplete, or empty.
+	Failure       string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateReply) Reset() {
+	*x = RotateReply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateReply) ProtoMessage() {}
+
+func (x *RotateReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateReply.ProtoReflect.Descriptor instead.
+func (*RotateReply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RotateReply) GetResealed() uint64 {
+	if x != nil {
+		return x.Resealed
+	}
+	return 0
+}
+
+func (x *RotateReply) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+type ExportRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Recipients    []string               `protobuf:"bytes,1,rep,name=recipients,proto3" json:"recipients,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportRequest) Reset() {
+	*x = ExportRequest{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportRequest) ProtoMessage() {}
+
+func (x *ExportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
+func (*ExportRequest) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ExportRequest) GetRecipients() []string {
+	if x != nil {
+		return x.Recipients
+	}
+	return nil
+}
+
+type ExportReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Encrypted     []byte                 `protobuf:"bytes,1,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportReply) Reset() {
+	*x = ExportReply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportReply) ProtoMessage() {}
+
+func (x *ExportReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportReply.ProtoReflect.Descriptor instead.
+func (*ExportReply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ExportReply) GetEncrypted() []byte {
+	if x != nil {
+		return x.Encrypted
+	}
+	return nil
+}
+
+type FunctionRootRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The fingerprint of the key-encryption key to derive it from; empty for the first.
+	Fingerprint   []byte `protobuf:"bytes,1,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FunctionRootRequest) Reset() {
 	*x = FunctionRootRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[4]
+	mi := &file_node_nodepb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +480,7 @@ func (x *FunctionRootRequest) String() string {
 func (*FunctionRootRequest) ProtoMessage() {}
 
 func (x *FunctionRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[4]
+	mi := &file_node_nodepb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +493,14 @@ func (x *FunctionRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRootRequest.ProtoReflect.Descriptor instead.
 func (*FunctionRootRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{4}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *FunctionRootRequest) GetFingerprint() []byte {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return nil
 }
 
 type FunctionRootReply struct {
@@ -326,7 +512,7 @@ type FunctionRootReply struct {
 
 func (x *FunctionRootReply) Reset() {
 	*x = FunctionRootReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[5]
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +524,7 @@ func (x *FunctionRootReply) String() string {
 func (*FunctionRootReply) ProtoMessage() {}
 
 func (x *FunctionRootReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[5]
+	mi := &file_node_nodepb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +537,7 @@ func (x *FunctionRootReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRootReply.ProtoReflect.Descriptor instead.
 func (*FunctionRootReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{5}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FunctionRootReply) GetKey() []byte {
@@ -375,7 +561,7 @@ type LogsRequest struct {
 
 func (x *LogsRequest) Reset() {
 	*x = LogsRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[6]
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -387,7 +573,7 @@ func (x *LogsRequest) String() string {
 func (*LogsRequest) ProtoMessage() {}
 
 func (x *LogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[6]
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -400,7 +586,7 @@ func (x *LogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsRequest.ProtoReflect.Descriptor instead.
 func (*LogsRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{6}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LogsRequest) GetApp() string {
@@ -462,7 +648,7 @@ type LogLine struct {
 
 func (x *LogLine) Reset() {
 	*x = LogLine{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -474,7 +660,7 @@ func (x *LogLine) String() string {
 func (*LogLine) ProtoMessage() {}
 
 func (x *LogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[7]
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -487,7 +673,7 @@ func (x *LogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLine.ProtoReflect.Descriptor instead.
 func (*LogLine) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{7}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LogLine) GetTimeUnixNano() int64 {
@@ -562,7 +748,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -574,7 +760,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[8]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -587,7 +773,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{8}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UsageRequest) GetApp() string {
@@ -606,7 +792,7 @@ type UsageReply struct {
 
 func (x *UsageReply) Reset() {
 	*x = UsageReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +804,7 @@ func (x *UsageReply) String() string {
 func (*UsageReply) ProtoMessage() {}
 
 func (x *UsageReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[9]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +817,7 @@ func (x *UsageReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageReply.ProtoReflect.Descriptor instead.
 func (*UsageReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UsageReply) GetRows() []*UsageRow {
@@ -663,7 +849,7 @@ type UsageRow struct {
 
 func (x *UsageRow) Reset() {
 	*x = UsageRow{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +861,7 @@ func (x *UsageRow) String() string {
 func (*UsageRow) ProtoMessage() {}
 
 func (x *UsageRow) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +874,7 @@ func (x *UsageRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRow.ProtoReflect.Descriptor instead.
 func (*UsageRow) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UsageRow) GetApp() string {
@@ -799,7 +985,7 @@ type AccessRequest struct {
 
 func (x *AccessRequest) Reset() {
 	*x = AccessRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +997,7 @@ func (x *AccessRequest) String() string {
 func (*AccessRequest) ProtoMessage() {}
 
 func (x *AccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +1010,7 @@ func (x *AccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRequest.ProtoReflect.Descriptor instead.
 func (*AccessRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AccessRequest) GetApp() string {
@@ -851,7 +1037,7 @@ type AccessReply struct {
 
 func (x *AccessReply) Reset() {
 	*x = AccessReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +1049,7 @@ func (x *AccessReply) String() string {
 func (*AccessReply) ProtoMessage() {}
 
 func (x *AccessReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +1062,7 @@ func (x *AccessReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessReply.ProtoReflect.Descriptor instead.
 func (*AccessReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AccessReply) GetRecord() []byte {
@@ -895,7 +1081,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1093,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1106,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ExplainRequest) GetRequestId() string {
@@ -941,7 +1127,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1139,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1152,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ExplainReply) GetFound() bool {
@@ -997,7 +1183,7 @@ type CheckStartRequest struct {
 
 func (x *CheckStartRequest) Reset() {
 	*x = CheckStartRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1195,7 @@ func (x *CheckStartRequest) String() string {
 func (*CheckStartRequest) ProtoMessage() {}
 
 func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1208,7 @@ func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartRequest.ProtoReflect.Descriptor instead.
 func (*CheckStartRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CheckStartRequest) GetApp() string {
@@ -1070,7 +1256,7 @@ type CheckStartReply struct {
 
 func (x *CheckStartReply) Reset() {
 	*x = CheckStartReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +1268,7 @@ func (x *CheckStartReply) String() string {
 func (*CheckStartReply) ProtoMessage() {}
 
 func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1281,7 @@ func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartReply.ProtoReflect.Descriptor instead.
 func (*CheckStartReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CheckStartReply) GetFailure() string {
@@ -1118,7 +1304,7 @@ type WarmRequest struct {
 
 func (x *WarmRequest) Reset() {
 	*x = WarmRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1130,7 +1316,7 @@ func (x *WarmRequest) String() string {
 func (*WarmRequest) ProtoMessage() {}
 
 func (x *WarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1143,7 +1329,7 @@ func (x *WarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmRequest.ProtoReflect.Descriptor instead.
 func (*WarmRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WarmRequest) GetApp() string {
@@ -1190,7 +1376,7 @@ type WarmReply struct {
 
 func (x *WarmReply) Reset() {
 	*x = WarmReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1388,7 @@ func (x *WarmReply) String() string {
 func (*WarmReply) ProtoMessage() {}
 
 func (x *WarmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1401,7 @@ func (x *WarmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmReply.ProtoReflect.Descriptor instead.
 func (*WarmReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WarmReply) GetWanted() int64 {
@@ -1261,7 +1447,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1459,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1472,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 type DiagnoseRequest struct {
@@ -1297,7 +1483,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1495,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1508,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 type DiagnoseReply struct {
@@ -1335,7 +1521,7 @@ type DiagnoseReply struct {
 
 func (x *DiagnoseReply) Reset() {
 	*x = DiagnoseReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1347,7 +1533,7 @@ func (x *DiagnoseReply) String() string {
 func (*DiagnoseReply) ProtoMessage() {}
 
 func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1360,7 +1546,7 @@ func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseReply.ProtoReflect.Descriptor instead.
 func (*DiagnoseReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DiagnoseReply) GetFindings() []byte {
@@ -1378,7 +1564,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1576,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1589,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 type PingReply struct {
@@ -1416,7 +1602,7 @@ type PingReply struct {
 
 func (x *PingReply) Reset() {
 	*x = PingReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1614,7 @@ func (x *PingReply) String() string {
 func (*PingReply) ProtoMessage() {}
 
 func (x *PingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1627,7 @@ func (x *PingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingReply.ProtoReflect.Descriptor instead.
 func (*PingReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PingReply) GetSettled() []*SettledShare {
@@ -1463,7 +1649,7 @@ type SettledShare struct {
 
 func (x *SettledShare) Reset() {
 	*x = SettledShare{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1475,7 +1661,7 @@ func (x *SettledShare) String() string {
 func (*SettledShare) ProtoMessage() {}
 
 func (x *SettledShare) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1488,7 +1674,7 @@ func (x *SettledShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledShare.ProtoReflect.Descriptor instead.
 func (*SettledShare) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SettledShare) GetApp() string {
@@ -1531,7 +1717,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1729,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,7 +1742,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StatusReply) GetInstances() int64 {
@@ -1645,7 +1831,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +1843,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +1856,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *InstanceStatus) GetApp() string {
@@ -1741,7 +1927,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1753,7 +1939,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1766,7 +1952,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TrafficRequest) GetSince() uint64 {
@@ -1804,7 +1990,7 @@ type TrafficReply struct {
 
 func (x *TrafficReply) Reset() {
 	*x = TrafficReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +2002,7 @@ func (x *TrafficReply) String() string {
 func (*TrafficReply) ProtoMessage() {}
 
 func (x *TrafficReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +2015,7 @@ func (x *TrafficReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficReply.ProtoReflect.Descriptor instead.
 func (*TrafficReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TrafficReply) GetBoot() uint64 {
@@ -1919,7 +2105,7 @@ type VersionTraffic struct {
 
 func (x *VersionTraffic) Reset() {
 	*x = VersionTraffic{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2117,7 @@ func (x *VersionTraffic) String() string {
 func (*VersionTraffic) ProtoMessage() {}
 
 func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2130,7 @@ func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionTraffic.ProtoReflect.Descriptor instead.
 func (*VersionTraffic) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *VersionTraffic) GetApp() string {
@@ -2038,7 +2224,7 @@ type BlobPutRequest struct {
 
 func (x *BlobPutRequest) Reset() {
 	*x = BlobPutRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2050,7 +2236,7 @@ func (x *BlobPutRequest) String() string {
 func (*BlobPutRequest) ProtoMessage() {}
 
 func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2063,7 +2249,7 @@ func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutRequest.ProtoReflect.Descriptor instead.
 func (*BlobPutRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BlobPutRequest) GetDigest() []byte {
@@ -2104,7 +2290,7 @@ type BlobPutReply struct {
 
 func (x *BlobPutReply) Reset() {
 	*x = BlobPutReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2302,7 @@ func (x *BlobPutReply) String() string {
 func (*BlobPutReply) ProtoMessage() {}
 
 func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2315,7 @@ func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutReply.ProtoReflect.Descriptor instead.
 func (*BlobPutReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BlobPutReply) GetNext() int64 {
@@ -2150,7 +2336,7 @@ type BlobGetRequest struct {
 
 func (x *BlobGetRequest) Reset() {
 	*x = BlobGetRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2348,7 @@ func (x *BlobGetRequest) String() string {
 func (*BlobGetRequest) ProtoMessage() {}
 
 func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2361,7 @@ func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetRequest.ProtoReflect.Descriptor instead.
 func (*BlobGetRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BlobGetRequest) GetDigest() []byte {
@@ -2210,7 +2396,7 @@ type BlobGetReply struct {
 
 func (x *BlobGetReply) Reset() {
 	*x = BlobGetReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2222,7 +2408,7 @@ func (x *BlobGetReply) String() string {
 func (*BlobGetReply) ProtoMessage() {}
 
 func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2235,7 +2421,7 @@ func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetReply.ProtoReflect.Descriptor instead.
 func (*BlobGetReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BlobGetReply) GetData() []byte {
@@ -2261,7 +2447,7 @@ type BlobHasRequest struct {
 
 func (x *BlobHasRequest) Reset() {
 	*x = BlobHasRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2459,7 @@ func (x *BlobHasRequest) String() string {
 func (*BlobHasRequest) ProtoMessage() {}
 
 func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2472,7 @@ func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasRequest.ProtoReflect.Descriptor instead.
 func (*BlobHasRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BlobHasRequest) GetDigests() [][]byte {
@@ -2305,7 +2491,7 @@ type BlobHasReply struct {
 
 func (x *BlobHasReply) Reset() {
 	*x = BlobHasReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2503,7 @@ func (x *BlobHasReply) String() string {
 func (*BlobHasReply) ProtoMessage() {}
 
 func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2516,7 @@ func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasReply.ProtoReflect.Descriptor instead.
 func (*BlobHasReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BlobHasReply) GetHas() []bool {
@@ -2351,7 +2537,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2363,7 +2549,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2376,7 +2562,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SealRequest) GetName() string {
@@ -2402,7 +2588,7 @@ type SealReply struct {
 
 func (x *SealReply) Reset() {
 	*x = SealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2600,7 @@ func (x *SealReply) String() string {
 func (*SealReply) ProtoMessage() {}
 
 func (x *SealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2427,7 +2613,7 @@ func (x *SealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReply.ProtoReflect.Descriptor instead.
 func (*SealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SealReply) GetSealed() []byte {
@@ -2447,7 +2633,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[38]
+	mi := &file_node_nodepb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2645,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[38]
+	mi := &file_node_nodepb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2658,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{38}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UnsealRequest) GetName() string {
@@ -2498,7 +2684,7 @@ type UnsealReply struct {
 
 func (x *UnsealReply) Reset() {
 	*x = UnsealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[39]
+	mi := &file_node_nodepb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2696,7 @@ func (x *UnsealReply) String() string {
 func (*UnsealReply) ProtoMessage() {}
 
 func (x *UnsealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[39]
+	mi := &file_node_nodepb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2709,7 @@ func (x *UnsealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealReply.ProtoReflect.Descriptor instead.
 func (*UnsealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{39}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UnsealReply) GetSecret() []byte {
@@ -2545,7 +2731,7 @@ type DayRequest struct {
 
 func (x *DayRequest) Reset() {
 	*x = DayRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[40]
+	mi := &file_node_nodepb_peer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2743,7 @@ func (x *DayRequest) String() string {
 func (*DayRequest) ProtoMessage() {}
 
 func (x *DayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[40]
+	mi := &file_node_nodepb_peer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2756,7 @@ func (x *DayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayRequest.ProtoReflect.Descriptor instead.
 func (*DayRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{40}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DayRequest) GetId() string {
@@ -2597,7 +2783,7 @@ type DayReply struct {
 
 func (x *DayReply) Reset() {
 	*x = DayReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[41]
+	mi := &file_node_nodepb_peer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2795,7 @@ func (x *DayReply) String() string {
 func (*DayReply) ProtoMessage() {}
 
 func (x *DayReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[41]
+	mi := &file_node_nodepb_peer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2808,7 @@ func (x *DayReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayReply.ProtoReflect.Descriptor instead.
 func (*DayReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{41}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DayReply) GetOutcome() DayOutcome {
@@ -2655,8 +2841,19 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12\x14\n" +
 	"\x05texts\x18\x03 \x03(\fR\x05texts\"(\n" +
 	"\fMatchV2Reply\x12\x18\n" +
-	"\amatches\x18\x01 \x01(\bR\amatches\"\x15\n" +
-	"\x13FunctionRootRequest\"%\n" +
+	"\amatches\x18\x01 \x01(\bR\amatches\"\x0f\n" +
+	"\rRotateRequest\"C\n" +
+	"\vRotateReply\x12\x1a\n" +
+	"\bresealed\x18\x01 \x01(\x04R\bresealed\x12\x18\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure\"/\n" +
+	"\rExportRequest\x12\x1e\n" +
+	"\n" +
+	"recipients\x18\x01 \x03(\tR\n" +
+	"recipients\"+\n" +
+	"\vExportReply\x12\x1c\n" +
+	"\tencrypted\x18\x01 \x01(\fR\tencrypted\"7\n" +
+	"\x13FunctionRootRequest\x12 \n" +
+	"\vfingerprint\x18\x01 \x01(\fR\vfingerprint\"%\n" +
 	"\x11FunctionRootReply\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\"\xae\x01\n" +
 	"\vLogsRequest\x12\x10\n" +
@@ -2845,13 +3042,15 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x05Blobs\x12A\n" +
 	"\x03Put\x12\x1d.covey.node.v1.BlobPutRequest\x1a\x1b.covey.node.v1.BlobPutReply\x12A\n" +
 	"\x03Get\x12\x1d.covey.node.v1.BlobGetRequest\x1a\x1b.covey.node.v1.BlobGetReply\x12A\n" +
-	"\x03Has\x12\x1d.covey.node.v1.BlobHasRequest\x1a\x1b.covey.node.v1.BlobHasReply2\xb0\x03\n" +
+	"\x03Has\x12\x1d.covey.node.v1.BlobHasRequest\x1a\x1b.covey.node.v1.BlobHasReply2\xb8\x04\n" +
 	"\x04Keys\x12<\n" +
 	"\x04Seal\x12\x1a.covey.node.v1.SealRequest\x1a\x18.covey.node.v1.SealReply\x12B\n" +
 	"\x06Unseal\x12\x1c.covey.node.v1.UnsealRequest\x1a\x1a.covey.node.v1.UnsealReply\x129\n" +
 	"\x03Day\x12\x19.covey.node.v1.DayRequest\x1a\x17.covey.node.v1.DayReply\x12E\n" +
 	"\aMatchV2\x12\x1d.covey.node.v1.MatchV2Request\x1a\x1b.covey.node.v1.MatchV2Reply\x12T\n" +
-	"\fFunctionRoot\x12\".covey.node.v1.FunctionRootRequest\x1a .covey.node.v1.FunctionRootReply\x12N\n" +
+	"\fFunctionRoot\x12\".covey.node.v1.FunctionRootRequest\x1a .covey.node.v1.FunctionRootReply\x12B\n" +
+	"\x06Rotate\x12\x1c.covey.node.v1.RotateRequest\x1a\x1a.covey.node.v1.RotateReply\x12B\n" +
+	"\x06Export\x12\x1c.covey.node.v1.ExportRequest\x1a\x1a.covey.node.v1.ExportReply\x12N\n" +
 	"\n" +
 	"SignServer\x12 .covey.node.v1.SignServerRequest\x1a\x1e.covey.node.v1.SignServerReplyB(Z&github.com/covey-dev/covey/node/nodepbb\x06proto3"
 
@@ -2868,99 +3067,107 @@ func file_node_nodepb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_node_nodepb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_node_nodepb_peer_proto_goTypes = []any{
 	(DayOutcome)(0),             // 0: covey.node.v1.DayOutcome
 	(*SignServerRequest)(nil),   // 1: covey.node.v1.SignServerRequest
 	(*SignServerReply)(nil),     // 2: covey.node.v1.SignServerReply
 	(*MatchV2Request)(nil),      // 3: covey.node.v1.MatchV2Request
 	(*MatchV2Reply)(nil),        // 4: covey.node.v1.MatchV2Reply
-	(*FunctionRootRequest)(nil), // 5: covey.node.v1.FunctionRootRequest
-	(*FunctionRootReply)(nil),   // 6: covey.node.v1.FunctionRootReply
-	(*LogsRequest)(nil),         // 7: covey.node.v1.LogsRequest
-	(*LogLine)(nil),             // 8: covey.node.v1.LogLine
-	(*UsageRequest)(nil),        // 9: covey.node.v1.UsageRequest
-	(*UsageReply)(nil),          // 10: covey.node.v1.UsageReply
-	(*UsageRow)(nil),            // 11: covey.node.v1.UsageRow
-	(*AccessRequest)(nil),       // 12: covey.node.v1.AccessRequest
-	(*AccessReply)(nil),         // 13: covey.node.v1.AccessReply
-	(*ExplainRequest)(nil),      // 14: covey.node.v1.ExplainRequest
-	(*ExplainReply)(nil),        // 15: covey.node.v1.ExplainReply
-	(*CheckStartRequest)(nil),   // 16: covey.node.v1.CheckStartRequest
-	(*CheckStartReply)(nil),     // 17: covey.node.v1.CheckStartReply
-	(*WarmRequest)(nil),         // 18: covey.node.v1.WarmRequest
-	(*WarmReply)(nil),           // 19: covey.node.v1.WarmReply
-	(*StatusRequest)(nil),       // 20: covey.node.v1.StatusRequest
-	(*DiagnoseRequest)(nil),     // 21: covey.node.v1.DiagnoseRequest
-	(*DiagnoseReply)(nil),       // 22: covey.node.v1.DiagnoseReply
-	(*PingRequest)(nil),         // 23: covey.node.v1.PingRequest
-	(*PingReply)(nil),           // 24: covey.node.v1.PingReply
-	(*SettledShare)(nil),        // 25: covey.node.v1.SettledShare
-	(*StatusReply)(nil),         // 26: covey.node.v1.StatusReply
-	(*InstanceStatus)(nil),      // 27: covey.node.v1.InstanceStatus
-	(*TrafficRequest)(nil),      // 28: covey.node.v1.TrafficRequest
-	(*TrafficReply)(nil),        // 29: covey.node.v1.TrafficReply
-	(*VersionTraffic)(nil),      // 30: covey.node.v1.VersionTraffic
-	(*BlobPutRequest)(nil),      // 31: covey.node.v1.BlobPutRequest
-	(*BlobPutReply)(nil),        // 32: covey.node.v1.BlobPutReply
-	(*BlobGetRequest)(nil),      // 33: covey.node.v1.BlobGetRequest
-	(*BlobGetReply)(nil),        // 34: covey.node.v1.BlobGetReply
-	(*BlobHasRequest)(nil),      // 35: covey.node.v1.BlobHasRequest
-	(*BlobHasReply)(nil),        // 36: covey.node.v1.BlobHasReply
-	(*SealRequest)(nil),         // 37: covey.node.v1.SealRequest
-	(*SealReply)(nil),           // 38: covey.node.v1.SealReply
-	(*UnsealRequest)(nil),       // 39: covey.node.v1.UnsealRequest
-	(*UnsealReply)(nil),         // 40: covey.node.v1.UnsealReply
-	(*DayRequest)(nil),          // 41: covey.node.v1.DayRequest
-	(*DayReply)(nil),            // 42: covey.node.v1.DayReply
+	(*RotateRequest)(nil),       // 5: covey.node.v1.RotateRequest
+	(*RotateReply)(nil),         // 6: covey.node.v1.RotateReply
+	(*ExportRequest)(nil),       // 7: covey.node.v1.ExportRequest
+	(*ExportReply)(nil),         // 8: covey.node.v1.ExportReply
+	(*FunctionRootRequest)(nil), // 9: covey.node.v1.FunctionRootRequest
+	(*FunctionRootReply)(nil),   // 10: covey.node.v1.FunctionRootReply
+	(*LogsRequest)(nil),         // 11: covey.node.v1.LogsRequest
+	(*LogLine)(nil),             // 12: covey.node.v1.LogLine
+	(*UsageRequest)(nil),        // 13: covey.node.v1.UsageRequest
+	(*UsageReply)(nil),          // 14: covey.node.v1.UsageReply
+	(*UsageRow)(nil),            // 15: covey.node.v1.UsageRow
+	(*AccessRequest)(nil),       // 16: covey.node.v1.AccessRequest
+	(*AccessReply)(nil),         // 17: covey.node.v1.AccessReply
+	(*ExplainRequest)(nil),      // 18: covey.node.v1.ExplainRequest
+	(*ExplainReply)(nil),        // 19: covey.node.v1.ExplainReply
+	(*CheckStartRequest)(nil),   // 20: covey.node.v1.CheckStartRequest
+	(*CheckStartReply)(nil),     // 21: covey.node.v1.CheckStartReply
+	(*WarmRequest)(nil),         // 22: covey.node.v1.WarmRequest
+	(*WarmReply)(nil),           // 23: covey.node.v1.WarmReply
+	(*StatusRequest)(nil),       // 24: covey.node.v1.StatusRequest
+	(*DiagnoseRequest)(nil),     // 25: covey.node.v1.DiagnoseRequest
+	(*DiagnoseReply)(nil),       // 26: covey.node.v1.DiagnoseReply
+	(*PingRequest)(nil),         // 27: covey.node.v1.PingRequest
+	(*PingReply)(nil),           // 28: covey.node.v1.PingReply
+	(*SettledShare)(nil),        // 29: covey.node.v1.SettledShare
+	(*StatusReply)(nil),         // 30: covey.node.v1.StatusReply
+	(*InstanceStatus)(nil),      // 31: covey.node.v1.InstanceStatus
+	(*TrafficRequest)(nil),      // 32: covey.node.v1.TrafficRequest
+	(*TrafficReply)(nil),        // 33: covey.node.v1.TrafficReply
+	(*VersionTraffic)(nil),      // 34: covey.node.v1.VersionTraffic
+	(*BlobPutRequest)(nil),      // 35: covey.node.v1.BlobPutRequest
+	(*BlobPutReply)(nil),        // 36: covey.node.v1.BlobPutReply
+	(*BlobGetRequest)(nil),      // 37: covey.node.v1.BlobGetRequest
+	(*BlobGetReply)(nil),        // 38: covey.node.v1.BlobGetReply
+	(*BlobHasRequest)(nil),      // 39: covey.node.v1.BlobHasRequest
+	(*BlobHasReply)(nil),        // 40: covey.node.v1.BlobHasReply
+	(*SealRequest)(nil),         // 41: covey.node.v1.SealRequest
+	(*SealReply)(nil),           // 42: covey.node.v1.SealReply
+	(*UnsealRequest)(nil),       // 43: covey.node.v1.UnsealRequest
+	(*UnsealReply)(nil),         // 44: covey.node.v1.UnsealReply
+	(*DayRequest)(nil),          // 45: covey.node.v1.DayRequest
+	(*DayReply)(nil),            // 46: covey.node.v1.DayReply
 }
 var file_node_nodepb_peer_proto_depIdxs = []int32{
-	11, // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
-	25, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
-	27, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
-	26, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
-	30, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
+	15, // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
+	29, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
+	31, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
+	30, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
+	34, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
 	0,  // 5: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
-	7,  // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
-	9,  // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
-	14, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
-	12, // 9: covey.node.v1.Query.Access:input_type -> covey.node.v1.AccessRequest
-	20, // 10: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
-	28, // 11: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
-	21, // 12: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
-	23, // 13: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
-	18, // 14: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
-	16, // 15: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
-	31, // 16: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
-	33, // 17: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
-	35, // 18: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
-	37, // 19: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
-	39, // 20: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
-	41, // 21: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
+	11, // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
+	13, // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
+	18, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
+	16, // 9: covey.node.v1.Query.Access:input_type -> covey.node.v1.AccessRequest
+	24, // 10: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
+	32, // 11: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
+	25, // 12: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
+	27, // 13: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
+	22, // 14: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
+	20, // 15: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
+	35, // 16: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
+	37, // 17: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
+	39, // 18: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
+	41, // 19: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
+	43, // 20: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
+	45, // 21: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
 	3,  // 22: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
-	5,  // 23: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
-	1,  // 24: covey.node.v1.Keys.SignServer:input_type -> covey.node.v1.SignServerRequest
-	8,  // 25: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
-	10, // 26: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
-	15, // 27: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
-	13, // 28: covey.node.v1.Query.Access:output_type -> covey.node.v1.AccessReply
-	26, // 29: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
-	29, // 30: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
-	22, // 31: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
-	24, // 32: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
-	19, // 33: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
-	17, // 34: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
-	32, // 35: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
-	34, // 36: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
-	36, // 37: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
-	38, // 38: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
-	40, // 39: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
-	42, // 40: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
-	4,  // 41: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
-	6,  // 42: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
-	2,  // 43: covey.node.v1.Keys.SignServer:output_type -> covey.node.v1.SignServerReply
-	25, // [25:44] is the sub-list for method output_type
-	6,  // [6:25] is the sub-list for method input_type
+	9,  // 23: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
+	5,  // 24: covey.node.v1.Keys.Rotate:input_type -> covey.node.v1.RotateRequest
+	7,  // 25: covey.node.v1.Keys.Export:input_type -> covey.node.v1.ExportRequest
+	1,  // 26: covey.node.v1.Keys.SignServer:input_type -> covey.node.v1.SignServerRequest
+	12, // 27: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	14, // 28: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	19, // 29: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	17, // 30: covey.node.v1.Query.Access:output_type -> covey.node.v1.AccessReply
+	30, // 31: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	33, // 32: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	26, // 33: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
+	28, // 34: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
+	23, // 35: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
+	21, // 36: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
+	36, // 37: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
+	38, // 38: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
+	40, // 39: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
+	42, // 40: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
+	44, // 41: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
+	46, // 42: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
+	4,  // 43: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
+	10, // 44: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
+	6,  // 45: covey.node.v1.Keys.Rotate:output_type -> covey.node.v1.RotateReply
+	8,  // 46: covey.node.v1.Keys.Export:output_type -> covey.node.v1.ExportReply
+	2,  // 47: covey.node.v1.Keys.SignServer:output_type -> covey.node.v1.SignServerReply
+	27, // [27:48] is the sub-list for method output_type
+	6,  // [6:27] is the sub-list for method input_type
 	6,  // [6:6] is the sub-list for extension type_name
 	6,  // [6:6] is the sub-list for extension extendee
 	0,  // [0:6] is the sub-list for field type_name
@@ -2977,7 +3184,7 @@ func file_node_nodepb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_nodepb_peer_proto_rawDesc), len(file_node_nodepb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   42,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -759,6 +759,8 @@ const (
 	Keys_Day_FullMethodName          = "/covey.node.v1.Keys/Day"
 	Keys_MatchV2_FullMethodName      = "/covey.node.v1.Keys/MatchV2"
 	Keys_FunctionRoot_FullMethodName = "/covey.node.v1.Keys/FunctionRoot"
+	Keys_Rotate_FullMethodName       = "/covey.node.v1.Keys/Rotate"
+	Keys_Export_FullMethodName       = "/covey.node.v1.Keys/Export"
 	Keys_SignServer_FullMethodName   = "/covey.node.v1.Keys/SignServer"
 )
 
@@ -779,6 +781,10 @@ type KeysClient interface {
 	MatchV2(ctx context.Context, in *MatchV2Request, opts ...grpc.CallOption) (*MatchV2Reply, error)
 	// FunctionRoot returns the key from which the access keys of instances derive.
 	FunctionRoot(ctx context.Context, in *FunctionRootRequest, opts ...grpc.CallOption) (*FunctionRootReply, error)
+	// Rotate replaces the key-encryption key, and seals every value again.
+	Rotate(ctx context.Context, in *RotateRequest, opts ...grpc.CallOption) (*RotateReply, error)
+	// Export returns the key-encryption keys, encrypted to age recipients, for a backup.
+	Export(ctx context.Context, in *ExportRequest, opts ...grpc.CallOption) (*ExportReply, error)
 	// SignServer issues the certificate of a node's HTTP API.
 	SignServer(ctx context.Context, in *SignServerRequest, opts ...grpc.CallOption) (*SignServerReply, error)
 }
@@ -841,6 +847,26 @@ func (c *keysClient) FunctionRoot(ctx context.Context, in *FunctionRootRequest, 
 	return out, nil
 }
 
+func (c *keysClient) Rotate(ctx context.Context, in *RotateRequest, opts ...grpc.CallOption) (*RotateReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RotateReply)
+	err := c.cc.Invoke(ctx, Keys_Rotate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) Export(ctx context.Context, in *ExportRequest, opts ...grpc.CallOption) (*ExportReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExportReply)
+	err := c.cc.Invoke(ctx, Keys_Export_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *keysClient) SignServer(ctx context.Context, in *SignServerRequest, opts ...grpc.CallOption) (*SignServerReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SignServerReply)
@@ -868,6 +894,10 @@ type KeysServer interface {
 	MatchV2(context.Context, *MatchV2Request) (*MatchV2Reply, error)
 	// FunctionRoot returns the key from which the access keys of instances derive.
 	FunctionRoot(context.Context, *FunctionRootRequest) (*FunctionRootReply, error)
+	// Rotate replaces the key-encryption key, and seals every value again.
+	Rotate(context.Context, *RotateRequest) (*RotateReply, error)
+	// Export returns the key-encryption keys, encrypted to age recipients, for a backup.
+	Export(context.Context, *ExportRequest) (*ExportReply, error)
 	// SignServer issues the certificate of a node's HTTP API.
 	SignServer(context.Context, *SignServerRequest) (*SignServerReply, error)
 	mustEmbedUnimplementedKeysServer()
@@ -894,6 +924,12 @@ func (UnimplementedKeysServer) MatchV2(context.Context, *MatchV2Request) (*Match
 }
 func (UnimplementedKeysServer) FunctionRoot(context.Context, *FunctionRootRequest) (*FunctionRootReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method FunctionRoot not implemented")
+}
+func (UnimplementedKeysServer) Rotate(context.Context, *RotateRequest) (*RotateReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Rotate not implemented")
+}
+func (UnimplementedKeysServer) Export(context.Context, *ExportRequest) (*ExportReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Export not implemented")
 }
 func (UnimplementedKeysServer) SignServer(context.Context, *SignServerRequest) (*SignServerReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignServer not implemented")
@@ -1009,6 +1045,42 @@ func _Keys_FunctionRoot_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Keys_Rotate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).Rotate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_Rotate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).Rotate(ctx, req.(*RotateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_Export_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).Export(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_Export_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).Export(ctx, req.(*ExportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Keys_SignServer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SignServerRequest)
 	if err := dec(in); err != nil {
@@ -1053,6 +1125,14 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FunctionRoot",
 			Handler:    _Keys_FunctionRoot_Handler,
+		},
+		{
+			MethodName: "Rotate",
+			Handler:    _Keys_Rotate_Handler,
+		},
+		{
+			MethodName: "Export",
+			Handler:    _Keys_Export_Handler,
 		},
 		{
 			MethodName: "SignServer",

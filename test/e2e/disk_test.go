@@ -121,7 +121,10 @@ func TestIntegrationBackupOutlivesDeletesOnALowDisk(t *testing.T) {
 	}
 	r, w := io.Pipe()
 	defer r.Close()
-	go func() { w.CloseWithError(cl.Backup(t.Context(), w)) }()
+	go func() {
+		_, err := cl.Backup(t.Context(), w)
+		w.CloseWithError(err)
+	}()
 	if _, err := io.CopyN(io.Discard, r, 2<<20); err != nil {
 		t.Fatal(err)
 	}

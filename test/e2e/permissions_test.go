@@ -133,14 +133,14 @@ func TestIntegrationPermissionsFollowVersionsAndGrants(t *testing.T) {
 	}
 
 	const deploy = "function update shop/f --permissions queue/payments@bank:send"
-	o.expect(false, "covey permissions grant bank --to shop", deploy)
+	o.expect(false, "covey permissions grant bank --to-app shop", deploy)
 	token := filepath.Join(folder(t, "token", o.do("token create --scope deploy --only-app shop")), "token")
-	o.expect(false, "limited to app shop", "permissions grant bank --to shop queue/*:send --token-file %s", token)
-	o.do("permissions grant bank --to shop queue/pay*:send")
+	o.expect(false, "limited to app shop", "permissions grant bank --to-app shop queue/*:send --token-file %s", token)
+	o.do("permissions grant bank --to-app shop queue/pay*:send")
 	o.expect(false, "has not granted", "function update shop/f --permissions queue/*@bank:send")
 	o.do(deploy)
 	o.do(foreign)
-	o.do("permissions revoke bank --to shop")
+	o.do("permissions revoke bank --to-app shop")
 	o.expect(false, "has not granted", foreign)
 
 	o.do("function update shop/f --unset permissions")

@@ -213,7 +213,7 @@ func (c *cluster) checkTogether() {
 		if lines == 0 {
 			c.t.Errorf("no logs through %s", n.name)
 		}
-		if err := c.client(n).Backup(c.t.Context(), io.Discard); err != nil {
+		if _, err := c.client(n).Backup(c.t.Context(), io.Discard); err != nil {
 			c.t.Errorf("backup through %s: %v", n.name, err)
 		}
 	}

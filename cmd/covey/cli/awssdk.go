@@ -19,7 +19,7 @@ import (
 // awsSDKCommand is `covey aws-sdk`.
 func awsSDKCommand(sess *session) *cobra.Command {
 	show := &cobra.Command{
-		Use: "show", Short: "List the provided packages", Example: "  covey aws-sdk show", Args: none,
+		Use: "show", Short: "Show the provided packages", Example: "  covey aws-sdk show", Args: none,
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			sdk, err := c.AWSSDK(cmd.Context())
 			if err != nil {

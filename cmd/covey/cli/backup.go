@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -16,24 +15,32 @@ import (
 
 // backupCommand is `covey backup`.
 func backupCommand(sess *session) *cobra.Command {
-	return &cobra.Command{
+	var recipients []string
+	cmd := &cobra.Command{
 		Use:   "backup FILE",
 		Short: "Back up the cluster",
 		Long: `Write a consistent backup of the cluster's state and code to FILE, or to standard output
-if FILE is -. The backup does not contain the cluster's keys. The file appears only when
-it is complete.`,
-		Example: "  covey backup covey.backup\n  covey backup - | ssh vault 'cat > covey.backup'",
+if FILE is -. The file appears only when it is complete.
+
+Secrets, variables and access keys stay sealed. To be able to restore them, give a --recipient:
+the backup then carries the sealing key, encrypted to it. The rest is not encrypted.`,
+		Example: "  age-keygen -o backup.key   # prints the recipient\n  covey backup covey.backup --recipient age1...\n  covey backup - | ssh vault 'cat > covey.backup'",
 		Args:    exactly(1, "FILE"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			if args[0] == "-" {
-				if err := c.Backup(cmd.Context(), sess.env.Stdout); err != nil {
+			write := func(w io.Writer) error {
+				warning, err := c.Backup(cmd.Context(), w, recipients...)
+				if err != nil {
 					return fmt.Errorf("back up: %w", err)
+				} else if warning != "" {
+					fmt.Fprintf(sess.env.Stderr, "warning: %s; add --recipient\n", warning)
 				}
 				return nil
 			}
-			err := fsync.Replace(args[0], func(w io.Writer) error { return c.Backup(cmd.Context(), w) })
-			if err != nil {
-				return fmt.Errorf("back up: %w", err)
+			if args[0] == "-" {
+				return write(sess.env.Stdout)
+			}
+			if err := fsync.Replace(args[0], write); err != nil {
+				return err
 			}
 			info, err := os.Stat(args[0])
 			if err != nil {
@@ -43,12 +50,16 @@ it is complete.`,
 			return nil
 		}),
 	}
+	cmd.Flags().StringArrayVar(&recipients, "recipient", nil, "age public key that can recover the sealing key (repeatable)")
+	return cmd
 }
 
 // restoreCommand is `covey restore`. It writes directly to a data directory, because
 // the cluster does not exist yet.
 func restoreCommand(sess *session) *cobra.Command {
 	d := newDaemon()
+	var identity string
+	var opts node.RestoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Create a new cluster from a backup",
@@ -56,15 +67,20 @@ func restoreCommand(sess *session) *cobra.Command {
 functions, tokens and data from a backup. Usage is restored up to the last full hour.
 If FILE is -, read standard input.
 
-The node and the cluster get new IDs. Access keys cannot be restored, because backups
-omit the key that encrypts them; the command lists the ones you need to recreate.
+The node and the cluster get new IDs. Secrets, variables and access keys need the --identity
+of one of the backup's recipients; otherwise the command lists what is lost.
 Afterwards, run "covey start" and join the other machines.`,
-		Example: "  covey restore covey.backup --data-dir /var/lib/covey && covey start",
+		Example: "  covey restore covey.backup --identity backup.key && covey start",
 		Args:    exactly(1, "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg, err := d.config(sess)
 			if err != nil {
 				return err
+			}
+			if identity != "" {
+				if opts.Identity, err = os.ReadFile(identity); err != nil {
+					return usagef("read identity: %w", err)
+				}
 			}
 			in := sess.env.Stdin
 			if args[0] != "-" {
@@ -75,12 +91,12 @@ Afterwards, run "covey start" and join the other machines.`,
 				defer f.Close()
 				in = f
 			}
-			restored, err := node.Restore(cmd.Context(), cfg, in)
+			restored, err := node.Restore(cmd.Context(), cfg, in, opts)
 			if err != nil {
 				return fmt.Errorf("restore: %w", err)
 			}
-			for _, k := range restored.LostKeys {
-				sess.say("access key %s (%s) was not restored because its secret cannot be decrypted; create a new one", k.ID, cmp.Or(k.Description, "no description"))
+			for _, lost := range restored.Lost {
+				fmt.Fprintf(sess.env.Stderr, "warning: %s was not restored, for lack of the sealing key\n", lost)
 			}
 			sess.say("restored into %s; run covey start", cfg.DataDir)
 			return nil
@@ -88,6 +104,9 @@ Afterwards, run "covey start" and join the other machines.`,
 	}
 	d.identityFlags(cmd.Flags())
 	d.logFlags(cmd.Flags())
+	cmd.Flags().StringVar(&identity, "identity", "", "file from age-keygen that decrypts the backup's sealing key")
+	cmd.Flags().BoolVar(&opts.WithoutKey, "without-key", false, "restore without the identity, and lose secrets, variables and access keys")
+	cmd.MarkFlagsMutuallyExclusive("identity", "without-key")
 	return cmd
 }
 

@@ -101,7 +101,7 @@ needs neither.
 	add("functions", invocationCommands{sess}.commands()...)
 	add("functions", functionCommands{sess}.command(), aliasCommands{sess}.command(), aliasCommands{sess}.rollbackCommand(), appCommands{sess}.command())
 	add("functions", domainCommands{sess}.command(), networkCommand(sess), permissionCommands{sess}.command(), awsSDKCommand(sess))
-	add("functions", advisoryCommands{sess}.command(), sbomCommand(sess))
+	add("functions", secretCommands{sess}.command(), advisoryCommands{sess}.command(), sbomCommand(sess))
 	add("events", endpointCommands{sess}.command())
 	add("events", triggerCommands{sess}.commands()...)
 	add("events", sourceCommands{sess}.commands()...)

@@ -154,6 +154,12 @@ func specRows(t *table, s *wire.FunctionSpec) {
 	if s.Affinity {
 		t.row("affinity", "calls with the same key go to the same node")
 	}
+	if len(s.Secrets) > 0 {
+		t.row("secrets", strings.Join(s.Secrets, ", "))
+	}
+	if len(s.SecretFiles) > 0 {
+		t.row("secret files", strings.Join(s.SecretFiles, ", "))
+	}
 	for _, name := range slices.Sorted(maps.Keys(s.Env)) {
 		t.row("env "+name, s.Env[name])
 	}

@@ -26,7 +26,7 @@ func (g permissionCommands) command() *cobra.Command {
 }
 
 func (g permissionCommands) suggestCommand() *cobra.Command {
-	var since time.Duration
+	var since time.Time
 	var dir string
 	cmd := &cobra.Command{
 		Use: "suggest [APP/]NAME", Short: "Write a function's permissions and network list from what it has used",
@@ -60,7 +60,7 @@ They lack whatever code has not run yet, such as error handling, so review them.
 			return err
 		}),
 	}
-	cmd.Flags().DurationVar(&since, "since", 0, "ignore what is older than this")
+	sinceFlag(cmd, &since)
 	cmd.Flags().StringVar(&dir, "write", "", "also replace the lists in this directory's covey.yaml")
 	return cmd
 }
@@ -105,10 +105,10 @@ func writeKeys(path string, blocks []string) error {
 
 func (g permissionCommands) grantCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "grant APP --to OTHER PERMISSION...", Short: "Let another app use some of an app's resources",
+		Use: "grant APP --to-app OTHER PERMISSION...", Short: "Let another app use some of an app's resources",
 		Long: `Add to what APP grants another app. A function of that app must also list the resource,
 as KIND/NAME@APP, and uses it under the name NAME@APP.`,
-		Example: "  covey permissions grant billing --to shop 'queue/invoices: send' 'function/charge: invoke'",
+		Example: "  covey permissions grant billing --to-app shop 'queue/invoices: send' 'function/charge: invoke'",
 		Args:    between(2, permission.MaxRules, "an APP and one PERMISSION or more"),
 	}
 	return g.changeGrant(cmd, func(have, given []string) []string { return append(have, given...) })
@@ -116,9 +116,9 @@ as KIND/NAME@APP, and uses it under the name NAME@APP.`,
 
 func (g permissionCommands) revokeCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "revoke APP --to OTHER [PERMISSION...]", Short: "Take back some or all of a grant",
+		Use: "revoke APP --to-app OTHER [PERMISSION...]", Short: "Take back some or all of a grant",
 		Long:    "Remove permissions, as covey permissions list shows them, or the whole grant. It applies at once.",
-		Example: "  covey permissions revoke billing --to shop",
+		Example: "  covey permissions revoke billing --to-app shop",
 		Args:    between(1, permission.MaxRules, "an APP and optional PERMISSIONs"),
 	}
 	return g.changeGrant(cmd, func(have, given []string) []string {
@@ -129,8 +129,8 @@ func (g permissionCommands) revokeCommand() *cobra.Command {
 // changeGrant completes a command that edits a grant.
 func (g permissionCommands) changeGrant(cmd *cobra.Command, edit func(have, given []string) []string) *cobra.Command {
 	var to string
-	cmd.Flags().StringVar(&to, "to", "", "app whose functions use the resources")
-	_ = cmd.MarkFlagRequired("to") // the flag exists
+	cmd.Flags().StringVar(&to, "to-app", "", "app whose functions use the resources")
+	_ = cmd.MarkFlagRequired("to-app") // the flag exists
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		var given []string
 		for _, text := range args[1:] {

@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -53,7 +54,7 @@ PATH defaults to the current directory.
 
 Tables, queues and buckets start empty, and are created when the function first uses them.
 Further paths add functions that it can call; flags apply only to the first. The triggers in
-covey.yaml work too, except schedules.
+covey.yaml work too, except schedules. Secrets come from environment variables of the same name.
 
 With --once, Covey calls the function with the payload from --data, --file or standard
 input, prints the response and exits. Exit code 8 means that the function failed.`,
@@ -244,6 +245,9 @@ func (w *localFunction) update(ctx context.Context) error {
 				_ = c.PutGrant(ctx, wire.Grant{App: rule.App, To: w.app, Permissions: permission.All()}) // otherwise the deploy fails
 			}
 		}
+		if err := w.setSecrets(ctx, &spec); err != nil {
+			return err
+		}
 		deployed, err := c.Deploy(ctx, w.app, w.name, wire.DeployRequest{FunctionSpec: spec, NoCheck: w.once})
 		if err != nil {
 			return withoutLog(err)
@@ -258,6 +262,21 @@ func (w *localFunction) update(ctx context.Context) error {
 	}
 	if err := triggers.apply(ctx, w.session, c, true); err != nil {
 		w.say("warning: %v", err) // a trigger may need something that only the real cluster has
+	}
+	return nil
+}
+
+// setSecrets takes the function's secrets from the environment.
+func (w *localFunction) setSecrets(ctx context.Context, spec *wire.FunctionSpec) error {
+	for _, ref := range state.SecretRefs(&clusterpb.VersionConfig{Secrets: spec.Secrets, SecretFiles: spec.SecretFiles}) {
+		variable := regexp.MustCompile(`\W`).ReplaceAllString(ref.Name, "_")
+		value, _ := w.env.LookupEnv(variable)
+		if value == "" {
+			return usagef("the function needs the secret %s; covey run takes it from the environment, so set %s", ref.Name, variable)
+		}
+		if err := w.runner.Client.PutSecret(ctx, w.app, ref.Name, []byte(value)); err != nil {
+			return err
+		}
 	}
 	return nil
 }

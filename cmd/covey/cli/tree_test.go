@@ -39,8 +39,9 @@ func TestEveryCommandHasValidExamples(t *testing.T) {
 func TestEachActionHasOneVerb(t *testing.T) {
 	t.Parallel()
 	walk(testRoot(), func(cmd *cobra.Command) {
-		if cmd.CommandPath() == "covey function update" || cmd.CommandPath() == "covey advisories update" {
-			return // they patch, whereas create replaces
+		// update patches, whereas create replaces. The others are what users of other tools type.
+		if slices.Contains([]string{"covey function update", "covey advisories update", "covey secret set", "covey permissions revoke"}, cmd.CommandPath()) {
+			return
 		}
 		if len(cmd.Aliases) > 0 || standardVerb(cmd.Name()) != cmd.Name() {
 			t.Errorf("%s must be named %s and have no aliases", cmd.CommandPath(), standardVerb(cmd.Name()))

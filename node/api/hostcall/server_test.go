@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
@@ -25,7 +26,6 @@ import (
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/clock"
-	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -39,7 +39,7 @@ type fixture struct {
 	plane eventstest.Broker
 	calls []*dispatch.Submission
 
-	permissions *permission.List
+	permissions *clusterpb.Permissions
 }
 
 // depth is reported for every local call.
@@ -98,7 +98,8 @@ func (n *fixture) ask(op, target, body string, options ...string) (*plugins.Host
 		call.Attributes = append(call.Attributes, frame.Attribute{Name: options[i], Value: options[i+1]})
 	}
 	call.Depth = depth
-	return n.Serve(n.t.Context(), executor.Guest{Spec: &executor.Spec{Key: executor.Key{App: "shop", Function: "f", Version: 1}, Permissions: n.permissions}}, call)
+	version := &state.Version{Key: state.VersionKey{App: "shop", Function: "f", Number: 1}, Config: &clusterpb.VersionConfig{Permissions: n.permissions}}
+	return n.Serve(n.t.Context(), executor.Guest{Spec: &executor.Spec{Key: executor.Key{App: "shop", Function: "f", Version: 1}, Source: version}}, call)
 }
 
 func (n *fixture) must(op, target, body string, options ...string) *plugins.HostReply {
@@ -241,7 +242,7 @@ func TestEveryOperationObeysPermissions(t *testing.T) {
 	}
 	n := open(t)
 	n.must(frame.OpPut, "bucket/pictures/in/1", "picture")
-	n.permissions = &permission.List{"bucket/pictures/in/: get"}
+	n.permissions = &clusterpb.Permissions{Rules: []string{"bucket/pictures/in/: get"}}
 	declared := regexp.MustCompile(`\tOp[A-Z]\w+ += "(\w+)"`).FindAllSubmatch(source, -1)
 	if len(declared) != len(operations) {
 		t.Fatalf("the protocol has %d operations, and %d have a rule", len(declared), len(operations))

@@ -283,9 +283,13 @@ func (in *exchange) verify(t *clusterpb.Trigger, w *clusterpb.Webhook) error {
 	if err != nil {
 		return err
 	}
+	values, err := in.s.Secrets.Open(in.r.Context(), version)
+	if err != nil {
+		return err
+	}
 	cfg := webhook.Config{Scheme: webhook.Scheme(w.GetScheme()), Header: w.GetHeader()}
 	for _, name := range w.GetSecrets() {
-		if key := version.Config.GetEnv()[name]; key != "" {
+		if key := values.Env[name]; key != "" {
 			cfg.Secrets = append(cfg.Secrets, key)
 		}
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
@@ -51,6 +52,7 @@ type Handler struct {
 	Invoker      Invoker
 	Async        Async
 	AccessKeys   AccessKeys
+	Secrets      *secrets.Store
 	FunctionKeys *auth.FunctionKeys // may be nil
 	Bodies       *rest.Bodies
 	Proxies      proxy.Trusted

@@ -178,6 +178,9 @@ func deletions(view *state.View, name state.AppName) (all []*clusterpb.Command) 
 	for _, f := range view.Functions(name) {
 		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{App: app, Name: string(f.Name)}}})
 	}
+	for _, s := range view.Secrets(name) {
+		all = append(all, putSecret(&clusterpb.Secret{App: app, Name: s.GetName()}))
+	}
 	for _, e := range view.Endpoints(name) {
 		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteEndpoint{DeleteEndpoint: &clusterpb.DeleteEndpoint{App: app, Name: e.GetName()}}})
 	}

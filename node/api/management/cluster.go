@@ -2,9 +2,11 @@ package management
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"iter"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -47,8 +49,11 @@ type Operations interface {
 	Access(ctx context.Context, function state.FunctionKey) map[state.NodeID]access.Record
 	// JoinToken creates a join token for that many nodes.
 	JoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
-	// Backup writes a consistent copy of the state and the code.
-	Backup(ctx context.Context, w io.Writer) error
+	// Backup writes a consistent copy of the state and the code, with the sealing key
+	// encrypted to the age recipients, if there are any.
+	Backup(ctx context.Context, w io.Writer, recipients []string) error
+	// RotateKey replaces the sealing key, and counts the values that it sealed again.
+	RotateKey(ctx context.Context) (resealed int, err error)
 	// PrepareSDK unpacks and compiles an archive of AWS's SDKs on this node.
 	PrepareSDK(ctx context.Context, digest string) error
 	// Ready returns the readiness checks. It does not use the network.
@@ -151,7 +156,14 @@ func (s *Cluster) backup(c *rest.Request) error {
 	rest.SetReadDeadline(c.W, time.Time{})
 	out := &backupWriter{w: c.W}
 	c.AuditRead()
-	if err := s.Operations.Backup(c.R.Context(), out); err != nil {
+	recipients := c.R.URL.Query()["recipient"]
+	if lost := s.Control.View().DescribeSealed(); len(recipients) == 0 && len(lost) > 0 {
+		if len(lost) > 3 {
+			lost = append(lost[:3], fmt.Sprintf("%d more", len(lost)-3))
+		}
+		c.W.Header().Set(wire.HeaderWarning, "this backup has no sealing key, so a restore will lose: "+strings.Join(lost, ", "))
+	}
+	if err := s.Operations.Backup(c.R.Context(), out, recipients); err != nil {
 		if !out.started {
 			return err
 		}

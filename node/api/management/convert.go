@@ -16,12 +16,12 @@ import (
 // separate because the log's format must stay stable while the API evolves.
 
 // configOf converts a specification to its stored form. It applies no defaults:
-// state.WithDefaults does that once, before the proposal.
+// state.WithDefaults does that once, before the proposal. The caller seals the variables.
 func configOf(spec *wire.FunctionSpec) *clusterpb.VersionConfig {
 	cfg := &clusterpb.VersionConfig{
 		Runtime: spec.Runtime, Handler: spec.Handler, MemoryBytes: spec.MemoryBytes, TimeoutMs: spec.TimeoutMS,
 		StartTimeoutMs: spec.StartTimeoutMS, Concurrency: spec.Concurrency, MaxQueued: spec.MaxQueued, Min: spec.Min, Max: spec.Max,
-		IdleTtlMs: spec.IdleTTLMS, Env: spec.Env, Idempotent: spec.Idempotent, MinSandbox: spec.MinSandbox, Network: spec.Network,
+		IdleTtlMs: spec.IdleTTLMS, Secrets: spec.Secrets, SecretFiles: spec.SecretFiles, Idempotent: spec.Idempotent, MinSandbox: spec.MinSandbox, Network: spec.Network,
 		NodeSelector: spec.NodeSelector, Affinity: spec.Affinity, Labels: spec.Labels, Description: spec.Description, Reserved: spec.Reserved,
 	}
 	if cfg.GetRuntime() == "" {
@@ -51,15 +51,16 @@ func specOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 		IdleTTLMS: cfg.GetIdleTtlMs(), Idempotent: cfg.GetIdempotent(), MinSandbox: cfg.GetMinSandbox(), Network: slices.Clone(cfg.GetNetwork()),
 		NodeSelector: maps.Clone(cfg.GetNodeSelector()), Affinity: cfg.GetAffinity(), Labels: maps.Clone(cfg.GetLabels()),
 		Description: cfg.GetDescription(), Artifacts: []wire.Artifact{}, Reserved: cfg.GetReserved(),
+		Secrets: slices.Clone(cfg.GetSecrets()), SecretFiles: slices.Clone(cfg.GetSecretFiles()),
 	}
 	if p := cfg.GetPermissions(); p != nil {
 		spec.Permissions = new(append([]string{}, p.GetRules()...))
 	}
 	queue := cfg.GetMaxQueued()
 	spec.MaxQueued = &queue
-	if env := cfg.GetEnv(); len(env) > 0 {
+	if env := cfg.GetEnvNames(); len(env) > 0 {
 		spec.Env = make(map[string]string, len(env))
-		for name := range env {
+		for _, name := range env {
 			spec.Env[name] = wire.Redacted
 		}
 	}

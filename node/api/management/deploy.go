@@ -53,7 +53,12 @@ func (s *Functions) update(c *rest.Request) error {
 			fmt.Sprintf("live is split between versions %d and %d; point it to one of them, or use --keep-live", live.Version, live.Other))
 	}
 	next := wire.DeployRequest{KeepLive: in.KeepLive, NoCheck: in.NoCheck, FailOn: in.FailOn}
-	merged, _ := json.Marshal(mergePatch(settingsOf(f.Version(live.Version).Config), in.Settings)) // both came from JSON
+	version := f.Version(live.Version)
+	env, err := s.Secrets.Env(c.R.Context(), version)
+	if err != nil {
+		return err
+	}
+	merged, _ := json.Marshal(mergePatch(settingsOf(version.Config, env), in.Settings)) // both came from JSON
 	if err := jsonv2.Unmarshal(merged, &next.FunctionSpec, jsonv2.RejectUnknownMembers(true)); err != nil {
 		return rest.BadRequest("invalid settings: " + err.Error())
 	}
@@ -67,12 +72,21 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	if err := checkProvisions(&in.FunctionSpec); err != nil {
 		return err
 	}
+	if err := state.CheckEnv(in.Env); err != nil {
+		return rest.BadRequest(err.Error())
+	}
 	cfg := view.WithNetworkRules(app, state.WithDefaults(configOf(&in.FunctionSpec)))
 	cfg.DeployedByAdmin = c.Caller.Allows(auth.Admin, auth.Cluster) == nil
 	op := &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, ExpectedLiveRevision: liveRevision}
+	seal := func() error {
+		return s.Secrets.SealEnv(c.R.Context(), state.FunctionKey{App: app, Name: state.FunctionName(name)}, cfg, in.Env)
+	}
 	var result *clusterpb.Result
 	var scan *wire.Scan
 	err := s.Storage.Deploy(c.R.Context(), c.Caller, string(app), cfg.GetArtifacts(), func() error {
+		if err := seal(); err != nil {
+			return err
+		}
 		// The code runs only once it has passed every limit and network rule.
 		version, err := view.Preview(op)
 		if err != nil {
@@ -86,6 +100,9 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		able, err := nodesFor(view, cfg)
 		if err == nil && !in.NoCheck {
 			err = s.Operations.CheckStart(c.R.Context(), version, able)
+		}
+		if err == nil {
+			err = seal() // the key may have been rotated during the check
 		}
 		if err == nil {
 			result, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: op}})
@@ -107,7 +124,8 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	}
 	out.Scan, scan.Version = scan, out.Number
 	if before, err := view.Resolve(app, state.FunctionName(name), "", 1); err == nil {
-		out.Changes = changes(before.Config, cfg)
+		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
+		out.Changes = changes(settingsOf(before.Config, env), settingsOf(cfg, in.Env))
 	}
 	return c.Reply(http.StatusCreated, out)
 }
@@ -132,9 +150,9 @@ func nodesFor(view *state.View, cfg *clusterpb.VersionConfig) (able []*state.Mem
 }
 
 // settingsOf returns a configuration as a JSON object, with the values of its variables.
-func settingsOf(cfg *clusterpb.VersionConfig) (settings map[string]any) {
+func settingsOf(cfg *clusterpb.VersionConfig, env map[string]string) (settings map[string]any) {
 	spec := specOf(cfg)
-	spec.Env = cfg.GetEnv()
+	spec.Env = env
 	text, _ := json.Marshal(spec) // it holds only strings and numbers
 	_ = json.Unmarshal(text, &settings)
 	return settings
@@ -160,7 +178,7 @@ func mergePatch(target any, patch map[string]any) map[string]any {
 }
 
 // changes lists the settings that differ, without the values of variables.
-func changes(before, after *clusterpb.VersionConfig) (all []wire.Change) {
+func changes(before, after map[string]any) (all []wire.Change) {
 	from, to := settingTexts(before), settingTexts(after)
 	names := maps.Clone(from)
 	maps.Copy(names, to)
@@ -181,13 +199,13 @@ func changes(before, after *clusterpb.VersionConfig) (all []wire.Change) {
 
 // settingTexts returns the settings under the names of their flags. The entries of a map
 // are separate settings, such as env.TOKEN.
-func settingTexts(cfg *clusterpb.VersionConfig) map[string]string {
+func settingTexts(settings map[string]any) map[string]string {
 	texts := map[string]string{}
 	add := func(name string, value any) {
 		text, _ := jsonv2.Marshal(value, jsonv2.Deterministic(true)) // it came from JSON
 		texts[name] = string(text)
 	}
-	for field, value := range settingsOf(cfg) {
+	for field, value := range settings {
 		name := strings.ReplaceAll(field, "_", "-")
 		number, _ := value.(float64)
 		if entries, ok := value.(map[string]any); ok {

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -40,6 +41,7 @@ type Functions struct {
 	Code        Code
 	Storage     Storage
 	Scanner     Scanner
+	Secrets     *secrets.Store
 	Operations  Operations
 	Events      Broker
 	MaxCode     int64

@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
@@ -97,6 +98,7 @@ func FailureOf(err error) Failure {
 		{auth.ErrNoVoter, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		{auth.ErrDenied, Failure{Status: http.StatusForbidden, Code: wire.CodeDenied, Resend: wire.ResendNo}},
 		{plugins.ErrNotFound, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
+		{secrets.ErrUnusable, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
 		{state.ErrNoFunction, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
 		{state.ErrNoVersion, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
 		{state.ErrNoAlias, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},

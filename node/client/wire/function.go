@@ -70,6 +70,10 @@ type FunctionSpec struct {
 	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
 	// Env is the environment. Responses show its values as [Redacted].
 	Env map[string]string `json:"env,omitempty"`
+	// Secrets and SecretFiles list secrets of the app, each as NAME or VARIABLE=NAME. The variable
+	// holds the value, or the path of a file with the value.
+	Secrets     []string `json:"secrets,omitempty"`
+	SecretFiles []string `json:"secret_files,omitempty"`
 	// Idempotent allows a call whose outcome is unknown to be run again.
 	Idempotent bool `json:"idempotent,omitempty"`
 	// Network lists what the function may connect to. If it is empty, the default of the app

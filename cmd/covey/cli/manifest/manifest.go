@@ -102,14 +102,12 @@ func (m *Manifest) Override(flags setting.Input) error {
 	if flags.Has(m.permissions()) {
 		m.Permissions = nil
 	}
-	if flags.Has(setting.Setting{Name: "domains"}) {
-		m.Domains = nil
-	}
-	if flags.Has(setting.Setting{Name: "layers"}) {
-		m.Layers = nil
-	}
-	if flags.Has(setting.Setting{Name: "network"}) {
-		m.Network = nil
+	for name, list := range map[string]*[]string{
+		"domains": &m.Domains, "layers": &m.Layers, "network": &m.Network, "secrets": &m.Secrets, "secretFiles": &m.SecretFiles,
+	} {
+		if flags.Has(setting.Setting{Name: name}) {
+			*list = nil
+		}
 	}
 	return cmp.Or(m.Settings().Read(flags), m.checkNodeSelector(), m.check())
 }

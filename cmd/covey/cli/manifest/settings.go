@@ -58,6 +58,8 @@ func (m *Manifest) Settings() setting.List {
 			Name: "env", Value: &m.Env, Validate: checkVariable, Help: "environment variables",
 			Keywords: setting.Schema{"propertyNames": setting.Schema{"pattern": variable.String()}},
 		},
+		{Name: "secrets", Value: &m.Secrets, Help: "secrets of the app to set as variables, each as NAME or VARIABLE=NAME"},
+		{Name: "secretFiles", Value: &m.SecretFiles, Help: "secrets to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME"},
 		{
 			Name: "network", Value: &m.Network, Validate: netpolicy.CheckEntry,
 			Keywords: setting.Schema{"pattern": networkEntry, "items": setting.Schema{"pattern": networkEntry}},

@@ -27,10 +27,12 @@ import (
 var services = []struct{ pkg, model, operations string }{
 	{"eventbridge", "events/2015-10-07", "PutEvents"},
 	{"kinesis", "kinesis/2013-12-02", "PutRecord PutRecords"},
+	{"secretsmanager", "secretsmanager/2017-10-17", "GetSecretValue"},
 	{"sns", "sns/2010-03-31", "Publish PublishBatch"},
 	{"sqs", "sqs/2012-11-05", `SendMessage SendMessageBatch ReceiveMessage DeleteMessage DeleteMessageBatch
 		ChangeMessageVisibility ChangeMessageVisibilityBatch CreateQueue DeleteQueue PurgeQueue ListQueues
 		GetQueueUrl GetQueueAttributes SetQueueAttributes TagQueue UntagQueue ListQueueTags`},
+	{"ssm", "ssm/2014-11-06", "GetParameter"},
 	{"sts", "sts/2011-06-15", "GetCallerIdentity"},
 }
 

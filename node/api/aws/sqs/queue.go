@@ -116,7 +116,7 @@ func (q queue) mayManage(r *aws.Request) error {
 	switch {
 	case !r.Caller.IsFunction():
 		return r.Caller.Allows(auth.Deploy, q.key.App)
-	case r.Caller.Function.Permissions == nil && !q.GetCreatedByFunction():
+	case r.Caller.Function.Config.GetPermissions() == nil && !q.GetCreatedByFunction():
 		return aws.ErrDenied.New("A function may call %s only for queues that a function created; use `covey queue` for %s.", r.Operation, q.key.Name)
 	}
 	return r.May(permission.Manage, q.key)

@@ -1,0 +1,177 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/client"
+)
+
+// secretCommands manage secrets and the key that seals them.
+type secretCommands struct{ *session }
+
+func (g secretCommands) command() *cobra.Command {
+	return group("secret", "Manage passwords and keys for functions", g.setCommand(), g.listCommand(), g.deleteCommand(), g.rotateCommand())
+}
+
+// withSecret is withName for a name that may contain slashes.
+func (g secretCommands) withSecret(work func(ctx context.Context, c *client.Client, app, name string) error) runFunc {
+	return func(cmd *cobra.Command, args []string) error {
+		app, name, qualified := strings.Cut(args[0], "/")
+		if !qualified {
+			app, name = g.appName, args[0]
+		}
+		if strings.Contains(args[0], "=") {
+			return usagef("give the value on standard input or with --from-file; other users can read a command line")
+		} else if err := state.CheckSecretName(name); err != nil {
+			return &usageError{err}
+		}
+		return g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error { return work(cmd.Context(), c, app, name) })(cmd, args)
+	}
+}
+
+func (g secretCommands) setCommand() *cobra.Command {
+	var file string
+	cmd := &cobra.Command{
+		Use: "set [APP/]NAME", Short: "Create a secret or change its value",
+		Long: `Read a value of up to 32 KiB from a hidden prompt, standard input or a file. Standard input
+loses one trailing newline; a file is taken as it is. No command shows the value again.
+
+A function gets the secrets that its covey.yaml lists under secrets or secretFiles. A new value
+replaces its instances gradually, without a deploy. A NAME with a slash needs the APP.`,
+		Example: "  covey secret set shop/DB_URL\n  pass show stripe | covey secret set shop/STRIPE_KEY\n  covey secret set shop/TLS_KEY --from-file key.pem",
+		Args:    exactly(1, "NAME, without the value"), ValidArgsFunction: g.names(),
+		RunE: g.withSecret(func(ctx context.Context, c *client.Client, app, name string) error {
+			value, err := g.readValue(ctx, file, name)
+			if err != nil {
+				return usagef("read the value: %w", err)
+			}
+			if err := c.PutSecret(ctx, app, name, value); err != nil {
+				return fmt.Errorf("set secret %s: %w", name, err)
+			}
+			g.say("set secret %s/%s (%d bytes)", app, name, len(value))
+			return nil
+		}),
+	}
+	cmd.Flags().StringVar(&file, "from-file", "", "read the value from this file")
+	return cmd
+}
+
+// readValue reads enough for the cluster to notice an oversized value.
+func (g secretCommands) readValue(ctx context.Context, file, name string) ([]byte, error) {
+	const enough = state.MaxSecretBytes + 3
+	if file != "" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		return io.ReadAll(io.LimitReader(f, enough))
+	}
+	if in, ok := g.env.Stdin.(*os.File); ok && terminal(in) {
+		fmt.Fprintf(g.env.Stderr, "Value of %s: ", name)
+		defer fmt.Fprintln(g.env.Stderr)
+		return readHidden(ctx, in)
+	}
+	value, err := io.ReadAll(io.LimitReader(g.env.Stdin, enough))
+	if line, ok := bytes.CutSuffix(value, []byte("\n")); ok {
+		value = bytes.TrimSuffix(line, []byte("\r"))
+	}
+	return value, err
+}
+
+// readHidden reads a line without echo. It restores the terminal even after an interrupt.
+func readHidden(ctx context.Context, in *os.File) ([]byte, error) {
+	before, err := term.GetState(int(in.Fd()))
+	if err != nil {
+		return nil, err
+	}
+	var line []byte
+	done := make(chan error, 1)
+	go func() { // after an interrupt, it ends with the process
+		var err error
+		line, err = term.ReadPassword(int(in.Fd()))
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return line, err
+	case <-ctx.Done():
+		return nil, cmp.Or(term.Restore(int(in.Fd()), before), errDeclined)
+	}
+}
+
+func (g secretCommands) listCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "list [APP]", Short: "List an app's secrets, without their values",
+		Example: "  covey secret list shop", Args: between(0, 1, "at most one APP"),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			all, err := c.Secrets(cmd.Context(), append(args, g.appName)[0])
+			if err != nil {
+				return fmt.Errorf("list secrets: %w", err)
+			}
+			t := newTable("APP", "NAME", "UPDATED", "USED BY")
+			for _, s := range all {
+				t.row(s.App, s.Name, s.Updated, cmp.Or(strings.Join(s.UsedBy, ", "), "-"))
+			}
+			return g.printTable(t, all)
+		}),
+	}
+}
+
+func (g secretCommands) deleteCommand() *cobra.Command {
+	return g.destructive(&cobra.Command{
+		Use: "delete [APP/]NAME", Short: "Delete a secret that no function uses",
+		Example: "  covey secret delete shop/DB_URL",
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.names(),
+		RunE: g.withSecret(func(ctx context.Context, c *client.Client, app, name string) error {
+			if err := c.DeleteSecret(ctx, app, name); err != nil {
+				return fmt.Errorf("delete secret %s: %w", name, err)
+			}
+			g.say("deleted secret %s/%s", app, name)
+			return nil
+		}),
+	}, "delete secret %s")
+}
+
+func (g secretCommands) rotateCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "rotate-key", Short: "Replace the key that seals all secrets",
+		Long: `Create a new sealing key, seal every stored value with it, and delete the old key. Every voter
+must be reachable. Calls continue, and an interrupted rotation can be repeated.
+
+All instances are replaced gradually, because their AWS credentials derive from the key.
+URLs that functions have presigned stop working. Earlier backups remain restorable.`,
+		Example: "  covey secret rotate-key", Args: none,
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			r, err := c.RotateKey(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("rotate the sealing key: %w", err)
+			}
+			if g.json() {
+				return g.printJSON(r)
+			}
+			g.say("rotated the sealing key; values sealed again: %d", r.Resealed)
+			return nil
+		}),
+	}
+}
+
+func (g secretCommands) names() cobra.CompletionFunc {
+	return g.completer(func(ctx context.Context, c *client.Client) (names []string, err error) {
+		all, err := c.Secrets(ctx, g.appName)
+		for _, s := range all {
+			names = append(names, s.App+"/"+s.Name)
+		}
+		return names, err
+	})
+}

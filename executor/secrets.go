@@ -1,0 +1,109 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// Secrets holds the values that an instance starts with.
+type Secrets struct {
+	// Env is the function's environment. The executor adds to it.
+	Env map[string]string
+	// Files holds the content of files, by the variable that gets the file's path.
+	Files map[string][]byte
+	// Revision is the Spec.Revision that the values belong to.
+	Revision uint64
+}
+
+var (
+	// ErrSecrets marks an error of Config.Unseal that every node would have. It counts as a failed start.
+	ErrSecrets = errors.New("unusable secrets")
+	// errSealed marks the other errors, after which a call can try another node.
+	errSealed = fmt.Errorf("this node cannot open the function's secrets now: %w", plugins.ErrNotStarted)
+)
+
+// unseal sets in.secrets.
+func (in *instance) unseal() (err error) {
+	in.secrets = Secrets{Env: in.spec.Env, Revision: in.spec.Revision}
+	if unseal := in.p.e.cfg.Unseal; unseal != nil {
+		in.secrets, err = unseal(in.ctx, in.spec)
+	}
+	if err != nil && !errors.Is(err, ErrSecrets) {
+		return fmt.Errorf("%w: %v", errSealed, err) //nolint:errorlint // Only errSealed may classify it.
+	}
+	return err
+}
+
+// stageSecrets puts the instance's secret files in memory until release, and adds their paths to
+// its environment.
+func (l *processLauncher) stageSecrets(in *instance) (mounts []sandbox.Mount, release func(), err error) {
+	if len(in.secrets.Files) == 0 {
+		return nil, func() {}, nil
+	}
+	mount, release, err := l.sandbox.StageSecrets(in.secrets.Files)
+	for name := range in.secrets.Files {
+		in.secrets.Env[name] = mount.Target + "/" + name
+	}
+	return []sandbox.Mount{mount}, release, err
+}
+
+// replaceStale replaces up to a quarter of the instances that have old secrets. Each keeps
+// serving until its replacement is ready, so a value that breaks the start causes no outage. If
+// there is no room for another instance, the old one goes first.
+func (p *pool) replaceStale(now time.Time) {
+	p.mu.Lock()
+	spec, stale, replacing := p.spec.Load(), 0, 0
+	for in := range p.all {
+		if p.staleLocked(in) {
+			stale++
+		} else if in.state == StateStarting && in.replacement {
+			replacing++
+		}
+	}
+	for ; replacing < (stale+3)/4 && !p.retired && !p.failing.active(now) && !now.Before(p.sealedUntil); replacing++ {
+		if !p.probingLocked(now) && p.mayStartLocked(spec, now) {
+			p.startLocked(spec, now).replacement = true
+		} else if p.starting.Load() == 0 {
+			p.dropStaleLocked()
+		}
+	}
+	p.mu.Unlock()
+	if stale > 0 {
+		p.grow()
+	}
+}
+
+func (p *pool) staleLocked(in *instance) bool {
+	return in.state == StateReady && in.secrets.Revision < p.spec.Load().Revision
+}
+
+// dropStaleLocked takes the least busy stale instance out of service. It stops after its last call.
+func (p *pool) dropStaleLocked() {
+	var least *instance
+	for in := range p.all {
+		if p.staleLocked(in) && (least == nil || in.busy < least.busy) {
+			least = in
+		}
+	}
+	if least == nil {
+		return
+	}
+	least.replaced = true
+	p.detachLocked(least)
+	p.stopIfReplacedLocked(least)
+	timer := time.AfterFunc(maxRetirement, func() { least.stop(stopNow, reasonReplaced) }) // a web app's calls may never end
+	context.AfterFunc(least.ctx, func() { timer.Stop() })
+}
+
+const reasonReplaced = "its secrets have changed"
+
+func (p *pool) stopIfReplacedLocked(in *instance) {
+	if in.replaced && in.busy == 0 {
+		p.stopLocked(in, stopGraceful, reasonReplaced)
+	}
+}

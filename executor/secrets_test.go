@@ -1,0 +1,51 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/plugins"
+)
+
+func TestOldInstanceServesUntilNewSecretsWork(t *testing.T) {
+	var failure atomic.Pointer[error]
+	failure.Store(new(error))
+	onFakes(t, func(cfg *Config, _ *fakeLauncher) {
+		cfg.Unseal = func(_ context.Context, spec *Spec) (Secrets, error) {
+			return Secrets{Revision: spec.Revision}, *failure.Load()
+		}
+	}, func(t *testing.T, r *rig) {
+		spec := testSpec()
+		serve := func(want string) {
+			t.Helper()
+			r.Reconcile([]Spec{*spec})
+			for range 120 {
+				if err := r.call(t.Context(), spec, "x"); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+			}
+			if got := fmt.Sprint(len(r.l.instances()), " started, ", r.l.living(), " alive"); got != want {
+				t.Fatalf("%s, want %s", got, want)
+			}
+		}
+		serve("1 started, 1 alive")
+		spec = testSpec(func(s *Spec) { s.Revision = 7 })
+		for _, err := range []error{errors.New("no voter"), ErrSecrets} {
+			failure.Store(&err)
+			serve("1 started, 1 alive")
+		}
+		failure.Store(new(error))
+		serve("2 started, 1 alive")
+
+		failure.Store(new(errors.New("no voter")))
+		other := testSpec(func(s *Spec) { s.Version = 2 })
+		if err := r.call(t.Context(), other, "x"); !errors.Is(err, plugins.ErrNotStarted) {
+			t.Errorf("got %v, want an error after which another node can take the call", err)
+		}
+	})
+}

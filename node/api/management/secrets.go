@@ -1,0 +1,88 @@
+package management
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/secrets"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Secrets serves the secrets of apps. No endpoint returns a value.
+// It is safe for concurrent use. api.Config documents its fields.
+type Secrets struct {
+	Store      *secrets.Store
+	Operations Operations
+}
+
+// Routes lists the endpoints that s serves.
+func (s *Secrets) Routes() []rest.Route {
+	const all = "/v1/apps/{app}/secrets"
+	return []rest.Route{
+		{Method: "GET", Path: all, Action: auth.Read, Handle: s.list},
+		{Method: "PUT", Path: all + "/{name}", Action: auth.Deploy, Handle: s.put},
+		{Method: "DELETE", Path: all + "/{name}", Action: auth.Deploy, Handle: s.remove},
+		{Method: "POST", Path: "/v1/sealing-key/rotate", Action: auth.Admin, On: rest.OnCluster, Handle: s.rotate},
+	}
+}
+
+func (s *Secrets) list(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	app, out := rest.AppOf(c.R), wire.List[wire.Secret]{Items: []wire.Secret{}}
+	users := view.SecretUsers(app)
+	for _, secret := range view.Secrets(app) {
+		out.Items = append(out.Items, wire.Secret{
+			App: string(app), Name: secret.GetName(), Updated: time.UnixMilli(secret.GetUpdatedUnixMs()).UTC(), UsedBy: users[secret.GetName()],
+		})
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+func (s *Secrets) put(c *rest.Request) error {
+	var in wire.SecretValue
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	secret := &clusterpb.Secret{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("name")}
+	if err := state.CheckSecretName(secret.GetName()); err != nil {
+		return rest.BadRequest(err.Error())
+	}
+	if len(in.Value) == 0 || len(in.Value) > state.MaxSecretBytes {
+		return rest.BadRequest(fmt.Sprintf("a secret must have 1 to %d bytes", state.MaxSecretBytes))
+	}
+	if err := s.Store.SealSecret(c.R.Context(), secret, in.Value); err != nil {
+		return err
+	}
+	if _, err := c.Propose(putSecret(secret)); err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+func (s *Secrets) remove(c *rest.Request) error {
+	if _, err := c.Propose(putSecret(&clusterpb.Secret{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("name")})); err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+func putSecret(s *clusterpb.Secret) *clusterpb.Command {
+	return &clusterpb.Command{Op: &clusterpb.Command_PutSecret{PutSecret: s}}
+}
+
+func (s *Secrets) rotate(c *rest.Request) error {
+	rest.SetReadDeadline(c.W, time.Time{})
+	resealed, err := s.Operations.RotateKey(c.R.Context())
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, wire.Rotation{Resealed: resealed})
+}

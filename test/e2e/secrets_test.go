@@ -1,0 +1,197 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"filippo.io/age"
+
+	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/client"
+)
+
+// Every secret value in these tests contains the marker.
+const secretMarker = "wombat-4f9d2c71"
+
+// leaks reports whether data has the marker, as text or within base64.
+func leaks(data []byte) bool {
+	found := bytes.Contains(data, []byte(secretMarker))
+	for skip := range 3 {
+		found = found || bytes.Contains(data, []byte(base64.StdEncoding.EncodeToString([]byte(secretMarker[skip:skip+12]))))
+	}
+	return found
+}
+
+// assertSealed searches the data directories and the logs of all nodes.
+func (c *cluster) assertSealed() {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		searched := 0
+		_ = filepath.WalkDir(filepath.Dir(n.dir), func(path string, d fs.DirEntry, err error) error {
+			if err == nil && d.Type().IsRegular() {
+				data, _ := os.ReadFile(path) // it may be gone by now
+				if searched++; leaks(data) {
+					c.t.Errorf("%s has a secret", path)
+				}
+			}
+			return nil
+		})
+		if searched < 5 {
+			c.t.Errorf("searched only %d files of %s", searched, n.name)
+		}
+	}
+}
+
+func (c *cluster) setSecret(name, value string) {
+	c.t.Helper()
+	if err := c.client().PutSecret(c.t.Context(), "default", name, []byte(value)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// answers checks how the response of a function starts.
+func answers(ctx context.Context, cl *client.Client, function, want string) error {
+	reply, err := cl.Invoke(ctx, &client.Call{Function: function, Body: []byte("{}")})
+	if err == nil && !strings.HasPrefix(string(reply.Body), want) {
+		err = fmt.Errorf("%s returned %s, want %q", function, reply.Body, want)
+	}
+	return err
+}
+
+func secretReader(t *testing.T) string {
+	testenv.Program(t, "/usr/bin/python3")
+	return folder(t, "main.py", "import os, time\ndef handler(e, c):\n  if e: os._exit(1)\n  time.sleep(0.02)\n  return os.environ['PLAIN'] + ' ' + os.environ['DB']",
+		"covey.yaml", "name: f\nsecrets: [DB=prod/db]\nstartTimeout: 1m\n")
+}
+
+func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
+	t.Parallel()
+	dir, c := secretReader(t), newCluster(t, 3)
+	o := operator{t, c.nodes[0].dir}
+	c.awaitHealthy(3, formTime)
+	const plain, first, second = secretMarker + "-env", secretMarker + "-1", secretMarker + "-2"
+	o.expect(false, "covey secret set default/prod/db", "deploy %s", dir)
+	o.do("secret set default/prod/db --from-file %s/v", folder(t, "v", first))
+	shown := o.do("deploy %s --env PLAIN=%s --min 2 -o json", dir, plain)
+	shown += o.do("function update f --env OTHER=%s -o json", plain)
+	o.expect(false, "is used by functions", "secret delete default/prod/db --yes")
+
+	ctx, stop := context.WithCancel(t.Context())
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	defer stop()
+	for _, n := range slices.Concat(c.nodes, c.nodes) {
+		once := c.once(n)
+		callers.Go(func() {
+			for ctx.Err() == nil {
+				if err := answers(t.Context(), once, "f", plain+" "+secretMarker); err != nil {
+					t.Errorf("under load: %v", err)
+					return
+				}
+			}
+		})
+	}
+	o.expect(true, `"resealed": 3`, "secret rotate-key -o json")
+	c.setSecret("prod/db", second)
+	await(t, formTime, "only the new value is in use", func() (err error) {
+		for i := 0; i < 60 && err == nil; i++ {
+			err = answers(t.Context(), c.once(c.nodes[i%3]), "f", plain+" "+second)
+		}
+		return err
+	})
+	o.expect(true, `"resealed": 3`, "secret rotate-key -o json")
+	stop()
+	callers.Wait()
+
+	for _, command := range []string{"secret list", "function show f", "function version list f", "logs f", "status"} {
+		shown += o.do("%s -o json", command)
+	}
+	identity, _ := age.GenerateX25519Identity()
+	files := folder(t, "key", identity.String())
+	o.do("backup %s/backup --recipient %s", files, identity.Recipient())
+	if leaks([]byte(shown)) || leaks(mustRead(t, files+"/backup")) {
+		t.Errorf("a secret is in the backup or in:\n%s", shown)
+	}
+	if warning, err := c.client().Backup(t.Context(), new(bytes.Buffer)); err != nil || !strings.Contains(warning, "secret default/prod/db") {
+		t.Errorf("a backup without a recipient gave the warning %q, %v", warning, err)
+	}
+	c.assertSealed()
+	for _, n := range c.nodes {
+		n.kill()
+	}
+
+	restore := func(flags string, succeed bool, want string) *cluster {
+		n := newNode(t, "restored")
+		operator{t, n.dir}.expect(succeed, want, "restore %s/backup --name %s --peer %s --gossip %s --advertise 127.0.0.1 %s", files, n.name, n.peer, n.gossip, flags)
+		if !succeed {
+			return nil
+		}
+		n.start()
+		return &cluster{t: t, nodes: []*node{n}, token: adminToken(t, n)}
+	}
+	other, _ := age.GenerateX25519Identity()
+	restore("", false, "give its --identity")
+	restore("--identity "+folder(t, "key", other.String())+"/key", false, "decrypt the backup's sealing key")
+	r := restore("--identity "+files+"/key", true, "")
+	if err := answers(t.Context(), r.client(), "f", plain+" "+second); err != nil {
+		t.Error(err)
+	}
+	r.assertSealed()
+	r = restore("--without-key", true, "")
+	operator{t, r.nodes[0].dir}.expect(false, "deploy the function again", "invoke f -d {}")
+}
+
+func TestIntegrationNodeWithoutKeyStartsFunctionsWithoutVoters(t *testing.T) {
+	t.Parallel()
+	dir, c := secretReader(t), newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })
+	c.setSecret("prod/db", "b")
+	operator{t, c.nodes[0].dir}.do("deploy %s --env PLAIN=a --node-selector n=1", dir)
+	if err := answers(t.Context(), c.client(), "f", "a b"); err != nil {
+		t.Fatal(err)
+	}
+	c.nodes[0].kill()
+	if _, err := c.once(c.nodes[1]).Invoke(t.Context(), &client.Call{Function: "f", Body: []byte(`{"exit":true}`)}); err == nil {
+		t.Fatal("the instance is still running")
+	}
+	await(t, formTime, "a new instance starts", func() error { return answers(t.Context(), c.once(c.nodes[1]), "f", "a b") })
+}
+
+func TestIntegrationFunctionReadsSecretsAsFilesAndThroughAWS(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	c := newCluster(t, 1)
+	o := operator{t, c.nodes[0].dir}
+	for name, value := range map[string]string{"KEY": secretMarker + "\xff", "prod/db": secretMarker, "other": "x"} {
+		c.setSecret(name, value)
+	}
+	dir := folder(t, "covey.yaml", "name: f\nsecrets: [prod/db]\nsecretFiles: [KEY]\npermissions: []\nstartTimeout: 1m\ntimeout: 1m\n", "main.py", `
+import os, boto3
+def handler(e, c):
+    manager, ssm = boto3.client("secretsmanager"), boto3.client("ssm")
+    key, db = open(os.environ["KEY_FILE"], "rb").read(), manager.get_secret_value(SecretId="prod/db")
+    assert manager.get_secret_value(SecretId="KEY")["SecretBinary"] == key and key.endswith(b"\xff")
+    assert manager.get_secret_value(SecretId=db["ARN"], VersionId=db["VersionId"])["SecretString"] == db["SecretString"]
+    assert ssm.get_parameter(Name="/prod/db", WithDecryption=True)["Parameter"]["Value"] == db["SecretString"]
+    assert not os.access(os.environ["KEY_FILE"], os.W_OK)
+    try:
+        return manager.get_secret_value(SecretId="other")
+    except manager.exceptions.ClientError as e:
+        return db["SecretString"] + " " + e.response["Error"]["Code"]
+`)
+	o.do("deploy %s --env PYTHONPATH=%s", dir, testenv.Dependency(t, "objects-python"))
+	if err := answers(t.Context(), c.client(), "f", secretMarker+" AccessDeniedException"); err != nil {
+		t.Error(err)
+	}
+	c.assertSealed()
+	o.do("app delete default --yes")
+	o.expect(true, "[]", "secret list -o json")
+}
