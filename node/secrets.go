@@ -75,7 +75,7 @@ func (o operations) RotateKey(ctx context.Context) (resealed int, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rotateTimeout)
 	defer cancel()
 	reply, err := (&keyServer{node: o.node}).Rotate(ctx, nil)
-	if voters := (vault{o.node}).voters(); err != nil && len(voters) > 0 {
+	if voters := vault(o).voters(); err != nil && len(voters) > 0 {
 		conn, failed := o.node.cluster.Conn(ctx, voters[0])
 		if err = failed; err == nil {
 			reply, err = nodepb.NewKeysClient(conn).Rotate(ctx, new(nodepb.RotateRequest))
