@@ -2,6 +2,7 @@ package archive
 
 import (
 	"archive/zip"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -90,11 +91,11 @@ func read(r io.ReaderAt, size int64, limits Limits) (*plan, error) {
 // check the entries. Errors wrap ErrNotZip or ErrTooLarge.
 func Open(r io.ReaderAt, size int64, limits Limits) (*zip.Reader, error) {
 	// zip.Reader loads the whole central directory into memory, so limit how much of it
-	// can be read.
-	bounded := &boundedReader{r: r, left: int64(limits.Files)*maxRecord + 1<<20}
+	// can be read. The slack covers its search for the directory at the end of the file.
+	bounded := &boundedReader{r: r, left: int64(limits.Files)*maxRecord + 1<<20, records: limits.Files + 4096}
 	zr, err := zip.NewReader(bounded, size)
 	switch {
-	case bounded.left < 0:
+	case bounded.exceeded():
 		return nil, fmt.Errorf("the archive's directory is too long for %d files: %w", limits.Files, ErrTooLarge)
 	case errors.Is(err, zip.ErrInsecurePath):
 		// newPlan's name check produces a better error.
@@ -106,20 +107,26 @@ func Open(r io.ReaderAt, size int64, limits Limits) (*zip.Reader, error) {
 	return zr, nil
 }
 
-// boundedReader limits the total bytes read until open is set.
+// boundedReader limits the bytes and the directory records that are read until open is set.
+// Bytes alone are too coarse, because a record of 46 bytes takes 250 in memory.
 type boundedReader struct {
-	r    io.ReaderAt
-	left int64
-	open bool
+	r       io.ReaderAt
+	left    int64
+	records int
+	open    bool
 }
 
+func (b *boundedReader) exceeded() bool { return b.left < 0 || b.records < 0 }
+
 func (b *boundedReader) ReadAt(p []byte, at int64) (int, error) {
+	n, err := b.r.ReadAt(p, at)
 	if !b.open {
-		if b.left -= int64(len(p)); b.left < 0 {
+		b.left -= int64(len(p))
+		if b.records -= bytes.Count(p[:n], []byte("PK\x01\x02")); b.exceeded() {
 			return 0, ErrTooLarge
 		}
 	}
-	return b.r.ReadAt(p, at)
+	return n, err
 }
 
 // newPlan validates names, types and sizes, and rejects conflicting entries.

@@ -274,9 +274,15 @@ func TestDirectoryOfAnArchiveIsBounded(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	_, err := unpack(t.Context(), t, b.Bytes(), Limits{Bytes: 1, Files: 10})
-	if !errors.Is(err, ErrTooLarge) || !strings.Contains(err.Error(), "directory") {
-		t.Errorf("got %v", err)
+	// With the larger limit, the directory has few enough bytes but too many records.
+	for _, files := range []int{10, 20_000} {
+		_, err := unpack(t.Context(), t, b.Bytes(), Limits{Bytes: 1, Files: files})
+		if !errors.Is(err, ErrTooLarge) || !strings.Contains(err.Error(), "directory") {
+			t.Errorf("%d files: got %v", files, err)
+		}
+	}
+	if _, err := Open(bytes.NewReader(b.Bytes()), int64(b.Len()), Limits{Files: 40_000}); err != nil {
+		t.Errorf("at the limit: %v", err)
 	}
 }
 
