@@ -3,6 +3,7 @@ package sbom
 import (
 	"archive/zip"
 	"cmp"
+	"errors"
 	"io"
 	"path"
 	"regexp"
@@ -65,7 +66,11 @@ func (r *reader) lockFile(content io.Reader, at string) error {
 	} else if len(text) == limit {
 		return archive.ErrTooLarge
 	}
-	gjson.Get(text, "packages").ForEach(func(key, p gjson.Result) bool {
+	packages := gjson.Get(text, "packages")
+	if !packages.IsObject() && gjson.Get(text, "dependencies").Exists() {
+		return errors.New("its format is too old; rewrite it with npm 7 or later")
+	}
+	packages.ForEach(func(key, p gjson.Result) bool {
 		const dir = "node_modules/"
 		if i := strings.LastIndex(key.Str, dir); i >= 0 && !p.Get("dev").Bool() && !p.Get("link").Bool() {
 			err = r.add(Package{Ecosystem: NPM, Name: cmp.Or(p.Get("name").Str, key.Str[i+len(dir):]), Version: p.Get("version").Str}, at)

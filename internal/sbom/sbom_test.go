@@ -99,6 +99,7 @@ func TestReadAdmitsWhatItMissed(t *testing.T) {
 	for want, code := range map[string]string{
 		"more than 10000 packages": zipOf(files{npmLock: `{"packages":{` + many.String() + `"":{}}}`}),
 		"nested too deeply":        deep,
+		"npm 7 or later":           zipOf(files{npmLock: `{"lockfileVersion":1,"dependencies":{"a":{"version":"1.0.0"}}}`}),
 		"read a.egg-info":          string(damaged),
 	} {
 		inv := read(t, code)
