@@ -145,6 +145,8 @@ func TestAuditCoversEveryWayIn(t *testing.T) {
 		{"DELETE /v1/apps/shop/functions/till", "", withBearer(ci.Secret), "", "(ci) delete shop:function/till refused"},
 		{"DELETE /v1/apps/bank/sources/queue/payments", "", withBearer(ci.Secret), "", "(ci) delete bank:queue/payments denied"},
 		{"DELETE /v1/tokens/" + ci.Secret, "", withBearer(ci.Secret), "", "(ci) delete :tokens denied"},
+		{"GET /v1/apps/" + ci.Secret + "/functions", "", withBearer("hunter2"), "", "anonymous () read :functions denied"},
+		{"DELETE /v1/apps/shop/functions/covey_job", "", withBearer("hunter2"), "", "anonymous () delete shop:function/covey_job denied"},
 		{"DELETE /v1/apps/bank", "", withBearer(c.token), "", "(first admin token) delete bank:app/bank ok"},
 	} {
 		header := []string{"X-Forwarded-For", "10.0.0.1, 192.0.2.7"}

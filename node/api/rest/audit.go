@@ -79,14 +79,16 @@ func actionOf(r *http.Request) audit.Action {
 		parts = parts[1:]
 	}
 	a := audit.Action{Verb: strings.ToLower(r.Method), App: r.PathValue("app"), Object: parts[0], Detail: r.Pattern}
+	if holdsToken(a.App) {
+		a.App = ""
+	}
 	var names []string
 	for _, part := range parts[1:] {
 		name, ok := strings.CutPrefix(part, "{")
 		if !ok {
 			break
 		}
-		// A caller may have sent a token's secret instead of its id.
-		if value := r.PathValue(strings.TrimRight(name, ".}")); !strings.Contains(value, auth.Prefix) {
+		if value := r.PathValue(strings.TrimRight(name, ".}")); !holdsToken(value) {
 			names = append(names, value)
 		}
 	}
@@ -105,4 +107,11 @@ func actionOf(r *http.Request) audit.Action {
 		a.Verb = "deploy"
 	}
 	return a
+}
+
+// holdsToken reports whether a caller may have sent a token instead of an id or a name. A name
+// such as covey_jobs is too short to be one.
+func holdsToken(value string) bool {
+	_, rest, _ := strings.Cut(value, auth.Prefix)
+	return len(rest) >= 40
 }
