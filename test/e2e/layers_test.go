@@ -65,6 +65,12 @@ func TestIntegrationClusterProvidesAWSSDKs(t *testing.T) {
 		o.do(deploy, f[0], f[1])
 		operator{t, c.nodes[1].dir}.expect(true, f[2], "invoke f -d {}")
 	}
+	o.do("aws-sdk install %s", sdk)
+	java := filepath.Join(t.TempDir(), "java.zip")
+	shell(t, `cd "$1"; /usr/bin/python3 -m zipfile -c "$2" java`, folder(t, "java/lib/client-1.0.jar", ""), java)
+	o.expect(false, "boto3", "aws-sdk install %s", java)
+	o.expect(true, "boto3", "aws-sdk show")
+	o.do("aws-sdk install %s --yes", java)
 	o.do("aws-sdk delete --yes")
 	o.expect(false, "covey aws-sdk install", deploy, python, "python")
 }

@@ -46,13 +46,14 @@ func installSDKCommand(sess *session) *cobra.Command {
 		Use: "install [ZIP]", Short: "Install boto3 and the SDKs for JavaScript in the cluster",
 		Long: `Download boto3, AWS's SDK for JavaScript v2 and the common clients of v3 with this machine's
 pip (or uv) and npm, and provide them to all Python and Node.js functions. A function's own
-packages and layers take precedence. Each install replaces the previous one, but running
-instances keep what they have. The token needs the admin scope.
+packages and layers take precedence. Each install replaces the previous one, and asks first
+if that removes a package. Running instances keep what they have. The token needs the admin scope.
 
 For an offline cluster, write a ZIP with --save on another machine, and install that.
 covey run has a cluster of its own; give it --aws-sdk.`,
 		Example: `  covey aws-sdk install
   covey aws-sdk install --pip boto3==1.40.50 --npm @aws-sdk/client-textract
+  covey aws-sdk install --languages python,nodejs,java
   covey aws-sdk install --save sdk.zip
   covey aws-sdk install sdk.zip`,
 		Args: between(0, 1, "an optional ZIP"),
@@ -62,8 +63,9 @@ covey run has a cluster of its own; give it --aws-sdk.`,
 	f.StringArrayVar(&opts.Pip, "pip", nil, "Python package to add or pin (repeatable)")
 	f.StringArrayVar(&opts.NPM, "npm", nil, "npm package to add or pin (repeatable)")
 	f.StringVar(&save, "save", "", "write the packages to this file instead of a cluster")
+	confirm := sess.confirmation(cmd)
 	install := sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		sdk, err := installSDK(cmd.Context(), sess, c, opts, strings.Join(args, ""))
+		sdk, err := installSDK(cmd.Context(), sess, c, opts, strings.Join(args, ""), confirm)
 		if err != nil {
 			return err
 		}
@@ -99,8 +101,9 @@ func buildSDK(ctx context.Context, sess *session, opts build.SDKOptions) (string
 	return build.AWSSDK(ctx, opts)
 }
 
-// installSDK provides the SDKs in file, or builds them if file is empty.
-func installSDK(ctx context.Context, sess *session, c *client.Client, opts build.SDKOptions, file string) (_ *wire.AWSSDK, err error) {
+// installSDK provides the SDKs in file, or builds them if file is empty. It calls confirm
+// before it removes a package that the cluster provides.
+func installSDK(ctx context.Context, sess *session, c *client.Client, opts build.SDKOptions, file string, confirm func(string, ...any) error) (_ *wire.AWSSDK, err error) {
 	if file == "" {
 		if opts.Nodes, err = c.Platforms(ctx, nil); err != nil {
 			return nil, err
@@ -112,6 +115,21 @@ func installSDK(ctx context.Context, sess *session, c *client.Client, opts build
 	packages, err := build.SDKPackages(file)
 	if err != nil {
 		return nil, inputError(err)
+	}
+	current, err := c.AWSSDK(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("install AWS's SDKs: %w", err)
+	}
+	var lost []string
+	for _, p := range current.Packages {
+		if name, _, _ := strings.Cut(p, " "); !slices.ContainsFunc(packages, func(q string) bool { return strings.HasPrefix(q, name+" ") }) {
+			lost = append(lost, name)
+		}
+	}
+	if len(lost) > 0 {
+		if err := confirm("remove %s, so that functions that need them no longer start", strings.Join(lost, ", ")); err != nil {
+			return nil, err
+		}
 	}
 	stored, err := upload(ctx, sess, c, build.Artifact{Path: file})
 	if err != nil {

@@ -124,7 +124,7 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 		sess.say("warning: this machine cannot enforce network rules; running as with --unrestricted-network")
 	}
 	if l.awsSDK {
-		if _, err := installSDK(ctx, sess, runner.Client, build.SDKOptions{}, ""); err != nil {
+		if _, err := installSDK(ctx, sess, runner.Client, build.SDKOptions{}, "", func(string, ...any) error { return nil }); err != nil {
 			return err
 		}
 	}
