@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
@@ -103,6 +104,28 @@ func TestSignedRequestsInvoke(t *testing.T) {
 	if w := signed(s, sig, native, "x"); w.Code != http.StatusUnauthorized {
 		t.Errorf("native route: %d", w.Code)
 	}
+}
+
+func TestFunctionCannotEscapeItsListsThroughLambda(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	keys := auth.NewFunctionKeys(&auth.Guard{View: n.View})
+	keys.SetRoot([]byte("root"))
+	id, secret, release := keys.Issue(func() auth.Caller {
+		return auth.Caller{
+			Version: state.VersionKey{App: "default", Function: "f", Number: 1},
+			Config:  &clusterpb.VersionConfig{Permissions: &clusterpb.Permissions{Rules: []string{"function/echo: invoke"}}},
+		}
+	})
+	defer release()
+	s, sig := newServer(t, n, func(c *Config) { c.FunctionKeys = keys }), sigv4test.Signer{ID: id, Secret: secret, At: time.Now()}
+	if w := signed(s, sig, lambda, "x", "X-Amz-Invocation-Type", "Event"); w.Code != http.StatusAccepted {
+		t.Errorf("an asynchronous call: %d %s", w.Code, w.Body)
+	}
+	refusedLambda(t, signed(s, sig, lambda, "x", "X-Amz-Invocation-Type", "Event", wire.HeaderCallback, "https://thief.example/"),
+		http.StatusBadRequest, "InvalidParameterValueException", wire.HeaderCallback)
+	refusedLambda(t, signed(s, sig, "/2015-03-31/functions/other/invocations", "x"),
+		http.StatusForbidden, "AccessDeniedException", "- function/other: invoke")
 }
 
 func TestAccountSettingsCountFunctions(t *testing.T) {

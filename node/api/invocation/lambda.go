@@ -99,6 +99,10 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 		req.AddAttribute(AttributeClientContext, clientContext)
 	}
 	if kind == "Event" {
+		// The node sends a callback, so the function's network list would not apply.
+		if caller.IsFunction() && rest.Header(in.r, wire.HeaderCallback) != "" {
+			return nil, rest.BadRequest("a function cannot set " + wire.HeaderCallback + "; use a trigger's onSuccess or onFailure")
+		}
 		in.id, err = in.enqueue(req)
 		return nil, err
 	}
@@ -129,7 +133,7 @@ func (in *exchange) failLambda(err error) {
 	if o.Code == wire.CodeUnauthenticated {
 		o, kind = lambdaAuthFailure(err, o)
 	}
-	if o.Code == wire.CodeDenied {
+	if o.Code == wire.CodeDenied && !auth.FromGuard(err) { // the guard names the permission to add
 		o.Detail = "not authorized to perform: lambda:InvokeFunction on resource: " + string(in.app) + "/" + string(in.name)
 	}
 	if in.s.Drain.Announced() {

@@ -121,6 +121,9 @@ func toAPIError(err error) *apiError {
 	if e, ok := errors.AsType[*blob.LostError](err); ok {
 		return &apiError{http.StatusInternalServerError, "InternalError", e.Error()}
 	}
+	if auth.FromGuard(err) { // it names the permission to add
+		return &apiError{http.StatusForbidden, "AccessDenied", err.Error()}
+	}
 	if errors.Is(err, events.ErrQuota) {
 		return &apiError{http.StatusForbidden, "QuotaExceeded", err.Error()}
 	}
