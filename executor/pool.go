@@ -71,7 +71,11 @@ func newPool(e *Executor, spec *Spec) *pool {
 // adopt applies this node's new shares. Higher limits take effect immediately, and
 // lower ones as instances exit.
 func (p *pool) adopt(spec *Spec) {
-	p.spec.Store(spec)
+	if old := p.spec.Swap(spec); spec.Revision > old.Revision {
+		p.mu.Lock()
+		p.failing.succeed() // the new secrets may fix the start
+		p.mu.Unlock()
+	}
 }
 
 // acquire returns a free slot, queueing for one if necessary.
@@ -264,7 +268,9 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		p.arrivalStats.ended(now, took)
 	}
 	if took > 0 {
-		p.failing.succeed()
+		if in.secrets.Revision >= p.spec.Load().Revision { // old secrets prove nothing about a start
+			p.failing.succeed()
+		}
 		p.meanRun = average(p.meanRun, took)
 		// A long average, because a handler that is cold or preempted looks slow.
 		p.meanHandler += (handler - p.meanHandler) / 64

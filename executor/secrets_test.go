@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
@@ -46,6 +47,42 @@ func TestOldInstanceServesUntilNewSecretsWork(t *testing.T) {
 		other := testSpec(func(s *Spec) { s.Version = 2 })
 		if err := r.call(t.Context(), other, "x"); !errors.Is(err, plugins.ErrNotStarted) {
 			t.Errorf("got %v, want an error after which another node can take the call", err)
+		}
+	})
+}
+
+func TestOldInstanceDoesNotHideFailedStarts(t *testing.T) {
+	const broken = 7
+	var attempts atomic.Int32
+	onFakes(t, func(cfg *Config, _ *fakeLauncher) {
+		cfg.Unseal = func(_ context.Context, spec *Spec) (Secrets, error) {
+			if spec.Revision == broken {
+				attempts.Add(1)
+				return Secrets{}, ErrSecrets
+			}
+			return Secrets{Revision: spec.Revision}, nil
+		}
+	}, func(t *testing.T, r *rig) {
+		serve := func(revision uint64, seconds int) {
+			t.Helper()
+			spec := testSpec(func(s *Spec) { s.Revision = revision })
+			r.Reconcile([]Spec{*spec})
+			for range seconds {
+				time.Sleep(time.Second)
+				synctest.Wait()
+				if err := r.call(t.Context(), spec, "x"); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		serve(1, 1)
+		serve(broken, 120)
+		if failing := r.Failing(); len(failing) != 1 || attempts.Load() > 20 {
+			t.Errorf("after %d attempts, the failures are %v", attempts.Load(), failing)
+		}
+		serve(broken+1, 3)
+		if started := len(r.l.instances()); started != 2 || len(r.Failing()) > 0 {
+			t.Errorf("after the fix, %d have started and the failures are %v", started, r.Failing())
 		}
 	})
 }
