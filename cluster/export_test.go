@@ -37,6 +37,9 @@ func (c *Cluster) PushKeys(ctx context.Context, to state.NodeID) error {
 	return fromStatus(err)
 }
 
+// Reseal is one pass of a rotation to key.
+func (c *Cluster) Reseal(ctx context.Context, key []byte) (int, error) { return c.reseal(ctx, key) }
+
 // TransferLeadership transfers leadership to any other voter.
 func (c *Cluster) TransferLeadership(ctx context.Context) error {
 	return c.group.TransferLeadership(ctx, "")

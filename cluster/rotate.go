@@ -91,6 +91,10 @@ func (c *Cluster) reseal(ctx context.Context, key []byte) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if !bytes.Equal(view.SealingKey().GetCurrent(), pki.Fingerprint(key)) {
+		// Two rotations would keep undoing each other's work.
+		return 0, errors.New("another rotation has taken over")
+	}
 	ring, values := c.KEK(), view.SealedValues()
 	values = slices.DeleteFunc(values, func(s *clusterpb.Sealed) bool {
 		by := ring.Find(state.SealedBy(s.GetValue())) // nil after a restore without the key
