@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -104,10 +106,46 @@ func readHidden(ctx context.Context, in *os.File) ([]byte, error) {
 	}()
 	select {
 	case err := <-done:
+		if err != nil {
+			return nil, err
+		}
+		rest, err := drainTerminal(in)
+		if len(bytes.TrimSpace(rest)) > 0 || len(line) >= maxTerminalLine {
+			return nil, errors.New("the prompt takes one short line; use --from-file or standard input")
+		}
 		return line, err
 	case <-ctx.Done():
 		return nil, cmp.Or(term.Restore(int(in.Fd()), before), errDeclined)
 	}
+}
+
+// maxTerminalLine is where Linux silently cuts a line.
+const maxTerminalLine = 4095
+
+// drainTerminal reads until the input pauses. Otherwise the shell would run the rest of a pasted
+// key, and keep it in its history.
+func drainTerminal(in *os.File) (rest []byte, err error) {
+	fd := int(in.Fd())
+	before, err := term.MakeRaw(fd) // the last line may be incomplete
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = cmp.Or(err, term.Restore(fd, before)) }()
+	for buf := make([]byte, 4096); len(rest) <= state.MaxSecretBytes; {
+		var ready unix.FdSet
+		ready.Set(fd)
+		n, err := unix.Select(fd+1, &ready, nil, nil, &unix.Timeval{Usec: 100_000})
+		if errors.Is(err, unix.EINTR) {
+			continue
+		} else if err != nil || n == 0 {
+			return rest, err
+		}
+		if n, err = in.Read(buf); err != nil {
+			return rest, err
+		}
+		rest = append(rest, buf[:n]...)
+	}
+	return rest, nil
 }
 
 func (g secretCommands) listCommand() *cobra.Command {
