@@ -45,7 +45,7 @@ func TestInvalidTriggersAreRejected(t *testing.T) {
 		`did you mean "lambda"?`:        {"queue": "q", "format": "lamda"},
 		"start does not apply to queue": {"queue": "q", "start": "all"},
 		"onFailure: ":                   {"queue": "q", "onFailure": "table/t"},
-		"no user name":                  {"queue": "q", "onFailure": "https://a:b@example.org"},
+		"no password":                   {"queue": "q", "onFailure": "https://a:b@example.org"},
 		"the limit is 65536":            {"queue": "q", "pattern": strings.Repeat("1", 65537)},
 		"changes: unknown value":        {"table": "t", "changes": "created,moved"},
 		"misfire: unknown value":        {"schedule": "rate(1 hour)", "misfire": "never"},

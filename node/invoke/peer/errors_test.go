@@ -86,7 +86,7 @@ func TestErrorsWithDataSurviveTheWire(t *testing.T) {
 
 	loop := &executor.CrashLoopError{Key: key, Until: time.UnixMilli(1_900_000_000_000), Failures: 4, Reason: "exit 1"}
 	gotLoop, ok := errors.AsType[*executor.CrashLoopError](overWire(t, loop))
-	if !ok || !cmp.Equal(loop, gotLoop) {
+	if !ok || !cmp.Equal(loop, gotLoop, cmp.AllowUnexported(key)) {
 		t.Errorf("crash loop became %+v", gotLoop)
 	}
 

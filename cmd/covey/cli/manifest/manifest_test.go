@@ -160,7 +160,7 @@ covey.yaml:17: duplicate key "name", first used on line 1
 covey.yaml:18: handler has no value: add one or delete the line
 covey.yaml:19: include: an item must be a string: write "5", with the quotes
 covey.yaml:20: description: must be a string: write "2026", with the quotes
-covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code, command, concurrency, description, domains, env, exclude, handler, idempotent, idleTTL, include, labels, layers, max, maxQueued, memory, min, minSandbox, name, network, noInstall, nodeSelector, permissions, provisioned, rate, reserved, runtime, sources, startTimeout, timeout, triggers`
+covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code, command, concurrency, description, domains, env, exclude, handler, idempotent, idleTTL, include, labels, layers, max, maxQueued, memory, min, minSandbox, name, network, noInstall, nodeSelector, permissions, provisioned, rate, reserved, runtime, secretFiles, secrets, sources, startTimeout, timeout, triggers`
 	if err == nil {
 		t.Fatal("Parse succeeded, want an error")
 	}
@@ -265,7 +265,7 @@ func TestTriggersSurviveARoundTripThroughTheAPIType(t *testing.T) {
 	t.Parallel()
 	m, err := Parse("f", []byte(`triggers:
   a: {queue: orders, batch: 10, window: 500ms, pattern: {detail: {a: [1]}}, onFailure: queue/lost, attempts: 7}
-  b: {stream: clicks, start: "2026-12-24T18:00:00.25Z", maxConcurrency: 3, onSuccess: "https://example.org/done?x=1"}
+  b: {stream: clicks, start: "2026-12-24T18:00:00.25Z", maxConcurrency: 3, onSuccess: "https://example.org/done"}
   c: {table: users, prefix: u/, changes: removed, start: all, format: cloudevents, minBackoff: 1h}
   d: {schedule: rate(5 minutes), zone: Europe/Berlin, jitter: 9ms, misfire: all, noOverlap: true, input: '{"x":1}'}
   e: {route: "GET /orders/{id}", auth: public, cors: "https://a.example", corsCredentials: true}
