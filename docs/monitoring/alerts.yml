@@ -1,0 +1,87 @@
+# Alert rules for Covey. After a change, run `promtool test rules alerts_test.yml`.
+groups:
+  - name: covey
+    rules:
+      - alert: CoveyNodeDown
+        expr: up{job=~"covey.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          description: Run `covey nodes`. If the node is up, check the token and the CA of the scrape job.
+
+      - alert: CoveyNoLeader
+        expr: max by (job, group) (covey_group_leads) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.group }} group has no leader, so its writes fail."
+          description: Run `covey status`, and start a majority of the voters.
+
+      - alert: CoveyFrequentElections
+        expr: sum by (job, group) (increase(covey_group_leaderships_total[15m])) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.group }} group keeps changing its leader."
+          description: Run `covey doctor`, and look for a slow disk or a lossy network.
+
+      - alert: CoveyStateMismatch
+        expr: covey_group_state_mismatch == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.group }} state of {{ $labels.instance }} differs from a voter's."
+          description: Run `covey status`, and see the guide to damaged disks.
+
+      - alert: CoveyDiskLow
+        expr: min by (job, instance) (covey_group_disk_free_bytes) < 2 * 1024^3
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has less than 2 GiB of free disk space."
+          description: Free some space before writes fail. `covey app show` says what an app stores.
+
+      - alert: CoveyOutOfMemory
+        expr: covey_executor_memory_queue_depth > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Functions wait for memory on {{ $labels.instance }}."
+          description: Add a node, or lower the memory limits of functions.
+
+      - alert: CoveyFunctionFailing
+        expr: >-
+          sum by (job, function) (rate(covey_invoke_errors_total[5m]))
+          / sum by (job, function) (rate(covey_invoke_calls_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 5% of the calls of {{ $labels.function }} fail."
+          description: Read `covey logs`. If a deploy caused it, run `covey rollback`.
+
+      - alert: CoveyDeadLetters
+        expr: max by (job, queue) (covey_events_messages{state="dead"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.queue }} has dead letters."
+          description: Run `covey dlq list`, fix the cause, and redrive them.
+
+      - alert: CoveyBacklogOld
+        expr: >-
+          max by (job, queue) (covey_events_oldest_seconds) > 900
+          and max by (job, queue) (covey_events_messages{state="ready"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.queue }} has a backlog that is older than 15 minutes."
+          description: Run `covey events backlog`, and check that the trigger is enabled and keeps up.
+
+      - alert: CoveyCertificateExpiring
+        expr: min by (job, domain) (covey_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.domain }} expires within a week."
+          description: Run `covey domain list`, and fix the ACME order or upload a new certificate.

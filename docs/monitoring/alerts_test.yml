@@ -1,0 +1,140 @@
+# Each test has series that must fire the alert, and similar ones that must not.
+rule_files: [alerts.yml]
+
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="covey",instance="a"}', values: 1 0x30}
+      - {series: 'up{job="covey",instance="b"}', values: 1 0 1x30}
+      - {series: 'up{job="other",instance="c"}', values: 0x30}
+    alert_rule_test:
+      - alertname: CoveyNodeDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: covey, instance: a}
+            exp_annotations:
+              summary: Prometheus cannot scrape a.
+              description: Run `covey nodes`. If the node is up, check the token and the CA of the scrape job.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_group_leads{job="covey",instance="a",group="events"}', values: 1 0x30}
+      - {series: 'covey_group_leads{job="covey",instance="a",group="control"}', values: 1 0x30}
+      - {series: 'covey_group_leads{job="covey",instance="b",group="control"}', values: 0 1x30}
+    alert_rule_test:
+      - alertname: CoveyNoLeader
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: covey, group: events}
+            exp_annotations:
+              summary: The events group has no leader, so its writes fail.
+              description: Run `covey status`, and start a majority of the voters.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_group_leaderships_total{job="covey",instance="a",group="events"}', values: 0+1x30}
+      - {series: 'covey_group_leaderships_total{job="covey",instance="a",group="control"}', values: 0x10 1x20}
+    alert_rule_test:
+      - alertname: CoveyFrequentElections
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: covey, group: events}
+            exp_annotations:
+              summary: The events group keeps changing its leader.
+              description: Run `covey doctor`, and look for a slow disk or a lossy network.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_group_state_mismatch{instance="a",group="control"}', values: 0 1x30}
+      - {series: 'covey_group_state_mismatch{instance="b",group="control"}', values: 0x30}
+    alert_rule_test:
+      - alertname: CoveyStateMismatch
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, group: control}
+            exp_annotations:
+              summary: The control state of a differs from a voter's.
+              description: Run `covey status`, and see the guide to damaged disks.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_group_disk_free_bytes{job="covey",instance="a",group="control"}', values: 1000000000x30}
+      - {series: 'covey_group_disk_free_bytes{job="covey",instance="b",group="control"}', values: 3000000000x30}
+    alert_rule_test:
+      - alertname: CoveyDiskLow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: covey, instance: a}
+            exp_annotations:
+              summary: a has less than 2 GiB of free disk space.
+              description: Free some space before writes fail. `covey app show` says what an app stores.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_executor_memory_queue_depth{instance="a"}', values: 2x30}
+      - {series: 'covey_executor_memory_queue_depth{instance="b"}', values: 0x15 2x15}
+    alert_rule_test:
+      - alertname: CoveyOutOfMemory
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: Functions wait for memory on a.
+              description: Add a node, or lower the memory limits of functions.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_invoke_calls_total{job="covey",function="shop/pay"}', values: 0+100x30}
+      - {series: 'covey_invoke_errors_total{job="covey",function="shop/pay"}', values: 0+10x30}
+      - {series: 'covey_invoke_calls_total{job="covey",function="shop/list"}', values: 0+100x30}
+      - {series: 'covey_invoke_errors_total{job="covey",function="shop/list"}', values: 0+1x30}
+    alert_rule_test:
+      - alertname: CoveyFunctionFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: covey, function: shop/pay}
+            exp_annotations:
+              summary: More than 5% of the calls of shop/pay fail.
+              description: Read `covey logs`. If a deploy caused it, run `covey rollback`.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_events_messages{job="covey",queue="a",state="dead"}', values: 0 3x30}
+      - {series: 'covey_events_messages{job="covey",queue="b",state="dead"}', values: 0x30}
+      - {series: 'covey_events_messages{job="covey",queue="b",state="ready"}', values: 9x30}
+    alert_rule_test:
+      - alertname: CoveyDeadLetters
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: covey, queue: a}
+            exp_annotations:
+              summary: a has dead letters.
+              description: Run `covey dlq list`, fix the cause, and redrive them.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_events_oldest_seconds{job="covey",queue="a"}', values: 600+60x30}
+      - {series: 'covey_events_messages{job="covey",queue="a",state="ready"}', values: 5x30}
+      - {series: 'covey_events_oldest_seconds{job="covey",queue="delayed"}', values: 600+60x30}
+      - {series: 'covey_events_messages{job="covey",queue="delayed",state="ready"}', values: 0x30}
+    alert_rule_test:
+      - alertname: CoveyBacklogOld
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: covey, queue: a}
+            exp_annotations:
+              summary: a has a backlog that is older than 15 minutes.
+              description: Run `covey events backlog`, and check that the trigger is enabled and keeps up.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_certificate_expiry_timestamp_seconds{job="covey",domain="a.example"}', values: 86400x30}
+      - {series: 'covey_certificate_expiry_timestamp_seconds{job="covey",domain="b.example"}', values: 2592000x30}
+    alert_rule_test:
+      - alertname: CoveyCertificateExpiring
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: covey, domain: a.example}
+            exp_annotations:
+              summary: The certificate of a.example expires within a week.
+              description: Run `covey domain list`, and fix the ACME order or upload a new certificate.
