@@ -33,7 +33,7 @@ const (
 // only while it has the instance to itself.
 type instanceLog struct {
 	into     *functionLog
-	version  uint64
+	key      Key
 	instance string
 
 	calls roster
@@ -48,7 +48,7 @@ type instanceLog struct {
 
 // instance returns the log of a new instance.
 func (s *logStore) instance(key Key, id string) *instanceLog {
-	return &instanceLog{into: s.function(key.App, key.Function), version: key.Version, instance: id}
+	return &instanceLog{into: s.function(key.App, key.Function), key: key, instance: id}
 }
 
 // begin marks the start of a call. Pending output belongs to earlier calls.
@@ -94,9 +94,20 @@ func (l *instanceLog) flush() {
 	}
 }
 
+// append stores lines, and passes them to Config.OnLog.
+func (l *instanceLog) append(lines []LogLine) {
+	l.into.append(lines)
+	if onLog := l.into.s.onLog; onLog != nil {
+		for _, line := range lines {
+			trace, _ := l.calls.find(line.RequestID)
+			onLog(l.key, line, trace)
+		}
+	}
+}
+
 // platform logs a message from the executor.
 func (l *instanceLog) platform(message string) {
-	l.into.append([]LogLine{l.line(StreamPlatform, message)})
+	l.append([]LogLine{l.line(StreamPlatform, message)})
 }
 
 // exited logs a crash, under each call that it interrupted.
@@ -123,14 +134,14 @@ func (l *instanceLog) callError(requestID, message string) {
 	l.flush()
 	line := l.line(StreamPlatform, message)
 	line.RequestID, line.Level = requestID, "error"
-	l.into.append([]LogLine{line})
+	l.append([]LogLine{line})
 }
 
 // line creates a line with the node's time, for the call that owns the output.
 func (l *instanceLog) line(stream, message string) LogLine {
 	owner, _ := l.calls.current()
 	return LogLine{
-		Time: l.into.s.clock.Now().UTC(), Version: l.version, Instance: l.instance, RequestID: owner, Stream: stream, Message: message,
+		Time: l.into.s.clock.Now().UTC(), Version: l.key.Version, Instance: l.instance, RequestID: owner, Stream: stream, Message: message,
 	}
 }
 
@@ -155,7 +166,7 @@ func (l *instanceLog) write(stream string, raw [][]byte) {
 		lines = append(lines, line)
 	}
 	if len(lines) > 0 {
-		l.into.append(lines)
+		l.append(lines)
 	}
 }
 

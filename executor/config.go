@@ -60,6 +60,9 @@ type Config struct {
 	// Meter receives the usage of every call that reached an instance. It runs on the
 	// call's goroutine and must not block. Optional.
 	Meter func(plugins.Usage)
+	// OnLog receives each line that an instance adds to its log, with the traceparent of the
+	// line's call, if any. It must not block. Optional.
+	OnLog func(key Key, line LogLine, trace string)
 
 	// Memory bounds the sum of all instances' memory limits, in bytes. The default is
 	// 80% of the machine's memory or of the daemon's cgroup limit.

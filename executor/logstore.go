@@ -40,8 +40,9 @@ type logStore struct {
 	segment int64 // segment size in bytes
 	clock   clock.Clock
 	log     zerolog.Logger
-	dropped atomic.Uint64 // lines over the rate limit, or that could not be written
-	buffers sync.Pool     // of *[readSize]byte
+	onLog   func(Key, LogLine, string) // Config.OnLog
+	dropped atomic.Uint64              // lines over the rate limit, or that could not be written
+	buffers sync.Pool                  // of *[readSize]byte
 
 	mu        sync.Mutex
 	functions map[[2]string]*functionLog // guarded by mu
@@ -54,7 +55,7 @@ func openLogStore(cfg Config) (*logStore, error) {
 		return nil, fmt.Errorf("create log directory: %w", err)
 	}
 	return &logStore{
-		dir: dir, segment: cfg.LogBytes / logSegments, clock: cfg.Clock, log: cfg.Logger,
+		dir: dir, segment: cfg.LogBytes / logSegments, clock: cfg.Clock, log: cfg.Logger, onLog: cfg.OnLog,
 		functions: map[[2]string]*functionLog{},
 		buffers:   sync.Pool{New: func() any { return new([readSize]byte) }},
 	}, nil

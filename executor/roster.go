@@ -15,7 +15,7 @@ const maxEnded = 256
 type roster struct {
 	mu      sync.Mutex
 	running map[string]rosterEntry // guarded by mu
-	ended   []string               // guarded by mu; calls whose output may be unread
+	ended   []endedCall            // guarded by mu; calls whose output may be unread
 	latest  uint8                  // guarded by mu; depth of the newest call
 	used    bool                   // guarded by mu; the instance has had a call
 	// owner is the call that plain output belongs to. It is empty if calls have
@@ -30,6 +30,8 @@ type rosterEntry struct {
 	depth uint8
 	trace string
 }
+
+type endedCall struct{ id, trace string }
 
 // pending reports whether the instance is idle, how many calls have ended, and whether
 // the output must be read before another call begins.
@@ -59,8 +61,9 @@ func (r *roster) begin(id, trace string, depth uint8, alone bool, forget int) {
 func (r *roster) end(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.ended = append(r.ended, id)
-	if entry := r.running[id]; entry.calls > 1 {
+	entry := r.running[id]
+	r.ended = append(r.ended, endedCall{id, entry.trace})
+	if entry.calls > 1 {
 		entry.calls--
 		r.running[id] = entry
 		return
@@ -84,9 +87,23 @@ func (r *roster) ids() []string {
 
 // has reports whether unread output may come from the given call.
 func (r *roster) has(id string) bool {
+	_, ok := r.find(id)
+	return ok
+}
+
+// find returns the trace of a call that may have unread output.
+func (r *roster) find(id string) (trace string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.running[id].calls > 0 || slices.Contains(r.ended, id)
+	if entry, ok := r.running[id]; ok {
+		return entry.trace, true
+	}
+	for _, call := range slices.Backward(r.ended) {
+		if call.id == id {
+			return call.trace, true
+		}
+	}
+	return "", false
 }
 
 // depth returns the depth of a running call. Any other id gets the greatest depth that

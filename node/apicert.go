@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +35,9 @@ const (
 )
 
 // dnsName matches the lower-case host names that a certificate can hold.
-var dnsName = regexp.MustCompile(`^(\*\.)?[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*$`)
+var dnsName = sync.OnceValue(func() *regexp.Regexp { // slow to compile, and every sandbox starts this binary
+	return regexp.MustCompile(`^(\*\.)?[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*$`)
+})
 
 // apiCertificate is the certificate that the cluster's CA issues for this node's API.
 type apiCertificate struct {
@@ -108,7 +111,7 @@ func certificateName(name string) string {
 	switch ip, name := net.ParseIP(name), strings.ToLower(name); {
 	case ip != nil && !ip.IsUnspecified():
 		return ip.String()
-	case ip == nil && dnsName.MatchString(name):
+	case ip == nil && dnsName().MatchString(name):
 		return name
 	}
 	return ""

@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/certs"
+	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -134,6 +135,9 @@ type Config struct {
 	// BeforeHostCall, if set, sees each request of a function before the node serves it.
 	BeforeHostCall func(ctx context.Context, app string, call *plugins.HostCall)
 
+	// OTLP says where to export traces and the logs of functions. By default the node exports neither.
+	OTLP otlp.Endpoints
+
 	// Logger is required.
 	Logger zerolog.Logger
 	// Registry receives the node's metrics. If it is nil, the node creates one.
@@ -180,7 +184,7 @@ func defaultDataDir() string {
 
 // Validate reports every invalid field by name.
 func (c *Config) Validate() error {
-	var errs []error
+	errs := []error{c.OTLP.Validate()}
 	bad := func(field, format string, args ...any) {
 		errs = append(errs, fmt.Errorf("%s: %s", field, fmt.Sprintf(format, args...)))
 	}

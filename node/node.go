@@ -47,6 +47,7 @@ import (
 	"github.com/covey-dev/covey/node/nodepb"
 	"github.com/covey-dev/covey/node/quota"
 	"github.com/covey-dev/covey/node/telemetry/access"
+	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/node/telemetry/usage"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/scheduler"
@@ -103,6 +104,7 @@ type Node struct {
 	access  *access.Log
 	meter   *usage.Meter
 	journal *usage.Journal
+	otlp    *otlp.Exporter // nil without a collector
 	api     *api.Server
 	planner *assign.Loop
 	// contacts holds the results of this node's pings while it leads.
@@ -160,7 +162,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
 		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
-		n.openAudit, n.openGuard, n.openSecrets,
+		n.openOTLP, n.openAudit, n.openGuard, n.openSecrets,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
@@ -366,6 +368,9 @@ func (n *Node) openExecutor(context.Context) error {
 	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, scheduler.ShouldStart, n.announceWarm, n.metered
 	cfg.Share, cfg.Budget, cfg.Attach = n.reservedShare, n.budget, n.services.interceptor.Attach
 	cfg.Unseal = n.unseal
+	if n.otlp != nil {
+		cfg.OnLog = n.otlp.Log
+	}
 	cfg.Memory, cfg.MaxBody = n.memory(), int(n.cfg.MaxBody)
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	e, err := executor.New(cfg)
@@ -404,7 +409,7 @@ func (n *Node) openLink(context.Context) error {
 	}
 	n.path, err = invoke.NewPath(invoke.Config{
 		Self: n.cluster.ID(), View: n.cluster.View, Consistent: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
-		Draining: n.draining.Load, Records: n.records, Logs: n.logTail, Clock: n.cfg.Clock,
+		Draining: n.draining.Load, Records: n.records, Logs: n.logTail, Clock: n.cfg.Clock, Tracer: n.otlp,
 	})
 	if err != nil {
 		return err

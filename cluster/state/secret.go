@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
@@ -19,11 +20,13 @@ const (
 )
 
 // secretName also accepts most names of AWS's Secrets Manager and Parameter Store.
-var secretName = regexp.MustCompile(`^\w[\w./+@-]{0,254}$`)
+var secretName = sync.OnceValue(func() *regexp.Regexp { // slow to compile, and every sandbox starts this binary
+	return regexp.MustCompile(`^\w[\w./+@-]{0,254}$`)
+})
 
 // CheckSecretName validates the name of a secret.
 func CheckSecretName(name string) error {
-	if !secretName.MatchString(name) || strings.Contains(name+"/", "//") || strings.Contains(name+"/", "./") {
+	if !secretName().MatchString(name) || strings.Contains(name+"/", "//") || strings.Contains(name+"/", "./") {
 		return fmt.Errorf("secret %q: want up to 255 letters, digits and any of _./+@-, such as DB_URL or prod/db", clip(name))
 	}
 	return nil

@@ -144,6 +144,7 @@ var homes = map[string][]string{
 	"github.com/knadh/koanf":          {"cmd/covey/cli"},
 	"deps.dev/util/semver":            {"internal/osv"},
 	"github.com/pandatix/go-cvss":     {"internal/osv"},
+	"go.opentelemetry.io":             {"node/telemetry/otlp"},
 	"go.etcd.io/bbolt":                {"internal/boltfile", "cluster", "events"},
 }
 

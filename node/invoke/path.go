@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
@@ -48,7 +49,7 @@ type Remote interface {
 	Call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error)
 }
 
-// Config holds the dependencies of a Path. All fields except Logs are required.
+// Config holds the dependencies of a Path. All fields except Logs and Tracer are required.
 type Config struct {
 	Self state.NodeID
 	View func() *state.View
@@ -65,6 +66,8 @@ type Config struct {
 	// Logs returns the last lines of a call that ran on this node.
 	Logs  func(key state.FunctionKey, requestID string) []byte
 	Clock clock.Clock
+	// Tracer exports the spans of each invocation that entered here.
+	Tracer *otlp.Exporter
 }
 
 // Path runs invocations. It is safe for concurrent use.
@@ -116,6 +119,7 @@ func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result,
 	r := &run{path: p, call: *call, start: start}
 	resp, err := r.invoke(ctx)
 	rec := r.record(resp, err)
+	r.endSpan(&rec, resp, err)
 	if r.target != nil {
 		r.target.counts.entered(r, resp, err, rec.Took)
 	}
@@ -148,6 +152,7 @@ type run struct {
 	target   *target
 	key      uint64 // hash of the request's key, 0 for none
 	attempts []AttemptRecord
+	span     *otlp.Span // nil unless the call is traced
 
 	// query is a field so that it needs no allocation of its own.
 	query scheduler.Query
@@ -166,6 +171,7 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 		return nil, err
 	}
 	r.target = p.tables.find(view, ver)
+	r.span = p.cfg.Tracer.Start(&r.call, uint64(ver.Key.Number), r.start)
 	if err := p.limits.allow(r.target); err != nil {
 		return nil, err
 	}

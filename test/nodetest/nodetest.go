@@ -34,6 +34,8 @@ type Cluster struct {
 	Nodes []*Node
 	// Token is the admin token.
 	Token string
+
+	options []func(*node.Config)
 }
 
 // Node is one node, which can be stopped and started again.
@@ -51,10 +53,11 @@ type Node struct {
 }
 
 // Start starts a cluster of n nodes and waits until all are serving and, if n is at
-// least 3, three are voters. The nodes stop when the test finishes.
-func Start(t testing.TB, n int) *Cluster {
+// least 3, three are voters. The nodes stop when the test finishes. The options
+// change each node's configuration.
+func Start(t testing.TB, n int, options ...func(*node.Config)) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t}
+	c := &Cluster{t: t, options: options}
 	for range n {
 		c.Add()
 	}
@@ -84,6 +87,9 @@ func (c *Cluster) Add() *Node {
 	c.t.Helper()
 	skew := &clock.Skewed{}
 	n := &Node{Config: config(c.t, fmt.Sprintf("node-%d", len(c.Nodes)+1), skew), Clock: skew, t: c.t}
+	for _, option := range c.options {
+		option(&n.Config)
+	}
 	if len(c.Nodes) == 0 {
 		n.Config.Init = true
 	} else {

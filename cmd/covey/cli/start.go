@@ -142,6 +142,7 @@ func (d *daemon) config(sess *session) (node.Config, error) {
 		return cfg, usagef("--log-format %q must be auto, json or text", text)
 	}
 	cfg.Logger = out.Level(level).With().Timestamp().Logger()
+	cfg.OTLP = otlpEndpoints(sess.env.LookupEnv, cfg.Logger)
 	cfg.Build, cfg.Program = thisBuild().Version, "/proc/self/exe"
 	if err := cfg.Validate(); err != nil {
 		return cfg, &usageError{err}
