@@ -143,6 +143,7 @@ type Command struct {
 	//	*Command_UseJoinToken
 	//	*Command_TouchTokens
 	//	*Command_PutLimits
+	//	*Command_PutBudgetStatus
 	//	*Command_RecordUsage
 	//	*Command_RecordAudit
 	//	*Command_RaiseFeatureLevel
@@ -381,6 +382,15 @@ func (x *Command) GetPutLimits() *PutLimits {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutLimits); ok {
 			return x.PutLimits
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPutBudgetStatus() *PutBudgetStatus {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutBudgetStatus); ok {
+			return x.PutBudgetStatus
 		}
 	}
 	return nil
@@ -652,6 +662,10 @@ type Command_PutLimits struct {
 	PutLimits *PutLimits `protobuf:"bytes,30,opt,name=put_limits,json=putLimits,proto3,oneof"`
 }
 
+type Command_PutBudgetStatus struct {
+	PutBudgetStatus *PutBudgetStatus `protobuf:"bytes,161,opt,name=put_budget_status,json=putBudgetStatus,proto3,oneof"`
+}
+
 type Command_RecordUsage struct {
 	RecordUsage *RecordUsage `protobuf:"bytes,31,opt,name=record_usage,json=recordUsage,proto3,oneof"`
 }
@@ -775,6 +789,8 @@ func (*Command_UseJoinToken) isCommand_Op() {}
 func (*Command_TouchTokens) isCommand_Op() {}
 
 func (*Command_PutLimits) isCommand_Op() {}
+
+func (*Command_PutBudgetStatus) isCommand_Op() {}
 
 func (*Command_RecordUsage) isCommand_Op() {}
 
@@ -1953,6 +1969,68 @@ func (x *PutLimits) GetExpectedRevision() uint64 {
 	return 0
 }
 
+// PutBudgetStatus replaces the status of an app's budget.
+type PutBudgetStatus struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	App    string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Status *BudgetStatus          `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	// The limits must still be at this revision.
+	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *PutBudgetStatus) Reset() {
+	*x = PutBudgetStatus{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutBudgetStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutBudgetStatus) ProtoMessage() {}
+
+func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutBudgetStatus.ProtoReflect.Descriptor instead.
+func (*PutBudgetStatus) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *PutBudgetStatus) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *PutBudgetStatus) GetStatus() *BudgetStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+func (x *PutBudgetStatus) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
+}
+
 // RecordUsage adds a node's usage for one completed hour. Reports are deduplicated by
 // node, boot and sequence number.
 type RecordUsage struct {
@@ -1970,7 +2048,7 @@ type RecordUsage struct {
 
 func (x *RecordUsage) Reset() {
 	*x = RecordUsage{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2060,7 @@ func (x *RecordUsage) String() string {
 func (*RecordUsage) ProtoMessage() {}
 
 func (x *RecordUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2073,7 @@ func (x *RecordUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordUsage.ProtoReflect.Descriptor instead.
 func (*RecordUsage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RecordUsage) GetNode() string {
@@ -2048,7 +2126,7 @@ type PutSource struct {
 
 func (x *PutSource) Reset() {
 	*x = PutSource{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2060,7 +2138,7 @@ func (x *PutSource) String() string {
 func (*PutSource) ProtoMessage() {}
 
 func (x *PutSource) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2073,7 +2151,7 @@ func (x *PutSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSource.ProtoReflect.Descriptor instead.
 func (*PutSource) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PutSource) GetSource() *Source {
@@ -2112,7 +2190,7 @@ type DeleteSource struct {
 
 func (x *DeleteSource) Reset() {
 	*x = DeleteSource{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2202,7 @@ func (x *DeleteSource) String() string {
 func (*DeleteSource) ProtoMessage() {}
 
 func (x *DeleteSource) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2215,7 @@ func (x *DeleteSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSource.ProtoReflect.Descriptor instead.
 func (*DeleteSource) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteSource) GetKind() string {
@@ -2178,7 +2256,7 @@ type PutEndpoint struct {
 
 func (x *PutEndpoint) Reset() {
 	*x = PutEndpoint{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2268,7 @@ func (x *PutEndpoint) String() string {
 func (*PutEndpoint) ProtoMessage() {}
 
 func (x *PutEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2281,7 @@ func (x *PutEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutEndpoint.ProtoReflect.Descriptor instead.
 func (*PutEndpoint) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PutEndpoint) GetEndpoint() *Endpoint {
@@ -2224,7 +2302,7 @@ type DeleteEndpoint struct {
 
 func (x *DeleteEndpoint) Reset() {
 	*x = DeleteEndpoint{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2314,7 @@ func (x *DeleteEndpoint) String() string {
 func (*DeleteEndpoint) ProtoMessage() {}
 
 func (x *DeleteEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2327,7 @@ func (x *DeleteEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEndpoint.ProtoReflect.Descriptor instead.
 func (*DeleteEndpoint) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteEndpoint) GetApp() string {
@@ -2281,7 +2359,7 @@ type PutTrigger struct {
 
 func (x *PutTrigger) Reset() {
 	*x = PutTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2371,7 @@ func (x *PutTrigger) String() string {
 func (*PutTrigger) ProtoMessage() {}
 
 func (x *PutTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2384,7 @@ func (x *PutTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrigger.ProtoReflect.Descriptor instead.
 func (*PutTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PutTrigger) GetTrigger() *Trigger {
@@ -2342,7 +2420,7 @@ type DeleteTrigger struct {
 
 func (x *DeleteTrigger) Reset() {
 	*x = DeleteTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2354,7 +2432,7 @@ func (x *DeleteTrigger) String() string {
 func (*DeleteTrigger) ProtoMessage() {}
 
 func (x *DeleteTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2367,7 +2445,7 @@ func (x *DeleteTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTrigger.ProtoReflect.Descriptor instead.
 func (*DeleteTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeleteTrigger) GetApp() string {
@@ -2405,7 +2483,7 @@ type PutDomain struct {
 
 func (x *PutDomain) Reset() {
 	*x = PutDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2495,7 @@ func (x *PutDomain) String() string {
 func (*PutDomain) ProtoMessage() {}
 
 func (x *PutDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2508,7 @@ func (x *PutDomain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutDomain.ProtoReflect.Descriptor instead.
 func (*PutDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PutDomain) GetDomain() *Domain {
@@ -2464,7 +2542,7 @@ type DeleteDomain struct {
 
 func (x *DeleteDomain) Reset() {
 	*x = DeleteDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2554,7 @@ func (x *DeleteDomain) String() string {
 func (*DeleteDomain) ProtoMessage() {}
 
 func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2567,7 @@ func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDomain.ProtoReflect.Descriptor instead.
 func (*DeleteDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteDomain) GetName() string {
@@ -2511,7 +2589,7 @@ type Sealed struct {
 
 func (x *Sealed) Reset() {
 	*x = Sealed{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2601,7 @@ func (x *Sealed) String() string {
 func (*Sealed) ProtoMessage() {}
 
 func (x *Sealed) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2614,7 @@ func (x *Sealed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sealed.ProtoReflect.Descriptor instead.
 func (*Sealed) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Sealed) GetName() string {
@@ -2563,7 +2641,7 @@ type UseSealingKey struct {
 
 func (x *UseSealingKey) Reset() {
 	*x = UseSealingKey{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2653,7 @@ func (x *UseSealingKey) String() string {
 func (*UseSealingKey) ProtoMessage() {}
 
 func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +2666,7 @@ func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSealingKey.ProtoReflect.Descriptor instead.
 func (*UseSealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UseSealingKey) GetFingerprint() []byte {
@@ -2611,7 +2689,7 @@ type Reseal struct {
 
 func (x *Reseal) Reset() {
 	*x = Reseal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2623,7 +2701,7 @@ func (x *Reseal) String() string {
 func (*Reseal) ProtoMessage() {}
 
 func (x *Reseal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2636,7 +2714,7 @@ func (x *Reseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reseal.ProtoReflect.Descriptor instead.
 func (*Reseal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Reseal) GetOld() [][]byte {
@@ -2663,7 +2741,7 @@ type RetireSealingKeys struct {
 
 func (x *RetireSealingKeys) Reset() {
 	*x = RetireSealingKeys{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2753,7 @@ func (x *RetireSealingKeys) String() string {
 func (*RetireSealingKeys) ProtoMessage() {}
 
 func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2766,7 @@ func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireSealingKeys.ProtoReflect.Descriptor instead.
 func (*RetireSealingKeys) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RetireSealingKeys) GetFingerprints() [][]byte {
@@ -2709,7 +2787,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2721,7 +2799,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2734,7 +2812,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2754,7 +2832,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2766,7 +2844,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2779,7 +2857,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2801,7 +2879,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2891,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2904,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2864,7 +2942,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2876,7 +2954,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2889,7 +2967,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{37}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2938,7 +3016,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xe1\x15\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xb3\x16\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2963,7 +3041,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x0euse_join_token\x18\x1d \x01(\v2\x1e.covey.cluster.v1.UseJoinTokenH\x00R\fuseJoinToken\x12C\n" +
 	"\ftouch_tokens\x18\xa0\x01 \x01(\v2\x1d.covey.cluster.v1.TouchTokensH\x00R\vtouchTokens\x12<\n" +
 	"\n" +
-	"put_limits\x18\x1e \x01(\v2\x1b.covey.cluster.v1.PutLimitsH\x00R\tputLimits\x12B\n" +
+	"put_limits\x18\x1e \x01(\v2\x1b.covey.cluster.v1.PutLimitsH\x00R\tputLimits\x12P\n" +
+	"\x11put_budget_status\x18\xa1\x01 \x01(\v2!.covey.cluster.v1.PutBudgetStatusH\x00R\x0fputBudgetStatus\x12B\n" +
 	"\frecord_usage\x18\x1f \x01(\v2\x1d.covey.cluster.v1.RecordUsageH\x00R\vrecordUsage\x12C\n" +
 	"\frecord_audit\x18\xab\x01 \x01(\v2\x1d.covey.cluster.v1.RecordAuditH\x00R\vrecordAudit\x12U\n" +
 	"\x13raise_feature_level\x18  \x01(\v2#.covey.cluster.v1.RaiseFeatureLevelH\x00R\x11raiseFeatureLevel\x12N\n" +
@@ -3060,6 +3139,10 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\tPutLimits\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.covey.cluster.v1.LimitsR\x06limits\x12+\n" +
+	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\"\x88\x01\n" +
+	"\x0fPutBudgetStatus\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x126\n" +
+	"\x06status\x18\x02 \x01(\v2\x1e.covey.cluster.v1.BudgetStatusR\x06status\x12+\n" +
 	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\"\x98\x01\n" +
 	"\vRecordUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
@@ -3152,7 +3235,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -3176,46 +3259,48 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*TokenUse)(nil),          // 19: covey.cluster.v1.TokenUse
 	(*UseJoinToken)(nil),      // 20: covey.cluster.v1.UseJoinToken
 	(*PutLimits)(nil),         // 21: covey.cluster.v1.PutLimits
-	(*RecordUsage)(nil),       // 22: covey.cluster.v1.RecordUsage
-	(*PutSource)(nil),         // 23: covey.cluster.v1.PutSource
-	(*DeleteSource)(nil),      // 24: covey.cluster.v1.DeleteSource
-	(*PutEndpoint)(nil),       // 25: covey.cluster.v1.PutEndpoint
-	(*DeleteEndpoint)(nil),    // 26: covey.cluster.v1.DeleteEndpoint
-	(*PutTrigger)(nil),        // 27: covey.cluster.v1.PutTrigger
-	(*DeleteTrigger)(nil),     // 28: covey.cluster.v1.DeleteTrigger
-	(*PutDomain)(nil),         // 29: covey.cluster.v1.PutDomain
-	(*DeleteDomain)(nil),      // 30: covey.cluster.v1.DeleteDomain
-	(*Sealed)(nil),            // 31: covey.cluster.v1.Sealed
-	(*UseSealingKey)(nil),     // 32: covey.cluster.v1.UseSealingKey
-	(*Reseal)(nil),            // 33: covey.cluster.v1.Reseal
-	(*RetireSealingKeys)(nil), // 34: covey.cluster.v1.RetireSealingKeys
-	(*BootstrapEvents)(nil),   // 35: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 36: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 37: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 38: covey.cluster.v1.Result
-	(*Actor)(nil),             // 39: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 40: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 41: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 42: covey.cluster.v1.AwsSdk
-	(*Advisories)(nil),        // 43: covey.cluster.v1.Advisories
-	(*Grant)(nil),             // 44: covey.cluster.v1.Grant
-	(*Secret)(nil),            // 45: covey.cluster.v1.Secret
-	(*Member)(nil),            // 46: covey.cluster.v1.Member
-	(Role)(0),                 // 47: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 48: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 49: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 50: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 51: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 52: covey.cluster.v1.Token
-	(*Limits)(nil),            // 53: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 54: covey.cluster.v1.Usage
-	(*Source)(nil),            // 55: covey.cluster.v1.Source
-	(*Endpoint)(nil),          // 56: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 57: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 58: covey.cluster.v1.Domain
+	(*PutBudgetStatus)(nil),   // 22: covey.cluster.v1.PutBudgetStatus
+	(*RecordUsage)(nil),       // 23: covey.cluster.v1.RecordUsage
+	(*PutSource)(nil),         // 24: covey.cluster.v1.PutSource
+	(*DeleteSource)(nil),      // 25: covey.cluster.v1.DeleteSource
+	(*PutEndpoint)(nil),       // 26: covey.cluster.v1.PutEndpoint
+	(*DeleteEndpoint)(nil),    // 27: covey.cluster.v1.DeleteEndpoint
+	(*PutTrigger)(nil),        // 28: covey.cluster.v1.PutTrigger
+	(*DeleteTrigger)(nil),     // 29: covey.cluster.v1.DeleteTrigger
+	(*PutDomain)(nil),         // 30: covey.cluster.v1.PutDomain
+	(*DeleteDomain)(nil),      // 31: covey.cluster.v1.DeleteDomain
+	(*Sealed)(nil),            // 32: covey.cluster.v1.Sealed
+	(*UseSealingKey)(nil),     // 33: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 34: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 35: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 36: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 37: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 38: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 39: covey.cluster.v1.Result
+	(*Actor)(nil),             // 40: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 41: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 42: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 43: covey.cluster.v1.AwsSdk
+	(*Advisories)(nil),        // 44: covey.cluster.v1.Advisories
+	(*Grant)(nil),             // 45: covey.cluster.v1.Grant
+	(*Secret)(nil),            // 46: covey.cluster.v1.Secret
+	(*Member)(nil),            // 47: covey.cluster.v1.Member
+	(Role)(0),                 // 48: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 49: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 50: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 51: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 52: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 53: covey.cluster.v1.Token
+	(*Limits)(nil),            // 54: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 55: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 56: covey.cluster.v1.Usage
+	(*Source)(nil),            // 57: covey.cluster.v1.Source
+	(*Endpoint)(nil),          // 58: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 59: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 60: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	39, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	40, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
@@ -3232,52 +3317,54 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	20, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
 	18, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
 	21, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
-	22, // 17: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	40, // 18: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	36, // 19: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
-	13, // 20: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	41, // 21: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	42, // 22: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	43, // 23: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	44, // 24: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
-	45, // 25: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
-	32, // 26: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	33, // 27: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	34, // 28: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
-	23, // 29: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	24, // 30: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	25, // 31: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	26, // 32: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	27, // 33: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	28, // 34: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	35, // 35: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	29, // 36: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	30, // 37: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	31, // 38: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	46, // 39: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	47, // 40: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	48, // 41: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	49, // 42: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	50, // 43: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	51, // 44: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	49, // 45: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 46: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 47: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	52, // 48: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	19, // 49: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	53, // 50: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	54, // 51: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	55, // 52: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	56, // 53: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	57, // 54: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	58, // 55: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 56: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	37, // 57: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	22, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
+	23, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
+	41, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	37, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	13, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
+	42, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	43, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	44, // 24: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	45, // 25: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
+	46, // 26: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
+	33, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	34, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	35, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	24, // 30: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	25, // 31: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	26, // 32: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	27, // 33: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	28, // 34: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	29, // 35: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	36, // 36: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	30, // 37: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	31, // 38: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	32, // 39: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	47, // 40: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	48, // 41: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	49, // 42: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	50, // 43: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	51, // 44: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	52, // 45: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	50, // 46: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 47: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 48: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	53, // 49: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	19, // 50: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	54, // 51: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	55, // 52: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	56, // 53: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	57, // 54: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	58, // 55: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	59, // 56: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	60, // 57: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 58: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	38, // 59: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3306,6 +3393,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_UseJoinToken)(nil),
 		(*Command_TouchTokens)(nil),
 		(*Command_PutLimits)(nil),
+		(*Command_PutBudgetStatus)(nil),
 		(*Command_RecordUsage)(nil),
 		(*Command_RecordAudit)(nil),
 		(*Command_RaiseFeatureLevel)(nil),
@@ -3335,7 +3423,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1399,8 +1399,13 @@ type Limits struct {
 	Network      *NetworkRules   `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
 	// A version without a list of permissions may do nothing.
 	RequirePermissions bool `protobuf:"varint,130,opt,name=require_permissions,json=requirePermissions,proto3" json:"require_permissions,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The budget for one calendar month in UTC.
+	BudgetCalls     uint32 `protobuf:"varint,160,opt,name=budget_calls,json=budgetCalls,proto3" json:"budget_calls,omitempty"`
+	BudgetGbSeconds uint32 `protobuf:"varint,161,opt,name=budget_gb_seconds,json=budgetGbSeconds,proto3" json:"budget_gb_seconds,omitempty"`
+	// Refuse calls once either budget is used up.
+	BudgetStop    bool `protobuf:"varint,162,opt,name=budget_stop,json=budgetStop,proto3" json:"budget_stop,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
@@ -1510,6 +1515,107 @@ func (x *Limits) GetRequirePermissions() bool {
 	return false
 }
 
+func (x *Limits) GetBudgetCalls() uint32 {
+	if x != nil {
+		return x.BudgetCalls
+	}
+	return 0
+}
+
+func (x *Limits) GetBudgetGbSeconds() uint32 {
+	if x != nil {
+		return x.BudgetGbSeconds
+	}
+	return 0
+}
+
+func (x *Limits) GetBudgetStop() bool {
+	if x != nil {
+		return x.BudgetStop
+	}
+	return false
+}
+
+// BudgetStatus is the highest threshold of its monthly budget that an app has reached.
+type BudgetStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The end of the month, after which the status means nothing.
+	UntilUnixMs int64  `protobuf:"varint,1,opt,name=until_unix_ms,json=untilUnixMs,proto3" json:"until_unix_ms,omitempty"`
+	Percent     uint32 `protobuf:"varint,2,opt,name=percent,proto3" json:"percent,omitempty"`
+	// The month's usage when the leader noticed.
+	Calls     uint64 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`
+	GbSeconds uint64 `protobuf:"varint,4,opt,name=gb_seconds,json=gbSeconds,proto3" json:"gb_seconds,omitempty"`
+	// The event has been published.
+	Announced     bool `protobuf:"varint,5,opt,name=announced,proto3" json:"announced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BudgetStatus) Reset() {
+	*x = BudgetStatus{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BudgetStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BudgetStatus) ProtoMessage() {}
+
+func (x *BudgetStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BudgetStatus.ProtoReflect.Descriptor instead.
+func (*BudgetStatus) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *BudgetStatus) GetUntilUnixMs() int64 {
+	if x != nil {
+		return x.UntilUnixMs
+	}
+	return 0
+}
+
+func (x *BudgetStatus) GetPercent() uint32 {
+	if x != nil {
+		return x.Percent
+	}
+	return 0
+}
+
+func (x *BudgetStatus) GetCalls() uint64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *BudgetStatus) GetGbSeconds() uint64 {
+	if x != nil {
+		return x.GbSeconds
+	}
+	return 0
+}
+
+func (x *BudgetStatus) GetAnnounced() bool {
+	if x != nil {
+		return x.Announced
+	}
+	return false
+}
+
 // App is a namespace and its limits.
 type App struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1517,13 +1623,14 @@ type App struct {
 	Limits        *Limits                `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
 	CreatedUnixMs int64                  `protobuf:"varint,3,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
 	Functions     uint32                 `protobuf:"varint,4,opt,name=functions,proto3" json:"functions,omitempty"`
+	BudgetStatus  *BudgetStatus          `protobuf:"bytes,160,opt,name=budget_status,json=budgetStatus,proto3" json:"budget_status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *App) Reset() {
 	*x = App{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1535,7 +1642,7 @@ func (x *App) String() string {
 func (*App) ProtoMessage() {}
 
 func (x *App) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1548,7 +1655,7 @@ func (x *App) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use App.ProtoReflect.Descriptor instead.
 func (*App) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *App) GetName() string {
@@ -1579,6 +1686,13 @@ func (x *App) GetFunctions() uint32 {
 	return 0
 }
 
+func (x *App) GetBudgetStatus() *BudgetStatus {
+	if x != nil {
+		return x.BudgetStatus
+	}
+	return nil
+}
+
 // VersionRef names a version.
 type VersionRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1591,7 +1705,7 @@ type VersionRef struct {
 
 func (x *VersionRef) Reset() {
 	*x = VersionRef{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1717,7 @@ func (x *VersionRef) String() string {
 func (*VersionRef) ProtoMessage() {}
 
 func (x *VersionRef) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1730,7 @@ func (x *VersionRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRef.ProtoReflect.Descriptor instead.
 func (*VersionRef) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *VersionRef) GetApp() string {
@@ -1657,7 +1771,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +1783,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +1796,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Place) GetNode() string {
@@ -1727,7 +1841,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1853,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1866,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Assignment) GetVersion() *VersionRef {
@@ -1806,7 +1920,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1818,7 +1932,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1831,7 +1945,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Token) GetId() string {
@@ -1941,7 +2055,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2067,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2080,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Usage) GetApp() string {
@@ -2076,7 +2190,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2088,7 +2202,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2101,7 +2215,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Reservation) GetApp() string {
@@ -2148,7 +2262,7 @@ type ReservedPlace struct {
 
 func (x *ReservedPlace) Reset() {
 	*x = ReservedPlace{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2274,7 @@ func (x *ReservedPlace) String() string {
 func (*ReservedPlace) ProtoMessage() {}
 
 func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2287,7 @@ func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservedPlace.ProtoReflect.Descriptor instead.
 func (*ReservedPlace) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReservedPlace) GetNode() string {
@@ -2219,7 +2333,7 @@ type AwsSdk struct {
 
 func (x *AwsSdk) Reset() {
 	*x = AwsSdk{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2231,7 +2345,7 @@ func (x *AwsSdk) String() string {
 func (*AwsSdk) ProtoMessage() {}
 
 func (x *AwsSdk) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2244,7 +2358,7 @@ func (x *AwsSdk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwsSdk.ProtoReflect.Descriptor instead.
 func (*AwsSdk) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AwsSdk) GetDigest() string {
@@ -2283,7 +2397,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2295,7 +2409,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2308,7 +2422,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Secret) GetApp() string {
@@ -2363,7 +2477,7 @@ type SealingKey struct {
 
 func (x *SealingKey) Reset() {
 	*x = SealingKey{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2375,7 +2489,7 @@ func (x *SealingKey) String() string {
 func (*SealingKey) ProtoMessage() {}
 
 func (x *SealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2388,7 +2502,7 @@ func (x *SealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingKey.ProtoReflect.Descriptor instead.
 func (*SealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SealingKey) GetCurrent() []byte {
@@ -2542,7 +2656,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aaliases\x18\x04 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliases\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x05 \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x06 \x01(\x03R\rupdatedUnixMs\x12!\n" +
-	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xc9\x03\n" +
+	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xbc\x04\n" +
 	"\x06Limits\x12\x1c\n" +
 	"\tfunctions\x18\x01 \x01(\rR\tfunctions\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
@@ -2558,12 +2672,24 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"advisories\x18\x96\x01 \x01(\v2 .covey.cluster.v1.AdvisoryPolicyR\n" +
 	"advisories\x128\n" +
 	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\x120\n" +
-	"\x13require_permissions\x18\x82\x01 \x01(\bR\x12requirePermissions\"\x91\x01\n" +
+	"\x13require_permissions\x18\x82\x01 \x01(\bR\x12requirePermissions\x12\"\n" +
+	"\fbudget_calls\x18\xa0\x01 \x01(\rR\vbudgetCalls\x12+\n" +
+	"\x11budget_gb_seconds\x18\xa1\x01 \x01(\rR\x0fbudgetGbSeconds\x12 \n" +
+	"\vbudget_stop\x18\xa2\x01 \x01(\bR\n" +
+	"budgetStop\"\x9f\x01\n" +
+	"\fBudgetStatus\x12\"\n" +
+	"\runtil_unix_ms\x18\x01 \x01(\x03R\vuntilUnixMs\x12\x18\n" +
+	"\apercent\x18\x02 \x01(\rR\apercent\x12\x14\n" +
+	"\x05calls\x18\x03 \x01(\x04R\x05calls\x12\x1d\n" +
+	"\n" +
+	"gb_seconds\x18\x04 \x01(\x04R\tgbSeconds\x12\x1c\n" +
+	"\tannounced\x18\x05 \x01(\bR\tannounced\"\xd7\x01\n" +
 	"\x03App\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.covey.cluster.v1.LimitsR\x06limits\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x03 \x01(\x03R\rcreatedUnixMs\x12\x1c\n" +
-	"\tfunctions\x18\x04 \x01(\rR\tfunctions\"T\n" +
+	"\tfunctions\x18\x04 \x01(\rR\tfunctions\x12D\n" +
+	"\rbudget_status\x18\xa0\x01 \x01(\v2\x1e.covey.cluster.v1.BudgetStatusR\fbudgetStatus\"T\n" +
 	"\n" +
 	"VersionRef\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
@@ -2674,7 +2800,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),              // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
@@ -2692,50 +2818,52 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*Alias)(nil),          // 13: covey.cluster.v1.Alias
 	(*Function)(nil),       // 14: covey.cluster.v1.Function
 	(*Limits)(nil),         // 15: covey.cluster.v1.Limits
-	(*App)(nil),            // 16: covey.cluster.v1.App
-	(*VersionRef)(nil),     // 17: covey.cluster.v1.VersionRef
-	(*Place)(nil),          // 18: covey.cluster.v1.Place
-	(*Assignment)(nil),     // 19: covey.cluster.v1.Assignment
-	(*Token)(nil),          // 20: covey.cluster.v1.Token
-	(*Usage)(nil),          // 21: covey.cluster.v1.Usage
-	(*Reservation)(nil),    // 22: covey.cluster.v1.Reservation
-	(*ReservedPlace)(nil),  // 23: covey.cluster.v1.ReservedPlace
-	(*AwsSdk)(nil),         // 24: covey.cluster.v1.AwsSdk
-	(*Secret)(nil),         // 25: covey.cluster.v1.Secret
-	(*SealingKey)(nil),     // 26: covey.cluster.v1.SealingKey
-	nil,                    // 27: covey.cluster.v1.Member.VersionsEntry
-	nil,                    // 28: covey.cluster.v1.Member.LabelsEntry
-	nil,                    // 29: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                    // 30: covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	(*AdvisoryPolicy)(nil), // 31: covey.cluster.v1.AdvisoryPolicy
+	(*BudgetStatus)(nil),   // 16: covey.cluster.v1.BudgetStatus
+	(*App)(nil),            // 17: covey.cluster.v1.App
+	(*VersionRef)(nil),     // 18: covey.cluster.v1.VersionRef
+	(*Place)(nil),          // 19: covey.cluster.v1.Place
+	(*Assignment)(nil),     // 20: covey.cluster.v1.Assignment
+	(*Token)(nil),          // 21: covey.cluster.v1.Token
+	(*Usage)(nil),          // 22: covey.cluster.v1.Usage
+	(*Reservation)(nil),    // 23: covey.cluster.v1.Reservation
+	(*ReservedPlace)(nil),  // 24: covey.cluster.v1.ReservedPlace
+	(*AwsSdk)(nil),         // 25: covey.cluster.v1.AwsSdk
+	(*Secret)(nil),         // 26: covey.cluster.v1.Secret
+	(*SealingKey)(nil),     // 27: covey.cluster.v1.SealingKey
+	nil,                    // 28: covey.cluster.v1.Member.VersionsEntry
+	nil,                    // 29: covey.cluster.v1.Member.LabelsEntry
+	nil,                    // 30: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                    // 31: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AdvisoryPolicy)(nil), // 32: covey.cluster.v1.AdvisoryPolicy
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	27, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	28, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	28, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	29, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
-	29, // 4: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	30, // 4: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
 	6,  // 5: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
 	10, // 6: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
 	11, // 7: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	30, // 8: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	31, // 8: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
 	8,  // 9: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
 	7,  // 10: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
 	12, // 11: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
 	13, // 12: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	31, // 13: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	32, // 13: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
 	5,  // 14: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
 	15, // 15: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	17, // 16: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	18, // 17: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
-	2,  // 18: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 19: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	23, // 20: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	16, // 16: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
+	18, // 17: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	19, // 18: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
+	2,  // 19: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 20: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	24, // 21: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }
@@ -2751,7 +2879,7 @@ func file_cluster_clusterpb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -130,6 +130,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.useJoinToken(op.UseJoinToken)
 	case *clusterpb.Command_PutLimits:
 		return d.putLimits(op.PutLimits)
+	case *clusterpb.Command_PutBudgetStatus:
+		return d.putBudgetStatus(op.PutBudgetStatus)
 	case *clusterpb.Command_PutNetworkRules:
 		return d.putNetworkRules(op.PutNetworkRules)
 	case *clusterpb.Command_PutAwsSdk:
@@ -233,6 +235,9 @@ func (d txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 	if want := op.GetExpectedRevision(); want != 0 && want != app.Revision() {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
 			"the limits of app %s are at revision %d, not %d: someone else changed them", name, app.Revision(), want)
+	}
+	if !sameBudget(app.Limits, op.GetLimits()) {
+		app.BudgetStatus = nil
 	}
 	app.Limits = op.GetLimits()
 	if app.Limits == nil {

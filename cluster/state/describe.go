@@ -68,6 +68,7 @@ var descriptions = map[protoreflect.Name]description{
 	"put_sealed":          bookkeeping, // the ACME client's storage
 	"reseal":              bookkeeping,
 	"retire_sealing_keys": bookkeeping,
+	"put_budget_status":   bookkeeping,
 	"touch_tokens":        bookkeeping,
 	"record_usage":        bookkeeping,
 	"record_audit":        bookkeeping,

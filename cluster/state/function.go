@@ -193,6 +193,8 @@ type App struct {
 	Name AppName
 	// Limits is never nil; a zero field means no limit. Read-only.
 	Limits *clusterpb.Limits
+	// BudgetStatus is nil until the app reaches a threshold of its current budget. Read-only.
+	BudgetStatus *clusterpb.BudgetStatus
 	// Functions is the number of functions in the app.
 	Functions int
 	Created   time.Time
@@ -216,7 +218,7 @@ func (a *App) CheckBody(size int) error {
 func appFromPB(p *clusterpb.App) *App {
 	a := &App{
 		Name: AppName(p.GetName()), Limits: p.GetLimits(), Functions: int(p.GetFunctions()),
-		Created: fromMillis(p.GetCreatedUnixMs()),
+		Created: fromMillis(p.GetCreatedUnixMs()), BudgetStatus: p.GetBudgetStatus(),
 	}
 	if a.Limits == nil {
 		a.Limits = &clusterpb.Limits{}
@@ -227,6 +229,7 @@ func appFromPB(p *clusterpb.App) *App {
 func (a *App) toPB() *clusterpb.App {
 	return &clusterpb.App{
 		Name: string(a.Name), Limits: a.Limits, Functions: uint32(a.Functions), CreatedUnixMs: millis(a.Created),
+		BudgetStatus: a.BudgetStatus,
 	}
 }
 

@@ -3114,6 +3114,7 @@ components:
         created: {type: string, format: date-time}
         limits: {$ref: "#/components/schemas/Limits"}
         revision: {type: integer, minimum: 0, description: "Identifies the limits, for If-Match."}
+        budget_reached: {type: integer, description: 80 or 100 once the app has used that percentage of this month's budget.}
         storage: {$ref: "#/components/schemas/Storage"}
     Storage:
       type: object
@@ -3381,6 +3382,9 @@ components:
         concurrency: {type: integer, minimum: 0}
         body_bytes: {type: integer, minimum: 0}
         storage_bytes: {type: integer, minimum: 0, description: The storage quota. 0 selects the default.}
+        budget_calls: {type: integer, minimum: 0, description: Calls per calendar month in UTC.}
+        budget_gb_seconds: {type: integer, minimum: 0, description: GB-seconds per calendar month in UTC.}
+        budget_stop: {type: boolean, description: Refuse calls with 429 once either budget is used up.}
         advisories: {$ref: "#/components/schemas/AdvisoryPolicy"}
         network: {$ref: "#/components/schemas/NetworkRules"}
         require_permissions: {type: boolean}

@@ -179,6 +179,9 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	if err := app.CheckBody(len(r.call.Body)); err != nil {
 		return nil, fmt.Errorf("%w: %w: %w", plugins.ErrNotStarted, frame.ErrTooLarge, err)
 	}
+	if err := p.checkBudget(app, r.target.name); err != nil {
+		return nil, err
+	}
 	leave, err := p.limits.enter(app, r.target.name)
 	if err != nil {
 		return nil, err

@@ -207,6 +207,16 @@ func limitReached(function, limit string, value uint32, flag string) error {
 	return &plugins.BusyError{Function: function, Reason: reason, RetryAfter: retryAfter}
 }
 
+// checkBudget refuses a call if its app has used up a budget that stops calls. Each node
+// notices the end of the month by itself, so calls resume even without a quorum.
+func (p *Path) checkBudget(app *state.App, function string) error {
+	if app == nil || !app.Limits.GetBudgetStop() || app.BudgetReached(p.cfg.Clock.Now()) < 100 {
+		return nil
+	}
+	reason := fmt.Sprintf("app %s has used up its monthly budget; raise it with `covey app limits %[1]s`", app.Name)
+	return &plugins.BusyError{Function: function, Reason: reason, RetryAfter: retryAfter}
+}
+
 type appLimits struct {
 	app     *state.App // a different pointer means that the limits may have changed
 	rate    *rate.Limiter

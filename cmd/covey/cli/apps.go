@@ -59,6 +59,9 @@ func (g appCommands) show(cmd *cobra.Command, c *client.Client, args []string) e
 		t.row("  streams", size(s.StreamBytes))
 		t.row("  tables", size(s.TableBytes))
 	}
+	if app.BudgetReached > 0 {
+		t.row("budget used", fmt.Sprintf("%d%% or more", app.BudgetReached))
+	}
 	limitRows(t, limitSettings(&app.Limits))
 	return g.printTable(t, app)
 }
@@ -86,6 +89,9 @@ func limitSettings(l *wire.Limits) setting.List {
 		{Name: "maxCalls", Value: &l.Concurrency, Help: "maximum number of concurrent calls that each node accepts"},
 		{Name: "rate", Value: &l.InvocationsPerSecond, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &l.Burst, Help: "number of calls that the rate limit admits at once"},
+		{Name: "budgetCalls", Value: &l.BudgetCalls, Help: "monthly budget of calls; Covey warns at 80% and 100%"},
+		{Name: "budgetGbSeconds", Value: &l.BudgetGBSeconds, Help: "monthly budget of GB-seconds; Covey warns at 80% and 100%"},
+		{Name: "budgetStop", Value: &l.BudgetStop, Help: "refuse calls once a monthly budget is used up"},
 		{Name: "requirePermissions", Value: &l.RequirePermissions, Help: "allow a function nothing unless it has a list of permissions"},
 	}, networkSettings(&l.Network)...)
 }
@@ -108,7 +114,7 @@ and 0 removes a limit. You can set limits before the app's first deployment.
 
 Every app has a storage quota. --max-storage 0 restores the default, which is about a
 quarter of a node's disk.`,
-		Example: "  covey app limits shop --max-functions 20 --max-memory 1GiB --max-storage 50GiB\n  covey app limits shop --rate 0",
+		Example: "  covey app limits shop --max-functions 20 --max-memory 1GiB --max-storage 50GiB\n  covey app limits shop --rate 0\n  covey app limits shop --budget-calls 1000000 --budget-stop",
 		Args:    exactly(1, "APP"),
 	}
 	flags := addSettings(cmd, limitSettings(new(wire.Limits)))

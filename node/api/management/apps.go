@@ -69,6 +69,7 @@ func (s *Apps) list(c *rest.Request) error {
 	for _, name := range slices.Sorted(maps.Keys(apps)) {
 		if c.Caller.Sees(name) {
 			app := appView(apps[name])
+			app.BudgetReached = apps[name].BudgetReached(time.Now())
 			app.Storage, _ = s.Storage.Usage(ctx, app.Name) // omitted if unknown
 			out.Items = append(out.Items, app)
 		}
@@ -96,7 +97,7 @@ func (s *Apps) putLimits(c *rest.Request) error {
 			Advisories: policy, Functions: in.Functions, MemoryBytes: in.MemoryBytes, TimeoutMs: in.TimeoutMS,
 			InvocationsPerSecond: in.InvocationsPerSecond, Burst: in.Burst,
 			Concurrency: in.Concurrency, BodyBytes: in.BodyBytes, StorageBytes: in.StorageBytes, Network: networkRulesOf(in.Network),
-			RequirePermissions: in.RequirePermissions,
+			RequirePermissions: in.RequirePermissions, BudgetCalls: in.BudgetCalls, BudgetGbSeconds: in.BudgetGBSeconds, BudgetStop: in.BudgetStop,
 		},
 	}}})
 	if err != nil {

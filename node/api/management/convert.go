@@ -172,6 +172,7 @@ func appView(a *state.App) wire.App {
 			InvocationsPerSecond: l.GetInvocationsPerSecond(), Burst: l.GetBurst(),
 			Concurrency: l.GetConcurrency(), BodyBytes: l.GetBodyBytes(), StorageBytes: l.GetStorageBytes(),
 			Network: networkRulesView(l.GetNetwork()), RequirePermissions: l.GetRequirePermissions(),
+			BudgetCalls: l.GetBudgetCalls(), BudgetGBSeconds: l.GetBudgetGbSeconds(), BudgetStop: l.GetBudgetStop(),
 		},
 	}
 }

@@ -218,6 +218,8 @@ type App struct {
 	Limits    Limits    `json:"limits"`
 	// Revision identifies the limits, for If-Match.
 	Revision uint64 `json:"revision"`
+	// BudgetReached is 80 or 100 once the app has used that percentage of this month's budget.
+	BudgetReached uint32 `json:"budget_reached,omitempty"`
 	// Storage is nil while the event system is unavailable.
 	Storage *Storage `json:"storage,omitempty"`
 }
@@ -243,6 +245,12 @@ type Limits struct {
 	Concurrency          uint32 `json:"concurrency,omitempty"`
 	BodyBytes            uint64 `json:"body_bytes,omitempty"`
 	StorageBytes         uint64 `json:"storage_bytes,omitempty"`
+
+	// BudgetCalls and BudgetGBSeconds are the budget for one calendar month in UTC. With
+	// BudgetStop, calls are refused once either is used up.
+	BudgetCalls     uint32 `json:"budget_calls,omitempty"`
+	BudgetGBSeconds uint32 `json:"budget_gb_seconds,omitempty"`
+	BudgetStop      bool   `json:"budget_stop,omitempty"`
 
 	Advisories AdvisoryPolicy `json:"advisories,omitzero"`
 
