@@ -135,7 +135,7 @@ minSandbox: strong
 env:
   OK: 1
   9: a
-  LIST: [secret]
+  LIST: [hunter2]
 code: ../x
 name: again
 handler:
@@ -168,7 +168,7 @@ covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code,
 		t.Error(diff)
 	}
 	problem, ok := errors.AsType[*Problem](err)
-	if !ok || problem.Line != 1 || strings.Contains(err.Error(), "secret") {
+	if !ok || problem.Line != 1 || strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("first problem %+v", problem)
 	}
 }
