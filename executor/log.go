@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"iter"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -45,6 +46,8 @@ type LogQuery struct {
 	RequestID string
 	// Since, if set, excludes older lines.
 	Since time.Time
+	// Level is the lowest level to include, and Text what a line must contain, in any case. Both are optional.
+	Level, Text string
 	// Tail limits the existing lines to the last Tail matches; 0 means no limit.
 	Tail int
 	// Follow streams new lines until the context is done.
@@ -55,7 +58,22 @@ type LogQuery struct {
 func (q *LogQuery) match(l *LogLine) bool {
 	return (q.Version == 0 || q.Version == l.Version) &&
 		(q.RequestID == "" || q.RequestID == l.RequestID) &&
-		!l.Time.Before(q.Since)
+		!l.Time.Before(q.Since) &&
+		(q.Level == "" || severity(l.Level) >= severity(q.Level)) &&
+		(q.Text == "" || strings.Contains(strings.ToLower(l.Message+" "+string(l.Fields)), strings.ToLower(q.Text)))
+}
+
+// severity orders the levels of common logging libraries. A line without one counts as info.
+func severity(level string) int {
+	switch strings.ToLower(level) {
+	case "trace", "debug":
+		return -1
+	case "warn", "warning":
+		return 1
+	case "error", "critical", "fatal", "panic":
+		return 2
+	}
+	return 0
 }
 
 // Logs returns a function's log lines on this node, oldest first. It includes output

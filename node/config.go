@@ -29,9 +29,10 @@ import (
 
 // The default ports; see docs/guides/operations.md.
 const (
-	DefaultAPIPort    = 7070
-	DefaultPeerPort   = 7071
-	DefaultGossipPort = 7072
+	DefaultAPIPort     = 7070
+	DefaultPeerPort    = 7071
+	DefaultGossipPort  = 7072
+	DefaultConsolePort = 7073
 )
 
 // Config configures a node. Start from [DefaultConfig].
@@ -79,6 +80,9 @@ type Config struct {
 	// HTTP and HTTPS are optional addresses, "host:port", that serve only the domains of
 	// apps. Unlike the API, they are meant to be public.
 	HTTP, HTTPS string
+	// Console is the address of the web console, or "off". By default it has the API's host, and
+	// port 7073 if the API has its default port, or else any free one.
+	Console string
 	// ACME is the directory URL of the CA that issues certificates for domains, or
 	// "letsencrypt". Without it, the node contacts no CA. All nodes need the same value.
 	ACME string

@@ -101,6 +101,7 @@ func (n *Node) readLogs(ctx context.Context, p *cluster.Peer, query wire.LogQuer
 	}
 	req := &nodepb.LogsRequest{
 		App: query.App, Function: query.Function, RequestId: query.RequestID, Tail: int32(query.Tail), Follow: query.Follow,
+		Level: query.Level, Text: query.Text,
 	}
 	if !query.Since.IsZero() {
 		req.SinceUnixNano = query.Since.UnixNano()
@@ -131,6 +132,7 @@ func (n *Node) readLogs(ctx context.Context, p *cluster.Peer, query wire.LogQuer
 func (n *Node) readOwnLogs(ctx context.Context, query wire.LogQuery, out chan<- wire.LogLine) error {
 	return n.ownLogs(ctx, executor.LogQuery{
 		App: query.App, Function: query.Function, RequestID: query.RequestID, Since: query.Since, Tail: query.Tail, Follow: query.Follow,
+		Level: query.Level, Text: query.Text,
 	}, func(function string, l *executor.LogLine) error {
 		line := wire.LogLine{
 			Time: l.Time, App: query.App, Function: function, Version: l.Version, Node: string(n.cluster.ID()),

@@ -43,6 +43,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/node/invoke/history"
 	"github.com/covey-dev/covey/node/invoke/peer"
 	"github.com/covey-dev/covey/node/nodepb"
 	"github.com/covey-dev/covey/node/quota"
@@ -94,6 +95,7 @@ type Node struct {
 	link        *peer.Link
 	path        *invoke.Path
 	records     *invoke.Records
+	history     *history.History
 	keyring     *auth.Keyring
 	audit       *audit.Recorder
 	credentials *auth.Directory
@@ -106,6 +108,7 @@ type Node struct {
 	journal *usage.Journal
 	otlp    *otlp.Exporter // nil without a collector
 	api     *api.Server
+	console net.Listener // nil if it is off
 	planner *assign.Loop
 	// contacts holds the results of this node's pings while it leads.
 	contacts contacts
@@ -162,7 +165,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
 		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
-		n.openOTLP, n.openAudit, n.openGuard, n.openSecrets,
+		n.openOTLP, n.openAudit, n.openGuard, n.openSecrets, n.openHistory,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
@@ -237,8 +240,31 @@ func (n *Node) openSandbox(context.Context) (err error) {
 // openListener binds the HTTP ports before the cluster starts, because the cluster
 // advertises the API's address.
 func (n *Node) openListener(context.Context) error {
-	return errors.Join(n.listen("api", n.cfg.API, &n.listener),
+	return errors.Join(n.listen("api", n.cfg.API, &n.listener), n.listenForConsole(),
 		n.listen("http", n.cfg.HTTP, &n.domains.http), n.listen("https", n.cfg.HTTPS, &n.domains.https))
+}
+
+func (n *Node) listenForConsole() error {
+	host, port, _ := net.SplitHostPort(n.cfg.API) // Validate has checked it
+	switch {
+	case n.cfg.Console == "off":
+		return nil
+	case n.cfg.Console != "":
+		return n.listen("console", n.cfg.Console, &n.console)
+	case port == fmt.Sprint(DefaultAPIPort) && n.listen("console", net.JoinHostPort(host, fmt.Sprint(DefaultConsolePort)), &n.console) == nil:
+		return nil
+	}
+	return n.listen("console", net.JoinHostPort(host, "0"), &n.console)
+}
+
+// ConsoleLink returns a link that signs a browser on this machine in with a token, or "" if
+// the node has no console.
+func (n *Node) ConsoleLink(token string) string {
+	at := n.APIAddr().(*net.TCPAddr)
+	if at.IP.IsUnspecified() {
+		return n.api.ConsoleLink("localhost", token)
+	}
+	return n.api.ConsoleLink(at.String(), token)
 }
 
 // listen binds a port, unless its address is empty.
@@ -409,7 +435,7 @@ func (n *Node) openLink(context.Context) error {
 	}
 	n.path, err = invoke.NewPath(invoke.Config{
 		Self: n.cluster.ID(), View: n.cluster.View, Consistent: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
-		Draining: n.draining.Load, Records: n.records, Logs: n.logTail, Clock: n.cfg.Clock, Tracer: n.otlp,
+		Draining: n.draining.Load, Records: n.records, Notable: n.history.Observe, Logs: n.logTail, Clock: n.cfg.Clock, Tracer: n.otlp,
 	})
 	if err != nil {
 		return err
@@ -440,7 +466,7 @@ func (n *Node) openBlobs(context.Context) error {
 
 func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
-	cfg.Listener = n.listener
+	cfg.Listener, cfg.Console = n.listener, n.console
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.quotas, codeStore{n.blobs}}, n.path, operations{n}
 	cfg.AccessKeys, cfg.Async, cfg.Secrets = accessKeys{n}, n.async, n.secrets
 	cfg.Events, cfg.Publisher, cfg.Notifier = n.events, n.services.publisher, n.notifier

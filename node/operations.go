@@ -122,36 +122,20 @@ func (o operations) Status(ctx context.Context) wire.Status {
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	var problems []string
+	var replicas []string
+	var failing []wire.Alert
 	var asking sync.WaitGroup
 	asking.Go(func() { s.Groups, s.FaultTolerance = n.quorums(ctx) })
-	asking.Go(func() { problems = n.clusterProblems(ctx) })
+	asking.Go(func() { replicas = n.clusterProblems(ctx) })
+	asking.Go(func() { failing = n.failingVersions(ctx) })
 	_, err := n.cluster.Consistent(ctx)
 	asking.Wait()
 	s.Quorum = err == nil
-	s.Warnings = slices.Concat(problems, quorumWarnings(s.Groups), networkWarnings(view), n.warnings(&s), n.domains.certificates.Warnings(n.domains.acme != nil))
+	s.Problems = n.problems(&s, replicas, failing)
+	for _, p := range s.Problems {
+		s.Warnings = append(s.Warnings, p.String())
+	}
 	return s
-}
-
-// warnings returns the problems that `covey status` shows.
-func (n *Node) warnings(s *wire.Status) []string {
-	var warnings []string
-	if off := n.cluster.ClockOffset(); off.Abs() > clockWarning {
-		warnings = append(warnings, fmt.Sprintf("this node's clock differs from the others' by %v", off.Round(time.Millisecond)))
-	}
-	if err := n.cluster.Halted(); err != nil {
-		warnings = append(warnings, "this node no longer follows the cluster's state: "+err.Error())
-	}
-	if !s.Quorum {
-		warnings = append(warnings, "no quorum: deployed functions keep working, but deploys and other changes fail")
-	}
-	switch nodes := s.Voters + s.Standbys + s.Observers; {
-	case s.Voters == 1 && nodes > 2:
-		warnings = append(warnings, "only one voter: the other nodes are catching up or unreachable; if this lasts, run `covey doctor`")
-	case s.Voters == 1 && nodes == 2:
-		warnings = append(warnings, "only one voter: losing its disk loses the cluster's state; run at least three nodes")
-	}
-	return append(warnings, n.sandboxWarnings()...)
 }
 
 func (n *Node) sandboxWarnings() []string {
@@ -169,11 +153,11 @@ func (o operations) Remove(ctx context.Context, node state.NodeID) error {
 }
 
 // Explain implements management.Operations.
-func (o operations) Explain(ctx context.Context, requestID string) (*invoke.Record, error) {
+func (o operations) Explain(ctx context.Context, app, requestID string) (*invoke.Record, error) {
 	var mu sync.Mutex // guards found
 	var found *invoke.Record
 	o.node.ask(ctx, func(ctx context.Context, _ *state.Member, q peerClient) error {
-		reply, err := q.Explain(ctx, &nodepb.ExplainRequest{RequestId: requestID})
+		reply, err := q.Explain(ctx, &nodepb.ExplainRequest{App: app, RequestId: requestID})
 		if err != nil || !reply.GetFound() {
 			return err
 		}

@@ -24,6 +24,7 @@ type peerClient interface {
 	Usage(ctx context.Context, req *nodepb.UsageRequest) (*nodepb.UsageReply, error)
 	Explain(ctx context.Context, req *nodepb.ExplainRequest) (*nodepb.ExplainReply, error)
 	Access(ctx context.Context, req *nodepb.AccessRequest) (*nodepb.AccessReply, error)
+	History(ctx context.Context, req *nodepb.HistoryRequest) (*nodepb.HistoryReply, error)
 	Status(ctx context.Context, req *nodepb.StatusRequest) (*nodepb.StatusReply, error)
 	Traffic(ctx context.Context, req *nodepb.TrafficRequest) (*nodepb.TrafficReply, error)
 }
@@ -46,6 +47,10 @@ func (o otherNode) Explain(ctx context.Context, req *nodepb.ExplainRequest) (*no
 
 func (o otherNode) Access(ctx context.Context, req *nodepb.AccessRequest) (*nodepb.AccessReply, error) {
 	return o.client.Access(ctx, req)
+}
+
+func (o otherNode) History(ctx context.Context, req *nodepb.HistoryRequest) (*nodepb.HistoryReply, error) {
+	return o.client.History(ctx, req)
 }
 
 func (o otherNode) Status(ctx context.Context, req *nodepb.StatusRequest) (*nodepb.StatusReply, error) {
@@ -97,7 +102,7 @@ type peerServer struct {
 func (q *peerServer) Logs(req *nodepb.LogsRequest, stream grpc.ServerStreamingServer[nodepb.LogLine]) error {
 	query := executor.LogQuery{
 		App: req.GetApp(), Function: req.GetFunction(), RequestID: req.GetRequestId(),
-		Tail: int(req.GetTail()), Follow: req.GetFollow(),
+		Tail: int(req.GetTail()), Follow: req.GetFollow(), Level: req.GetLevel(), Text: req.GetText(),
 	}
 	if since := req.GetSinceUnixNano(); since != 0 {
 		query.Since = time.Unix(0, since)
@@ -139,6 +144,9 @@ func rowToPB(r usage.Row) *nodepb.UsageRow {
 // Explain implements nodepb.QueryServer.
 func (q *peerServer) Explain(_ context.Context, req *nodepb.ExplainRequest) (*nodepb.ExplainReply, error) {
 	record, ok := q.node.records.Find(req.GetRequestId())
+	if !ok || req.GetApp() != "" && req.GetApp() != record.App {
+		record, ok = q.node.history.Find(req.GetApp(), req.GetRequestId())
+	}
 	if !ok {
 		return &nodepb.ExplainReply{}, nil
 	}

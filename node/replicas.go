@@ -46,19 +46,6 @@ func (n *Node) quorums(ctx context.Context) (groups []wire.GroupStatus, toleranc
 	return groups, max(0, slices.Min(spare))
 }
 
-func quorumWarnings(groups []wire.GroupStatus) []string {
-	var warnings []string
-	for _, g := range groups {
-		switch {
-		case g.Leader == "" && g.Name == eventsGroup:
-			warnings = append(warnings, "the events group has no leader: queues, streams, buckets and tables are unavailable")
-		case g.Healthy < g.Voters:
-			warnings = append(warnings, fmt.Sprintf("only %d of the %s group's %d voters are healthy; see covey nodes", g.Healthy, g.Name, g.Voters))
-		}
-	}
-	return warnings
-}
-
 // clusterProblems collects the replica warnings of all live nodes.
 func (n *Node) clusterProblems(ctx context.Context) []string {
 	var mu sync.Mutex // guards problems

@@ -75,6 +75,7 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("lease", n.renewLeaseLoop)
 	work.run("audit", n.audit.Run)
 	work.run("usage", n.journal.Run)
+	work.run("history", n.history.Run)
 	work.run("access", n.access.Run)
 	work.run("fleet", n.watchFleet)
 	work.run("code", n.prefetchLoop)

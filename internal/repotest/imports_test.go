@@ -20,7 +20,7 @@ const module = "github.com/covey-dev/covey"
 // lower layers, never from a neighbor. docs/architecture.md draws the same.
 var layers = [][][]string{
 	{{"test"}, {"cmd"}, {"node"}, {"events", "scheduler", "executor"}, {"cluster", "plugins"}, {"internal"}},
-	{{"node/api"}, {"node/auth", "node/invoke"}, {"node/telemetry", "node/client", "node/nodepb"}},
+	{{"node/api"}, {"node/auth", "node/invoke", "node/console"}, {"node/telemetry", "node/client", "node/nodepb"}},
 }
 
 type pkg struct {

@@ -45,6 +45,8 @@ type Config struct {
 	Operations management.Operations
 	Storage    management.Storage
 	AccessKeys AccessKeys
+	// Console is the console's listener, or nil.
+	Console net.Listener
 	// Scanner is required to deploy.
 	Scanner management.Scanner
 	// Secrets is required for secrets and for functions with variables.

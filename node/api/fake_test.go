@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/node/invoke/history"
 	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -80,10 +81,14 @@ func (n *fakeNode) Logs(ctx context.Context, q wire.LogQuery) iter.Seq2[wire.Log
 	return n.logs(ctx, q)
 }
 
-func (n *fakeNode) Explain(_ context.Context, id string) (*invoke.Record, error) {
+func (n *fakeNode) Explain(_ context.Context, _, id string) (*invoke.Record, error) {
 	return n.explain(id)
 }
 func (n *fakeNode) Backup(_ context.Context, w io.Writer, _ []string) error { return n.backup(w) }
+
+func (n *fakeNode) History(context.Context, wire.HistoryQuery) wire.History {
+	return history.Merge(nil)
+}
 
 func (n *fakeNode) RotateKey(context.Context) (int, error) { return 0, nil }
 

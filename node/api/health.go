@@ -18,6 +18,8 @@ func (s *Server) ownRoutes() []rest.Route {
 	return []rest.Route{
 		{Method: "GET", Path: "/v1/openapi.yaml", Action: auth.Read, On: rest.OnVisible, Handle: s.openAPI},
 		{Method: "GET", Path: "/metrics", Action: auth.Read, On: rest.OnCluster, Handle: s.serveMetrics},
+		{Method: "POST", Path: "/v1/console/links", Action: auth.Read, On: rest.OnVisible, Handle: s.createConsoleLink},
+		{Method: "GET", Path: "/console", Public: s.toConsole},
 		{Method: "GET", Path: "/livez", Public: s.livez},
 		{Method: "GET", Path: "/readyz", Public: s.readyz},
 	}

@@ -930,6 +930,8 @@ paths:
         - $ref: "#/components/parameters/App"
         - $ref: "#/components/parameters/Name"
         - $ref: "#/components/parameters/LogSince"
+        - $ref: "#/components/parameters/LogLevel"
+        - $ref: "#/components/parameters/LogContains"
       responses:
         "200":
           description: The lists
@@ -1157,6 +1159,8 @@ paths:
         - $ref: "#/components/parameters/App"
         - $ref: "#/components/parameters/LogRequest"
         - $ref: "#/components/parameters/LogSince"
+        - $ref: "#/components/parameters/LogLevel"
+        - $ref: "#/components/parameters/LogContains"
         - $ref: "#/components/parameters/LogTailLines"
         - $ref: "#/components/parameters/LogFollow"
       responses:
@@ -1564,6 +1568,8 @@ paths:
         - $ref: "#/components/parameters/Name"
         - $ref: "#/components/parameters/LogRequest"
         - $ref: "#/components/parameters/LogSince"
+        - $ref: "#/components/parameters/LogLevel"
+        - $ref: "#/components/parameters/LogContains"
         - $ref: "#/components/parameters/LogTailLines"
         - $ref: "#/components/parameters/LogFollow"
       responses:
@@ -2450,6 +2456,50 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /console:
+    get:
+      operationId: console
+      summary: Go to this node's web console
+      tags: [telemetry]
+      security: []
+      responses:
+        "303":
+          description: The console's address
+        "404": {$ref: "#/components/responses/NotFound"}
+  /v1/console/links:
+    post:
+      operationId: createConsoleLink
+      summary: Create a link that signs one browser in to this node's console, with the caller's token
+      tags: [telemetry]
+      responses:
+        "201":
+          description: The link
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/ConsoleLink"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+  /v1/history:
+    get:
+      operationId: history
+      summary: Show calls, errors and latencies, by default of the last hour
+      tags: [telemetry]
+      parameters:
+        - $ref: "#/components/parameters/QueryApp"
+        - $ref: "#/components/parameters/QueryFunction"
+        - $ref: "#/components/parameters/QuerySince"
+        - $ref: "#/components/parameters/HistoryStep"
+        - $ref: "#/components/parameters/HistoryTotal"
+      responses:
+        "200":
+          description: The history of the nodes that responded
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/History"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
   /v1/usage:
     get:
       operationId: usage
@@ -2518,6 +2568,7 @@ paths:
       summary: Explain the path and outcome of a request
       tags: [telemetry]
       parameters:
+        - $ref: "#/components/parameters/QueryApp"
         - $ref: "#/components/parameters/RequestPath"
       responses:
         "200":
@@ -2644,6 +2695,26 @@ components:
       in: query
       description: The age public keys to which the sealing key is encrypted.
       schema: {type: array, items: {type: string}}
+    LogLevel:
+      name: level
+      in: query
+      description: The lowest level to include. Lines without one count as info.
+      schema: {type: string, enum: [debug, info, warn, error]}
+    LogContains:
+      name: contains
+      in: query
+      description: Text that a line must contain, in any case.
+      schema: {type: string}
+    HistoryTotal:
+      name: total
+      in: query
+      description: Merges all versions.
+      schema: {type: boolean}
+    HistoryStep:
+      name: step
+      in: query
+      description: The length of a row in whole minutes, such as 5m. Without it, each version has one row.
+      schema: {type: string}
     Grantee:
       name: to
       in: path
@@ -3641,7 +3712,56 @@ components:
         functions: {type: integer}
         build: {type: string}
         started: {type: string, format: date-time}
+        problems: {type: array, items: {$ref: "#/components/schemas/Alert"}}
         warnings: {type: array, items: {type: string}}
+    ConsoleLink:
+      type: object
+      required: [url, expires]
+      properties:
+        url: {type: string}
+        expires: {type: string, format: date-time}
+    Alert:
+      type: object
+      required: [severity, text, remedy]
+      properties:
+        severity: {type: string, enum: [critical, warning]}
+        text: {type: string}
+        remedy: {type: string}
+    History:
+      type: object
+      required: [rows, groups]
+      properties:
+        rows: {type: array, items: {$ref: "#/components/schemas/HistoryRow"}}
+        groups: {type: array, items: {$ref: "#/components/schemas/CallGroup"}}
+        truncated: {type: boolean, description: "There were more than 5,000 rows."}
+        missing: {type: array, items: {type: string}, description: The nodes that did not respond.}
+    HistoryRow:
+      type: object
+      required: [app, function, version, start, calls, errors, cold, p50_ns, p99_ns]
+      properties:
+        app: {type: string}
+        function: {type: string}
+        start: {type: string, format: date-time}
+        version: {type: integer}
+        calls: {type: integer}
+        errors: {type: integer}
+        cold: {type: integer}
+        p50_ns: {type: integer}
+        p99_ns: {type: integer}
+    CallGroup:
+      type: object
+      description: Calls that failed alike, or that took at least a second, and the latest of them.
+      required: [app, function, version, failed, calls, last, request_id, took_ns]
+      properties:
+        app: {type: string}
+        function: {type: string}
+        request_id: {type: string}
+        error: {type: string}
+        failed: {type: boolean}
+        last: {type: string, format: date-time}
+        version: {type: integer}
+        calls: {type: integer}
+        took_ns: {type: integer}
     Top:
       type: object
       required: [time, window_ms, cluster_id, alive, calls_per_second, in_flight, queued, nodes, functions]
@@ -3997,6 +4117,7 @@ components:
         revision: {type: integer, minimum: 0}
         created: {type: string, format: date-time}
         updated: {type: string, format: date-time}
+        last: {type: string, format: date-time, description: When a schedule last ran}
         next: {type: string, format: date-time, description: When a schedule runs next}
         warnings: {type: array, items: {type: string}}
     Switch:

@@ -92,7 +92,7 @@ func TestSpecNamesEachPathParameterAndTellsWhatIsOpen(t *testing.T) {
 			if op.Summary == "" || len(op.Responses) == 0 {
 				t.Errorf("%s has no summary or no responses", where)
 			}
-			if open := path == "/livez" || path == "/readyz" || path == "/v1/ca" || strings.HasPrefix(path, "/app/"); open != (op.Security != nil && len(op.Security) == 0) {
+			if open := path == "/console" || path == "/livez" || path == "/readyz" || path == "/v1/ca" || strings.HasPrefix(path, "/app/"); open != (op.Security != nil && len(op.Security) == 0) {
 				t.Errorf("%s: security is %v", where, op.Security)
 			}
 			var in []string
@@ -153,6 +153,11 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.AWSSDK{},
 		wire.Suggestion{},
 		wire.Grant{},
+		wire.Alert{},
+		wire.ConsoleLink{},
+		wire.History{},
+		wire.HistoryRow{},
+		wire.CallGroup{},
 		wire.Secret{},
 		wire.SecretValue{},
 		wire.Rotation{},

@@ -29,6 +29,7 @@ import (
 	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/console"
 )
 
 // Server is a node's HTTP API. It is safe for concurrent use.
@@ -37,6 +38,7 @@ type Server struct {
 	drain   *httpserver.Drain
 	router  *rest.Router
 	port    *gateway.Port // the API port
+	console *console.Console
 	servers []*httpserver.Server
 	probed  atomic.Pointer[time.Time] // the last request for /readyz
 }
@@ -64,7 +66,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	metrics, err := invocation.NewMetrics(cfg.Registry)
 	routes := s.routes(metrics)
-	s.servers = s.newServers()
+	s.console, s.servers = s.newConsole(), s.newServers()
 	if err := errors.Join(err, s.router.Mount(routes, cfg.Registry), s.servers[0].Register(cfg.Registry)); err != nil {
 		return nil, fmt.Errorf("register api metrics: %w", err)
 	}
@@ -79,6 +81,9 @@ func (s *Server) newServers() []*httpserver.Server {
 		cfg.TLS, cfg.AlsoPlain = s.port.TLS(own), true
 	}
 	all := []*httpserver.Server{httpserver.New(cfg, s.port, s.drain, s.cfg.Logger)}
+	if l := s.cfg.Console; l != nil {
+		all = append(all, all[0].LikeOnPort(l, consolePort{s}))
+	}
 	if l := s.cfg.HTTPS; l != nil {
 		public.HTTPS, _ = l.Addr().(*net.TCPAddr)
 		all = append(all, all[0].OnPort(l, public.TLS(s.cfg.TLS), &public))

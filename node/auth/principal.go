@@ -104,7 +104,7 @@ func (d *Directory) Token(id state.TokenID) *state.Token { return d.view().Token
 // Authenticate returns the principal for an Authorization header, or [ErrNoToken] or
 // [ErrBadToken]. It does not allocate, except to record a use in a [Directory].
 func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error) {
-	secret, ok := bearer(header)
+	secret, ok := Bearer(header)
 	if !ok {
 		return Principal{}, ErrNoToken
 	}
@@ -151,9 +151,9 @@ func (p Principal) Sees(app state.AppName) bool { return p.App == "" || p.App ==
 // Any reports whether the caller may perform action in at least one app.
 func (p Principal) Any(action Action) bool { return p.allowed&(1<<action) != 0 }
 
-// bearer extracts the token from an Authorization header. The scheme is
+// Bearer extracts the token from an Authorization header. The scheme is
 // case-insensitive (RFC 9110).
-func bearer(header string) (string, bool) {
+func Bearer(header string) (string, bool) {
 	const scheme = "bearer "
 	if len(header) <= len(scheme) {
 		return "", false

@@ -40,8 +40,12 @@ func New(cfg Config) (*Client, error) {
 		if err != nil {
 			return nil, fmt.Errorf("configure client: %w", err)
 		}
+		transport := cfg.Transport
+		if transport == nil {
+			transport = cfg.transport(base.Hostname())
+		}
 		c.endpoints = append(c.endpoints, &endpoint{base: base, prefix: strings.TrimSuffix(base.String(), "/"), http: &http.Client{
-			Transport: cfg.transport(base.Hostname()),
+			Transport: transport,
 			// Nodes never redirect, and following a redirect could leak the token.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}})

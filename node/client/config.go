@@ -36,6 +36,8 @@ type Config struct {
 	DialTimeout time.Duration
 	// MaxConns bounds the connections to one address; 0 means no bound.
 	MaxConns int
+	// Transport, if set, replaces the network and the settings for it.
+	Transport http.RoundTripper
 }
 
 // DefaultConfig returns the defaults. The caller must set Addresses.

@@ -80,8 +80,15 @@ func (c *Client) Usage(ctx context.Context, query wire.UsageQuery) (*wire.UsageR
 
 // Explain returns the record of an invocation.
 func (c *Client) Explain(ctx context.Context, requestID string) (*wire.Record, error) {
+	return c.ExplainIn(ctx, "", requestID)
+}
+
+// ExplainIn is Explain for one app, in case another has used the same request ID.
+func (c *Client) ExplainIn(ctx context.Context, app, requestID string) (*wire.Record, error) {
 	var out wire.Record
-	return &out, c.fetch(ctx, http.MethodGet, "/v1/explain/"+url.PathEscape(requestID), nil, &out, true)
+	values := url.Values{}
+	setString(values, "app", app)
+	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/explain/"+url.PathEscape(requestID), values), nil, &out, true)
 }
 
 // Logs yields function log lines. With Follow it continues until ctx is done. If the
@@ -165,6 +172,22 @@ func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) (header h
 	return header, err
 }
 
+// History returns the calls, errors and latencies of up to the last day.
+func (c *Client) History(ctx context.Context, query wire.HistoryQuery) (*wire.History, error) {
+	values := url.Values{"step": {query.Step.String()}, "total": {strconv.FormatBool(query.Total)}}
+	setString(values, "app", query.App)
+	setString(values, "function", query.Function)
+	setTime(values, "since", query.Since)
+	var out wire.History
+	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/history", values), nil, &out, true)
+}
+
+// ConsoleLink returns a link to the console of the node that responds.
+func (c *Client) ConsoleLink(ctx context.Context) (*wire.ConsoleLink, error) {
+	var out wire.ConsoleLink
+	return &out, c.fetch(ctx, http.MethodPost, "/v1/console/links", nil, &out, true)
+}
+
 // logsPath returns the path and query of a log request.
 func logsPath(query wire.LogQuery) string {
 	app := query.App
@@ -177,6 +200,8 @@ func logsPath(query wire.LogQuery) string {
 	}
 	values := url.Values{}
 	setString(values, "request", query.RequestID)
+	setString(values, "level", query.Level)
+	setString(values, "contains", query.Text)
 	setTime(values, "since", query.Since)
 	if query.Tail > 0 {
 		values.Set("tail", strconv.Itoa(query.Tail))

@@ -24,6 +24,9 @@ import (
 // no deadline.
 const maxWait = 60 * time.Second
 
+// slowCall is the duration from which a call is notable.
+const slowCall = time.Second
+
 // A node refuses up to refusalRate calls per second immediately, in bursts of up to
 // refusalBurst. It delays further refusals.
 const refusalRate, refusalBurst = 200, 1000
@@ -49,7 +52,7 @@ type Remote interface {
 	Call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error)
 }
 
-// Config holds the dependencies of a Path. All fields except Logs and Tracer are required.
+// Config holds the dependencies of a Path. All fields except Logs, Notable and Tracer are required.
 type Config struct {
 	Self state.NodeID
 	View func() *state.View
@@ -63,6 +66,8 @@ type Config struct {
 	Draining func() bool
 	// Records receives a record of each invocation that entered here.
 	Records *Records
+	// Notable also receives the records of failed and slow calls. It must not block.
+	Notable func(r Record, failed bool)
 	// Logs returns the last lines of a call that ran on this node.
 	Logs  func(key state.FunctionKey, requestID string) []byte
 	Clock clock.Clock
@@ -122,6 +127,9 @@ func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result,
 	r.endSpan(&rec, resp, err)
 	if r.target != nil {
 		r.target.counts.entered(r, resp, err, rec.Took)
+		if failed := failed(resp, err); (failed || rec.Took >= slowCall) && p.cfg.Notable != nil {
+			p.cfg.Notable(rec, failed)
+		}
 	}
 	p.cfg.Records.Add(rec)
 	if err != nil {

@@ -142,10 +142,15 @@ func (c *counters) read() Counts {
 	}
 }
 
+// failed reports whether a call counts as an error.
+func failed(resp *plugins.Result, err error) bool {
+	return resp != nil && resp.FunctionError != nil || err != nil && !errors.Is(err, plugins.ErrCanceled)
+}
+
 // entered counts a finished call that entered here.
 func (c *counters) entered(r *run, resp *plugins.Result, err error, took time.Duration) {
 	c.times.add(took)
-	if resp != nil && resp.FunctionError != nil || err != nil && !errors.Is(err, plugins.ErrCanceled) {
+	if failed(resp, err) {
 		c.errors.Add(1)
 	}
 	if resp != nil {
@@ -307,18 +312,23 @@ func (h *Histogram) Add(o *Histogram) {
 // Quantile returns the q-quantile (0 to 1), accurate to 1/16 of the value or half a
 // microsecond. It returns zero for an empty histogram.
 func (h *Histogram) Quantile(q float64) time.Duration {
-	n := h.Count()
-	if n == 0 {
+	if h.Count() == 0 {
 		return 0
 	}
+	return middle(h.QuantileBucket(q))
+}
+
+// QuantileBucket returns the index of the bucket that holds the q-quantile.
+func (h *Histogram) QuantileBucket(q float64) int {
+	n := h.Count()
 	rank := min(max(uint64(math.Ceil(q*float64(n))), 1), n)
 	for bucket, c := range h {
 		if rank <= c {
-			return middle(bucket)
+			return bucket
 		}
 		rank -= c
 	}
-	return middle(Buckets - 1)
+	return Buckets - 1
 }
 
 // liveHistogram is a Histogram that is safe for concurrent use.

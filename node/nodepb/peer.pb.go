@@ -555,6 +555,8 @@ type LogsRequest struct {
 	SinceUnixNano int64                  `protobuf:"varint,4,opt,name=since_unix_nano,json=sinceUnixNano,proto3" json:"since_unix_nano,omitempty"`
 	Tail          int32                  `protobuf:"varint,5,opt,name=tail,proto3" json:"tail,omitempty"`
 	Follow        bool                   `protobuf:"varint,6,opt,name=follow,proto3" json:"follow,omitempty"`
+	Level         string                 `protobuf:"bytes,7,opt,name=level,proto3" json:"level,omitempty"`
+	Text          string                 `protobuf:"bytes,8,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -629,6 +631,20 @@ func (x *LogsRequest) GetFollow() bool {
 		return x.Follow
 	}
 	return false
+}
+
+func (x *LogsRequest) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *LogsRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
 }
 
 type LogLine struct {
@@ -1072,16 +1088,108 @@ func (x *AccessReply) GetRecord() []byte {
 	return nil
 }
 
+type HistoryRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The JSON form of wire.HistoryQuery.
+	Query         []byte `protobuf:"bytes,1,opt,name=query,proto3" json:"query,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryRequest) Reset() {
+	*x = HistoryRequest{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryRequest) ProtoMessage() {}
+
+func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
+func (*HistoryRequest) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *HistoryRequest) GetQuery() []byte {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+type HistoryReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The JSON form of history.Part.
+	Part          []byte `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryReply) Reset() {
+	*x = HistoryReply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryReply) ProtoMessage() {}
+
+func (x *HistoryReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryReply.ProtoReflect.Descriptor instead.
+func (*HistoryReply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *HistoryReply) GetPart() []byte {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
 type ExplainRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RequestId string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Callers choose request IDs, so several apps can have the same. Empty means any app.
+	App           string `protobuf:"bytes,2,opt,name=app,proto3" json:"app,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1201,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,12 +1214,19 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExplainRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *ExplainRequest) GetApp() string {
+	if x != nil {
+		return x.App
 	}
 	return ""
 }
@@ -1127,7 +1242,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1254,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1267,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExplainReply) GetFound() bool {
@@ -1183,7 +1298,7 @@ type CheckStartRequest struct {
 
 func (x *CheckStartRequest) Reset() {
 	*x = CheckStartRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1310,7 @@ func (x *CheckStartRequest) String() string {
 func (*CheckStartRequest) ProtoMessage() {}
 
 func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1323,7 @@ func (x *CheckStartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartRequest.ProtoReflect.Descriptor instead.
 func (*CheckStartRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CheckStartRequest) GetApp() string {
@@ -1256,7 +1371,7 @@ type CheckStartReply struct {
 
 func (x *CheckStartReply) Reset() {
 	*x = CheckStartReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1268,7 +1383,7 @@ func (x *CheckStartReply) String() string {
 func (*CheckStartReply) ProtoMessage() {}
 
 func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1281,7 +1396,7 @@ func (x *CheckStartReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStartReply.ProtoReflect.Descriptor instead.
 func (*CheckStartReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CheckStartReply) GetFailure() string {
@@ -1304,7 +1419,7 @@ type WarmRequest struct {
 
 func (x *WarmRequest) Reset() {
 	*x = WarmRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1431,7 @@ func (x *WarmRequest) String() string {
 func (*WarmRequest) ProtoMessage() {}
 
 func (x *WarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1444,7 @@ func (x *WarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmRequest.ProtoReflect.Descriptor instead.
 func (*WarmRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WarmRequest) GetApp() string {
@@ -1376,7 +1491,7 @@ type WarmReply struct {
 
 func (x *WarmReply) Reset() {
 	*x = WarmReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1388,7 +1503,7 @@ func (x *WarmReply) String() string {
 func (*WarmReply) ProtoMessage() {}
 
 func (x *WarmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1401,7 +1516,7 @@ func (x *WarmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmReply.ProtoReflect.Descriptor instead.
 func (*WarmReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WarmReply) GetWanted() int64 {
@@ -1447,7 +1562,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1574,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1587,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 type DiagnoseRequest struct {
@@ -1483,7 +1598,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1610,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1623,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 type DiagnoseReply struct {
@@ -1521,7 +1636,7 @@ type DiagnoseReply struct {
 
 func (x *DiagnoseReply) Reset() {
 	*x = DiagnoseReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1648,7 @@ func (x *DiagnoseReply) String() string {
 func (*DiagnoseReply) ProtoMessage() {}
 
 func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1661,7 @@ func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseReply.ProtoReflect.Descriptor instead.
 func (*DiagnoseReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DiagnoseReply) GetFindings() []byte {
@@ -1564,7 +1679,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1576,7 +1691,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1589,7 +1704,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 type PingReply struct {
@@ -1602,7 +1717,7 @@ type PingReply struct {
 
 func (x *PingReply) Reset() {
 	*x = PingReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1729,7 @@ func (x *PingReply) String() string {
 func (*PingReply) ProtoMessage() {}
 
 func (x *PingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1742,7 @@ func (x *PingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingReply.ProtoReflect.Descriptor instead.
 func (*PingReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PingReply) GetSettled() []*SettledShare {
@@ -1649,7 +1764,7 @@ type SettledShare struct {
 
 func (x *SettledShare) Reset() {
 	*x = SettledShare{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1776,7 @@ func (x *SettledShare) String() string {
 func (*SettledShare) ProtoMessage() {}
 
 func (x *SettledShare) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1789,7 @@ func (x *SettledShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledShare.ProtoReflect.Descriptor instead.
 func (*SettledShare) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SettledShare) GetApp() string {
@@ -1717,7 +1832,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1729,7 +1844,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1742,7 +1857,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *StatusReply) GetInstances() int64 {
@@ -1831,7 +1946,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1958,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[30]
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1971,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *InstanceStatus) GetApp() string {
@@ -1927,7 +2042,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2054,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[31]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2067,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TrafficRequest) GetSince() uint64 {
@@ -1990,7 +2105,7 @@ type TrafficReply struct {
 
 func (x *TrafficReply) Reset() {
 	*x = TrafficReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2117,7 @@ func (x *TrafficReply) String() string {
 func (*TrafficReply) ProtoMessage() {}
 
 func (x *TrafficReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2130,7 @@ func (x *TrafficReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficReply.ProtoReflect.Descriptor instead.
 func (*TrafficReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TrafficReply) GetBoot() uint64 {
@@ -2105,7 +2220,7 @@ type VersionTraffic struct {
 
 func (x *VersionTraffic) Reset() {
 	*x = VersionTraffic{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2232,7 @@ func (x *VersionTraffic) String() string {
 func (*VersionTraffic) ProtoMessage() {}
 
 func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2245,7 @@ func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionTraffic.ProtoReflect.Descriptor instead.
 func (*VersionTraffic) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *VersionTraffic) GetApp() string {
@@ -2224,7 +2339,7 @@ type BlobPutRequest struct {
 
 func (x *BlobPutRequest) Reset() {
 	*x = BlobPutRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2351,7 @@ func (x *BlobPutRequest) String() string {
 func (*BlobPutRequest) ProtoMessage() {}
 
 func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2364,7 @@ func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutRequest.ProtoReflect.Descriptor instead.
 func (*BlobPutRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BlobPutRequest) GetDigest() []byte {
@@ -2290,7 +2405,7 @@ type BlobPutReply struct {
 
 func (x *BlobPutReply) Reset() {
 	*x = BlobPutReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2302,7 +2417,7 @@ func (x *BlobPutReply) String() string {
 func (*BlobPutReply) ProtoMessage() {}
 
 func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2315,7 +2430,7 @@ func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutReply.ProtoReflect.Descriptor instead.
 func (*BlobPutReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BlobPutReply) GetNext() int64 {
@@ -2336,7 +2451,7 @@ type BlobGetRequest struct {
 
 func (x *BlobGetRequest) Reset() {
 	*x = BlobGetRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2463,7 @@ func (x *BlobGetRequest) String() string {
 func (*BlobGetRequest) ProtoMessage() {}
 
 func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2476,7 @@ func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetRequest.ProtoReflect.Descriptor instead.
 func (*BlobGetRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BlobGetRequest) GetDigest() []byte {
@@ -2396,7 +2511,7 @@ type BlobGetReply struct {
 
 func (x *BlobGetReply) Reset() {
 	*x = BlobGetReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2408,7 +2523,7 @@ func (x *BlobGetReply) String() string {
 func (*BlobGetReply) ProtoMessage() {}
 
 func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2421,7 +2536,7 @@ func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetReply.ProtoReflect.Descriptor instead.
 func (*BlobGetReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BlobGetReply) GetData() []byte {
@@ -2447,7 +2562,7 @@ type BlobHasRequest struct {
 
 func (x *BlobHasRequest) Reset() {
 	*x = BlobHasRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[38]
+	mi := &file_node_nodepb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2574,7 @@ func (x *BlobHasRequest) String() string {
 func (*BlobHasRequest) ProtoMessage() {}
 
 func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[38]
+	mi := &file_node_nodepb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2587,7 @@ func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasRequest.ProtoReflect.Descriptor instead.
 func (*BlobHasRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{38}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BlobHasRequest) GetDigests() [][]byte {
@@ -2491,7 +2606,7 @@ type BlobHasReply struct {
 
 func (x *BlobHasReply) Reset() {
 	*x = BlobHasReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[39]
+	mi := &file_node_nodepb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2618,7 @@ func (x *BlobHasReply) String() string {
 func (*BlobHasReply) ProtoMessage() {}
 
 func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[39]
+	mi := &file_node_nodepb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2631,7 @@ func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasReply.ProtoReflect.Descriptor instead.
 func (*BlobHasReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{39}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BlobHasReply) GetHas() []bool {
@@ -2537,7 +2652,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[40]
+	mi := &file_node_nodepb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2549,7 +2664,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[40]
+	mi := &file_node_nodepb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2562,7 +2677,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{40}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SealRequest) GetName() string {
@@ -2588,7 +2703,7 @@ type SealReply struct {
 
 func (x *SealReply) Reset() {
 	*x = SealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[41]
+	mi := &file_node_nodepb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2600,7 +2715,7 @@ func (x *SealReply) String() string {
 func (*SealReply) ProtoMessage() {}
 
 func (x *SealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[41]
+	mi := &file_node_nodepb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2613,7 +2728,7 @@ func (x *SealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReply.ProtoReflect.Descriptor instead.
 func (*SealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{41}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SealReply) GetSealed() []byte {
@@ -2633,7 +2748,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[42]
+	mi := &file_node_nodepb_peer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2645,7 +2760,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[42]
+	mi := &file_node_nodepb_peer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2658,7 +2773,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{42}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UnsealRequest) GetName() string {
@@ -2684,7 +2799,7 @@ type UnsealReply struct {
 
 func (x *UnsealReply) Reset() {
 	*x = UnsealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[43]
+	mi := &file_node_nodepb_peer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2696,7 +2811,7 @@ func (x *UnsealReply) String() string {
 func (*UnsealReply) ProtoMessage() {}
 
 func (x *UnsealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[43]
+	mi := &file_node_nodepb_peer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2709,7 +2824,7 @@ func (x *UnsealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealReply.ProtoReflect.Descriptor instead.
 func (*UnsealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{43}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UnsealReply) GetSecret() []byte {
@@ -2731,7 +2846,7 @@ type DayRequest struct {
 
 func (x *DayRequest) Reset() {
 	*x = DayRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[44]
+	mi := &file_node_nodepb_peer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2743,7 +2858,7 @@ func (x *DayRequest) String() string {
 func (*DayRequest) ProtoMessage() {}
 
 func (x *DayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[44]
+	mi := &file_node_nodepb_peer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2756,7 +2871,7 @@ func (x *DayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayRequest.ProtoReflect.Descriptor instead.
 func (*DayRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{44}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DayRequest) GetId() string {
@@ -2783,7 +2898,7 @@ type DayReply struct {
 
 func (x *DayReply) Reset() {
 	*x = DayReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[45]
+	mi := &file_node_nodepb_peer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2795,7 +2910,7 @@ func (x *DayReply) String() string {
 func (*DayReply) ProtoMessage() {}
 
 func (x *DayReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[45]
+	mi := &file_node_nodepb_peer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2808,7 +2923,7 @@ func (x *DayReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayReply.ProtoReflect.Descriptor instead.
 func (*DayReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{45}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DayReply) GetOutcome() DayOutcome {
@@ -2855,7 +2970,7 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x13FunctionRootRequest\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\fR\vfingerprint\"%\n" +
 	"\x11FunctionRootReply\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\fR\x03key\"\xae\x01\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\"\xd8\x01\n" +
 	"\vLogsRequest\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1d\n" +
@@ -2863,7 +2978,9 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12&\n" +
 	"\x0fsince_unix_nano\x18\x04 \x01(\x03R\rsinceUnixNano\x12\x12\n" +
 	"\x04tail\x18\x05 \x01(\x05R\x04tail\x12\x16\n" +
-	"\x06follow\x18\x06 \x01(\bR\x06follow\"\xf4\x01\n" +
+	"\x06follow\x18\x06 \x01(\bR\x06follow\x12\x14\n" +
+	"\x05level\x18\a \x01(\tR\x05level\x12\x12\n" +
+	"\x04text\x18\b \x01(\tR\x04text\"\xf4\x01\n" +
 	"\aLogLine\x12$\n" +
 	"\x0etime_unix_nano\x18\x01 \x01(\x03R\ftimeUnixNano\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x1a\n" +
@@ -2901,10 +3018,15 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\"%\n" +
 	"\vAccessReply\x12\x16\n" +
-	"\x06record\x18\x01 \x01(\fR\x06record\"/\n" +
+	"\x06record\x18\x01 \x01(\fR\x06record\"&\n" +
+	"\x0eHistoryRequest\x12\x14\n" +
+	"\x05query\x18\x01 \x01(\fR\x05query\"\"\n" +
+	"\fHistoryReply\x12\x12\n" +
+	"\x04part\x18\x01 \x01(\fR\x04part\"A\n" +
 	"\x0eExplainRequest\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x01 \x01(\tR\trequestId\"<\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
+	"\x03app\x18\x02 \x01(\tR\x03app\"<\n" +
 	"\fExplainReply\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x16\n" +
 	"\x06record\x18\x02 \x01(\fR\x06record\"\x9b\x01\n" +
@@ -3025,12 +3147,13 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x17DAY_OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDAY_OUTCOME_KEY\x10\x01\x12\x17\n" +
 	"\x13DAY_OUTCOME_UNKNOWN\x10\x02\x12\x14\n" +
-	"\x10DAY_OUTCOME_LOST\x10\x032\xa4\x04\n" +
+	"\x10DAY_OUTCOME_LOST\x10\x032\xeb\x04\n" +
 	"\x05Query\x12<\n" +
 	"\x04Logs\x12\x1a.covey.node.v1.LogsRequest\x1a\x16.covey.node.v1.LogLine0\x01\x12?\n" +
 	"\x05Usage\x12\x1b.covey.node.v1.UsageRequest\x1a\x19.covey.node.v1.UsageReply\x12E\n" +
 	"\aExplain\x12\x1d.covey.node.v1.ExplainRequest\x1a\x1b.covey.node.v1.ExplainReply\x12B\n" +
-	"\x06Access\x12\x1c.covey.node.v1.AccessRequest\x1a\x1a.covey.node.v1.AccessReply\x12B\n" +
+	"\x06Access\x12\x1c.covey.node.v1.AccessRequest\x1a\x1a.covey.node.v1.AccessReply\x12E\n" +
+	"\aHistory\x12\x1d.covey.node.v1.HistoryRequest\x1a\x1b.covey.node.v1.HistoryReply\x12B\n" +
 	"\x06Status\x12\x1c.covey.node.v1.StatusRequest\x1a\x1a.covey.node.v1.StatusReply\x12E\n" +
 	"\aTraffic\x12\x1d.covey.node.v1.TrafficRequest\x1a\x1b.covey.node.v1.TrafficReply\x12H\n" +
 	"\bDiagnose\x12\x1e.covey.node.v1.DiagnoseRequest\x1a\x1c.covey.node.v1.DiagnoseReply\x12<\n" +
@@ -3067,7 +3190,7 @@ func file_node_nodepb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_node_nodepb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_node_nodepb_peer_proto_goTypes = []any{
 	(DayOutcome)(0),             // 0: covey.node.v1.DayOutcome
 	(*SignServerRequest)(nil),   // 1: covey.node.v1.SignServerRequest
@@ -3087,87 +3210,91 @@ var file_node_nodepb_peer_proto_goTypes = []any{
 	(*UsageRow)(nil),            // 15: covey.node.v1.UsageRow
 	(*AccessRequest)(nil),       // 16: covey.node.v1.AccessRequest
 	(*AccessReply)(nil),         // 17: covey.node.v1.AccessReply
-	(*ExplainRequest)(nil),      // 18: covey.node.v1.ExplainRequest
-	(*ExplainReply)(nil),        // 19: covey.node.v1.ExplainReply
-	(*CheckStartRequest)(nil),   // 20: covey.node.v1.CheckStartRequest
-	(*CheckStartReply)(nil),     // 21: covey.node.v1.CheckStartReply
-	(*WarmRequest)(nil),         // 22: covey.node.v1.WarmRequest
-	(*WarmReply)(nil),           // 23: covey.node.v1.WarmReply
-	(*StatusRequest)(nil),       // 24: covey.node.v1.StatusRequest
-	(*DiagnoseRequest)(nil),     // 25: covey.node.v1.DiagnoseRequest
-	(*DiagnoseReply)(nil),       // 26: covey.node.v1.DiagnoseReply
-	(*PingRequest)(nil),         // 27: covey.node.v1.PingRequest
-	(*PingReply)(nil),           // 28: covey.node.v1.PingReply
-	(*SettledShare)(nil),        // 29: covey.node.v1.SettledShare
-	(*StatusReply)(nil),         // 30: covey.node.v1.StatusReply
-	(*InstanceStatus)(nil),      // 31: covey.node.v1.InstanceStatus
-	(*TrafficRequest)(nil),      // 32: covey.node.v1.TrafficRequest
-	(*TrafficReply)(nil),        // 33: covey.node.v1.TrafficReply
-	(*VersionTraffic)(nil),      // 34: covey.node.v1.VersionTraffic
-	(*BlobPutRequest)(nil),      // 35: covey.node.v1.BlobPutRequest
-	(*BlobPutReply)(nil),        // 36: covey.node.v1.BlobPutReply
-	(*BlobGetRequest)(nil),      // 37: covey.node.v1.BlobGetRequest
-	(*BlobGetReply)(nil),        // 38: covey.node.v1.BlobGetReply
-	(*BlobHasRequest)(nil),      // 39: covey.node.v1.BlobHasRequest
-	(*BlobHasReply)(nil),        // 40: covey.node.v1.BlobHasReply
-	(*SealRequest)(nil),         // 41: covey.node.v1.SealRequest
-	(*SealReply)(nil),           // 42: covey.node.v1.SealReply
-	(*UnsealRequest)(nil),       // 43: covey.node.v1.UnsealRequest
-	(*UnsealReply)(nil),         // 44: covey.node.v1.UnsealReply
-	(*DayRequest)(nil),          // 45: covey.node.v1.DayRequest
-	(*DayReply)(nil),            // 46: covey.node.v1.DayReply
+	(*HistoryRequest)(nil),      // 18: covey.node.v1.HistoryRequest
+	(*HistoryReply)(nil),        // 19: covey.node.v1.HistoryReply
+	(*ExplainRequest)(nil),      // 20: covey.node.v1.ExplainRequest
+	(*ExplainReply)(nil),        // 21: covey.node.v1.ExplainReply
+	(*CheckStartRequest)(nil),   // 22: covey.node.v1.CheckStartRequest
+	(*CheckStartReply)(nil),     // 23: covey.node.v1.CheckStartReply
+	(*WarmRequest)(nil),         // 24: covey.node.v1.WarmRequest
+	(*WarmReply)(nil),           // 25: covey.node.v1.WarmReply
+	(*StatusRequest)(nil),       // 26: covey.node.v1.StatusRequest
+	(*DiagnoseRequest)(nil),     // 27: covey.node.v1.DiagnoseRequest
+	(*DiagnoseReply)(nil),       // 28: covey.node.v1.DiagnoseReply
+	(*PingRequest)(nil),         // 29: covey.node.v1.PingRequest
+	(*PingReply)(nil),           // 30: covey.node.v1.PingReply
+	(*SettledShare)(nil),        // 31: covey.node.v1.SettledShare
+	(*StatusReply)(nil),         // 32: covey.node.v1.StatusReply
+	(*InstanceStatus)(nil),      // 33: covey.node.v1.InstanceStatus
+	(*TrafficRequest)(nil),      // 34: covey.node.v1.TrafficRequest
+	(*TrafficReply)(nil),        // 35: covey.node.v1.TrafficReply
+	(*VersionTraffic)(nil),      // 36: covey.node.v1.VersionTraffic
+	(*BlobPutRequest)(nil),      // 37: covey.node.v1.BlobPutRequest
+	(*BlobPutReply)(nil),        // 38: covey.node.v1.BlobPutReply
+	(*BlobGetRequest)(nil),      // 39: covey.node.v1.BlobGetRequest
+	(*BlobGetReply)(nil),        // 40: covey.node.v1.BlobGetReply
+	(*BlobHasRequest)(nil),      // 41: covey.node.v1.BlobHasRequest
+	(*BlobHasReply)(nil),        // 42: covey.node.v1.BlobHasReply
+	(*SealRequest)(nil),         // 43: covey.node.v1.SealRequest
+	(*SealReply)(nil),           // 44: covey.node.v1.SealReply
+	(*UnsealRequest)(nil),       // 45: covey.node.v1.UnsealRequest
+	(*UnsealReply)(nil),         // 46: covey.node.v1.UnsealReply
+	(*DayRequest)(nil),          // 47: covey.node.v1.DayRequest
+	(*DayReply)(nil),            // 48: covey.node.v1.DayReply
 }
 var file_node_nodepb_peer_proto_depIdxs = []int32{
 	15, // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
-	29, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
-	31, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
-	30, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
-	34, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
+	31, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
+	33, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
+	32, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
+	36, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
 	0,  // 5: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
 	11, // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
 	13, // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
-	18, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
+	20, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
 	16, // 9: covey.node.v1.Query.Access:input_type -> covey.node.v1.AccessRequest
-	24, // 10: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
-	32, // 11: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
-	25, // 12: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
-	27, // 13: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
-	22, // 14: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
-	20, // 15: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
-	35, // 16: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
-	37, // 17: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
-	39, // 18: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
-	41, // 19: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
-	43, // 20: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
-	45, // 21: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
-	3,  // 22: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
-	9,  // 23: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
-	5,  // 24: covey.node.v1.Keys.Rotate:input_type -> covey.node.v1.RotateRequest
-	7,  // 25: covey.node.v1.Keys.Export:input_type -> covey.node.v1.ExportRequest
-	1,  // 26: covey.node.v1.Keys.SignServer:input_type -> covey.node.v1.SignServerRequest
-	12, // 27: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
-	14, // 28: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
-	19, // 29: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
-	17, // 30: covey.node.v1.Query.Access:output_type -> covey.node.v1.AccessReply
-	30, // 31: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
-	33, // 32: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
-	26, // 33: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
-	28, // 34: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
-	23, // 35: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
-	21, // 36: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
-	36, // 37: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
-	38, // 38: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
-	40, // 39: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
-	42, // 40: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
-	44, // 41: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
-	46, // 42: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
-	4,  // 43: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
-	10, // 44: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
-	6,  // 45: covey.node.v1.Keys.Rotate:output_type -> covey.node.v1.RotateReply
-	8,  // 46: covey.node.v1.Keys.Export:output_type -> covey.node.v1.ExportReply
-	2,  // 47: covey.node.v1.Keys.SignServer:output_type -> covey.node.v1.SignServerReply
-	27, // [27:48] is the sub-list for method output_type
-	6,  // [6:27] is the sub-list for method input_type
+	18, // 10: covey.node.v1.Query.History:input_type -> covey.node.v1.HistoryRequest
+	26, // 11: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
+	34, // 12: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
+	27, // 13: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
+	29, // 14: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
+	24, // 15: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
+	22, // 16: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
+	37, // 17: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
+	39, // 18: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
+	41, // 19: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
+	43, // 20: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
+	45, // 21: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
+	47, // 22: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
+	3,  // 23: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
+	9,  // 24: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
+	5,  // 25: covey.node.v1.Keys.Rotate:input_type -> covey.node.v1.RotateRequest
+	7,  // 26: covey.node.v1.Keys.Export:input_type -> covey.node.v1.ExportRequest
+	1,  // 27: covey.node.v1.Keys.SignServer:input_type -> covey.node.v1.SignServerRequest
+	12, // 28: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	14, // 29: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	21, // 30: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	17, // 31: covey.node.v1.Query.Access:output_type -> covey.node.v1.AccessReply
+	19, // 32: covey.node.v1.Query.History:output_type -> covey.node.v1.HistoryReply
+	32, // 33: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	35, // 34: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	28, // 35: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
+	30, // 36: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
+	25, // 37: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
+	23, // 38: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
+	38, // 39: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
+	40, // 40: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
+	42, // 41: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
+	44, // 42: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
+	46, // 43: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
+	48, // 44: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
+	4,  // 45: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
+	10, // 46: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
+	6,  // 47: covey.node.v1.Keys.Rotate:output_type -> covey.node.v1.RotateReply
+	8,  // 48: covey.node.v1.Keys.Export:output_type -> covey.node.v1.ExportReply
+	2,  // 49: covey.node.v1.Keys.SignServer:output_type -> covey.node.v1.SignServerReply
+	28, // [28:50] is the sub-list for method output_type
+	6,  // [6:28] is the sub-list for method input_type
 	6,  // [6:6] is the sub-list for extension type_name
 	6,  // [6:6] is the sub-list for extension extendee
 	0,  // [0:6] is the sub-list for field type_name
@@ -3184,7 +3311,7 @@ func file_node_nodepb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_nodepb_peer_proto_rawDesc), len(file_node_nodepb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   46,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -26,6 +26,7 @@ const (
 	Query_Usage_FullMethodName    = "/covey.node.v1.Query/Usage"
 	Query_Explain_FullMethodName  = "/covey.node.v1.Query/Explain"
 	Query_Access_FullMethodName   = "/covey.node.v1.Query/Access"
+	Query_History_FullMethodName  = "/covey.node.v1.Query/History"
 	Query_Status_FullMethodName   = "/covey.node.v1.Query/Status"
 	Query_Traffic_FullMethodName  = "/covey.node.v1.Query/Traffic"
 	Query_Diagnose_FullMethodName = "/covey.node.v1.Query/Diagnose"
@@ -46,6 +47,8 @@ type QueryClient interface {
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error)
 	// Access returns what a function has used on this node.
 	Access(ctx context.Context, in *AccessRequest, opts ...grpc.CallOption) (*AccessReply, error)
+	// History returns the history of the calls that entered here.
+	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryReply, error)
 	// Status returns the load of this node.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
 	// Traffic returns this node's call counters and load, for covey top.
@@ -113,6 +116,16 @@ func (c *queryClient) Access(ctx context.Context, in *AccessRequest, opts ...grp
 	return out, nil
 }
 
+func (c *queryClient) History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HistoryReply)
+	err := c.cc.Invoke(ctx, Query_History_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *queryClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusReply)
@@ -167,6 +180,8 @@ type QueryServer interface {
 	Explain(context.Context, *ExplainRequest) (*ExplainReply, error)
 	// Access returns what a function has used on this node.
 	Access(context.Context, *AccessRequest) (*AccessReply, error)
+	// History returns the history of the calls that entered here.
+	History(context.Context, *HistoryRequest) (*HistoryReply, error)
 	// Status returns the load of this node.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
 	// Traffic returns this node's call counters and load, for covey top.
@@ -196,6 +211,9 @@ func (UnimplementedQueryServer) Explain(context.Context, *ExplainRequest) (*Expl
 }
 func (UnimplementedQueryServer) Access(context.Context, *AccessRequest) (*AccessReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Access not implemented")
+}
+func (UnimplementedQueryServer) History(context.Context, *HistoryRequest) (*HistoryReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method History not implemented")
 }
 func (UnimplementedQueryServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
@@ -295,6 +313,24 @@ func _Query_Access_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Query_History_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).History(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_History_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).History(ctx, req.(*HistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Query_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StatusRequest)
 	if err := dec(in); err != nil {
@@ -385,6 +421,10 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Access",
 			Handler:    _Query_Access_Handler,
+		},
+		{
+			MethodName: "History",
+			Handler:    _Query_History_Handler,
 		},
 		{
 			MethodName: "Status",

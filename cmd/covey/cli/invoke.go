@@ -255,11 +255,16 @@ func (g invocationCommands) showInvocation(in *wire.Invocation) error {
 func (g invocationCommands) invocationListCommand() *cobra.Command {
 	var from time.Time
 	var limit int
+	var failed, slow bool
 	cmd := &cobra.Command{
 		Use:   "list [[APP/]NAME]",
-		Short: "List unfinished calls and calls from the last day",
+		Short: "List asynchronous, failed or slow calls",
+		Long: `List the asynchronous calls that are unfinished or from the last day.
+
+With --failed or --slow, list calls of any kind from the last hour, or --since up to a day ago.
+Similar calls share a row, which shows the latest. Its ID works with covey explain and covey logs.`,
 		Example: `  covey invocation list
-  covey invocation list shop/report --since 1h`,
+  covey invocation list shop/report --failed --since 6h`,
 		Args: between(0, 1, "NAME"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			app, function := g.appName, ""
@@ -268,6 +273,9 @@ func (g invocationCommands) invocationListCommand() *cobra.Command {
 				if app, function, err = g.parseName(args[0]); err != nil {
 					return err
 				}
+			}
+			if failed || slow {
+				return g.listGroups(cmd.Context(), c, wire.HistoryQuery{App: app, Function: function, Since: from}, failed, slow, limit)
 			}
 			found, err := c.Invocations(cmd.Context(), app, function, from, limit)
 			if err != nil {
@@ -288,6 +296,8 @@ func (g invocationCommands) invocationListCommand() *cobra.Command {
 	}
 	sinceFlag(cmd, &from)
 	limitFlag(cmd, &limit, 100)
+	cmd.Flags().BoolVar(&failed, "failed", false, "list failed calls, grouped by their error")
+	cmd.Flags().BoolVar(&slow, "slow", false, "list calls that succeeded after a second or more")
 	return cmd
 }
 

@@ -68,8 +68,8 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	t.row("functions", fmt.Sprintf("%d in %d apps", s.Functions, s.Apps))
 	t.row("state", fmt.Sprintf("index %d, feature level %d", s.Index, s.FeatureLevel))
 	t.row("build", s.Build)
-	for _, w := range s.Warnings {
-		t.row("warning", w)
+	for _, p := range s.Problems {
+		t.row(p.Severity, p.String())
 	}
 	return t.write(g.env.Stdout)
 }

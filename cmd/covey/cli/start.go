@@ -90,6 +90,8 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.BoolVar(&d.cfg.UnrestrictedNetwork, "unrestricted-network", false, "if this machine cannot enforce network rules, run functions with the default network anyway, without restrictions")
 	configurable(f, "unrestricted-network")
 	f.StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
+	f.StringVar(&d.cfg.Console, "console", "", "HOST:PORT of the web console, or off (default port 7073, or any free port if the API's is not 7070)")
+	configurable(f, "console")
 	f.StringVar(&d.cfg.PublicURL, "public-url", "", "URL at which browsers reach buckets, for the URLs that functions presign (default this node's API)")
 	configurable(f, "public-url")
 	f.StringVar(&d.cfg.TLSCert, "tls-cert", "", "PEM file with the API's certificate (default one from the cluster's CA)")
@@ -297,6 +299,7 @@ func announce(ctx context.Context, sess *session, cfg node.Config, n *node.Node)
 			sess.say("read the admin token: %v", err)
 			return
 		}
+		sess.say("console: %s (for a new link, run covey console)", n.ConsoleLink(token))
 		scheme := "https"
 		if ip := n.APIAddr().(*net.TCPAddr).IP; ip.IsLoopback() || ip.IsUnspecified() {
 			scheme = "http"

@@ -22,6 +22,7 @@ func logsCommand(sess *session) *cobra.Command {
 available after an instance stops. With -o json, each line is a JSON object.`,
 		Example: `  covey logs hello
   covey logs hello --follow
+  covey logs --level error --contains timeout
   covey logs --request-id 01JD3Y3K9V6T5R0ZC8M2B1X4QF
   covey logs hello --since 10m --tail 100`,
 		Args: between(0, 1, "NAME"),
@@ -47,6 +48,8 @@ available after an instance stops. With -o json, each line is a JSON object.`,
 	f := cmd.Flags()
 	followFlag(cmd, &query.Follow)
 	f.StringVar(&query.RequestID, "request-id", "", "request ID of the call (shows only its lines)")
+	f.StringVar(&query.Level, "level", "", "lowest level to show: debug, info, warn or error; plain lines count as info")
+	f.StringVar(&query.Text, "contains", "", "text that a line must contain, in any case")
 	f.IntVar(&query.Tail, "tail", 0, "show only this many of the latest lines (default all)")
 	sinceFlag(cmd, &query.Since)
 	return cmd

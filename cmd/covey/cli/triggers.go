@@ -182,13 +182,13 @@ func (g triggerCommands) listCommand(word string) *cobra.Command {
 					found = append(found, t)
 				}
 			}
-			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "ENABLED", "UPDATED", "NEXT RUN")
+			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "ENABLED", "UPDATED", "LAST RUN", "NEXT RUN")
 			for _, f := range found {
-				next := ""
+				last, next := "", ""
 				if f.Schedule != "" {
-					next = cell(f.Next)
+					last, next = cell(f.Last), cell(f.Next)
 				}
-				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, !f.Disabled, f.Updated, next)
+				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, !f.Disabled, f.Updated, last, next)
 			}
 			return g.printTable(t, found)
 		}),

@@ -214,6 +214,13 @@ func (e *entry) identity() string {
 // keyspace returns the keyspace that stores the last run.
 func (e *entry) keyspace() string { return events.Name(events.KindLastRun, e.trigger.GetApp(), "") }
 
+// LastRun returns when a schedule last ran, or the zero time. get is the broker's Get.
+func LastRun(ctx context.Context, get func(ctx context.Context, keyspace, key string) (*eventspb.Item, error), t *clusterpb.Trigger) (time.Time, error) {
+	item, err := get(ctx, (&entry{trigger: t}).keyspace(), t.GetName())
+	last, _, _ := decodeRun(item.GetValue())
+	return last.UTC(), err
+}
+
 // load reads the last recorded run. If that lies in the future, either it or the clock is
 // wrong. load then rewinds the schedule to now, so that it keeps running.
 func (e *entry) load(ctx context.Context, broker Broker, now time.Time) error {

@@ -28,6 +28,7 @@ import (
 
 // Broker is the part of the event system that this package uses.
 type Broker interface {
+	Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error)
 	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error)
 	Settle(ctx context.Context, settles ...*eventspb.Settle) error
 	Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error)

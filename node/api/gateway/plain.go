@@ -13,6 +13,12 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// Exposed reports whether r crossed a network in plain HTTP that the operator has not allowed.
+func (p *Port) Exposed(r *http.Request) bool {
+	peer, exposed := httpserver.Exposed(r)
+	return exposed && !p.AllowPlain.Contains(peer) && !(p.Proxies.Contains(peer) && rest.Header(r, "X-Forwarded-Proto") == "https")
+}
+
 // refuseExposed refuses a request whose token or access key has crossed the network in plain
 // HTTP, and reports whether it did. That cannot undo the exposure, but a client that fails
 // gets fixed.
@@ -20,8 +26,7 @@ import (
 // An app's own credentials pass. So do presigned URLs and forms, which are meant for browsers
 // that do not know the cluster's CA, and the keys of instances, which are valid on one node.
 func (p *Port) refuseExposed(w http.ResponseWriter, r *http.Request) bool {
-	peer, exposed := httpserver.Exposed(r)
-	if !exposed || p.AllowPlain.Contains(peer) || p.Proxies.Contains(peer) && rest.Header(r, "X-Forwarded-Proto") == "https" {
+	if !p.Exposed(r) {
 		return false
 	}
 	const otherwise = " If the network is private, or a proxy provides TLS, start the node with --allow-plain-http or --trusted-proxies."

@@ -111,6 +111,13 @@ func (s *Server) OnPort(l net.Listener, secure *tls.Config, handler Handler) *Se
 	return &Server{cfg: cfg, handler: handler, drain: s.drain, log: s.log, metrics: s.metrics, conns: s.conns}
 }
 
+// LikeOnPort is OnPort with the TLS settings of s, including whether it accepts plain HTTP too.
+func (s *Server) LikeOnPort(l net.Listener, handler Handler) *Server {
+	other := s.OnPort(l, s.cfg.TLS, handler)
+	other.cfg.AlsoPlain = s.cfg.AlsoPlain
+	return other
+}
+
 // Register registers the server's metrics.
 func (s *Server) Register(reg prometheus.Registerer) error {
 	return errors.Join(reg.Register(s.metrics.connections), reg.Register(s.metrics.refused))

@@ -40,11 +40,13 @@ type Operations interface {
 	// is done.
 	Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error]
 	Usage(ctx context.Context, query wire.UsageQuery) (wire.UsageReport, error)
+	// History merges the histories of the nodes that respond.
+	History(ctx context.Context, query wire.HistoryQuery) wire.History
 	// Top yields a traffic report at the end of each interval.
 	Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top]
 	// Explain fetches an invocation's record from its entry node, or returns
-	// [plugins.ErrNotFound].
-	Explain(ctx context.Context, requestID string) (*invoke.Record, error)
+	// [plugins.ErrNotFound]. An empty app means any.
+	Explain(ctx context.Context, app, requestID string) (*invoke.Record, error)
 	// Access returns what a function has used on each node that responds.
 	Access(ctx context.Context, function state.FunctionKey) map[state.NodeID]access.Record
 	// JoinToken creates a join token for that many nodes.

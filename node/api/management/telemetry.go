@@ -1,10 +1,12 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -34,6 +36,7 @@ func (s *Telemetry) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/apps/{app}/logs", Action: auth.Read, Handle: s.logs},
 		{Method: "GET", Path: function + "/logs", Action: auth.Read, Handle: s.logs},
 		{Method: "GET", Path: "/v1/usage", Action: auth.Read, On: rest.OnVisible, Handle: s.usage},
+		{Method: "GET", Path: "/v1/history", Action: auth.Read, On: rest.OnVisible, Handle: s.history},
 		{Method: "GET", Path: "/v1/top", Action: auth.Read, On: rest.OnCluster, Handle: s.top},
 		{Method: "GET", Path: "/v1/explain/{request}", Action: auth.Read, On: rest.OnVisible, Handle: s.explain},
 	}
@@ -87,6 +90,9 @@ func (s *Telemetry) logs(c *rest.Request) error {
 func (s *Telemetry) logQuery(c *rest.Request) (wire.LogQuery, error) {
 	values := c.R.URL.Query()
 	query := wire.LogQuery{App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), RequestID: values.Get("request")}
+	if query.Level, query.Text = values.Get("level"), values.Get("contains"); !slices.Contains([]string{"", "debug", "info", "warn", "error"}, query.Level) {
+		return query, rest.BadRequest("level must be debug, info, warn or error")
+	}
 	switch values.Get("follow") {
 	case "", "false":
 	case "true":
@@ -141,6 +147,22 @@ func (s *Telemetry) usage(c *rest.Request) error {
 	return c.Reply(http.StatusOK, report)
 }
 
+// history serves GET /v1/history. An app-scoped token sees only its app.
+func (s *Telemetry) history(c *rest.Request) (err error) {
+	values := c.R.URL.Query()
+	query := wire.HistoryQuery{App: cmp.Or(values.Get("app"), string(c.Caller.App)), Function: values.Get("function"), Total: values.Get("total") == "true"}
+	if !c.Caller.Sees(state.AppName(query.App)) {
+		return auth.ErrDenied
+	}
+	if query.Since, err = c.QueryTime("since"); err != nil {
+		return err
+	}
+	if query.Step, err = time.ParseDuration(cmp.Or(values.Get("step"), "0")); err != nil || query.Step < 0 || query.Step%time.Minute != 0 {
+		return rest.BadRequest("step must be whole minutes, such as 5m")
+	}
+	return c.Reply(http.StatusOK, s.Operations.History(c.R.Context(), query))
+}
+
 // Limits of the interval of GET /v1/top. Each report queries all nodes, and a client
 // should notice a dead node within a minute.
 const (
@@ -193,7 +215,7 @@ func topQuery(c *rest.Request) (wire.TopQuery, error) {
 // explain serves GET /v1/explain/{request}. An app-scoped token gets 404 for another
 // app's record.
 func (s *Telemetry) explain(c *rest.Request) error {
-	record, err := s.Operations.Explain(c.R.Context(), c.R.PathValue("request"))
+	record, err := s.Operations.Explain(c.R.Context(), cmp.Or(string(c.Caller.App), c.R.URL.Query().Get("app")), c.R.PathValue("request"))
 	if errors.Is(err, plugins.ErrNotFound) || err == nil && !c.Caller.Sees(state.AppName(record.App)) {
 		return rest.NotFound("no reachable node has a record of this request")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/events/trigger/cron"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -19,8 +20,9 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Broker commits the subscriptions that follow from triggers.
+// Broker commits the subscriptions that follow from triggers, and knows when schedules ran.
 type Broker interface {
+	Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error)
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 }
 
@@ -75,10 +77,16 @@ func (s *Triggers) listTriggers(c *rest.Request) error {
 		return err
 	}
 	function := c.R.URL.Query().Get("function")
+	ctx, cancel := context.WithTimeout(c.R.Context(), usageTimeout)
+	defer cancel()
 	out := wire.List[wire.Trigger]{Items: []wire.Trigger{}}
 	for _, t := range view.Triggers(state.AppName(c.R.PathValue("app"))) {
 		if c.Caller.Sees(state.AppName(t.GetApp())) && (function == "" || function == t.GetFunction()) {
-			out.Items = append(out.Items, triggerView(t, s.Clock.Now()))
+			item := triggerView(t, s.Clock.Now())
+			if t.GetSchedule() != nil && s.Events != nil {
+				item.Last, _ = cron.LastRun(ctx, s.Events.Get, t) // omitted if unknown
+			}
+			out.Items = append(out.Items, item)
 		}
 	}
 	return c.Reply(http.StatusOK, out)

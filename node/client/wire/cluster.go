@@ -78,9 +78,28 @@ type Status struct {
 	Functions    int       `json:"functions"`
 	Build        string    `json:"build"`
 	Started      time.Time `json:"started"`
-	// Warnings describes problems such as a single voter, clock skew or a weak sandbox.
+	// Problems lists what is wrong, the most urgent first. Warnings has the same as lines of text.
+	Problems []Alert  `json:"problems,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 }
+
+// The severities of an [Alert].
+const (
+	// Critical means that something is broken now.
+	Critical = "critical"
+	// Warning means that something works with a limitation, or may break soon.
+	Warning = "warning"
+)
+
+// Alert is a problem of the cluster, and what to do about it. Commands are in backquotes.
+type Alert struct {
+	Severity string `json:"severity"`
+	Text     string `json:"text"`
+	Remedy   string `json:"remedy"`
+}
+
+// String returns "TEXT; REMEDY".
+func (a Alert) String() string { return a.Text + "; " + a.Remedy }
 
 // GroupStatus describes a Raft group as its leader sees it. Without a leader, only Name
 // is set.

@@ -51,7 +51,7 @@ const maxRequestID = 64
 // ValidRequestID reports whether id consists of 1 to 64 letters, digits, dots,
 // underscores and hyphens. ULIDs and UUIDs qualify.
 func ValidRequestID(id string) bool {
-	if id == "" || len(id) > maxRequestID {
+	if id == "" || id == "." || id == ".." || len(id) > maxRequestID { // it must work in a path
 		return false
 	}
 	for i := range len(id) {

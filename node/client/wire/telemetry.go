@@ -10,6 +10,8 @@ type LogQuery struct {
 	RequestID string
 	// Since excludes older lines. Zero means all retained lines.
 	Since time.Time
+	// Level is the lowest level to include, and Text what a line must contain, in any case. Both are optional.
+	Level, Text string
 	// Tail limits the result to the newest lines; 0 means all.
 	Tail int
 	// Follow streams new lines until the caller disconnects.

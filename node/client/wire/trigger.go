@@ -30,6 +30,8 @@ type Trigger struct {
 	Updated  time.Time `json:"updated"`
 	// Warnings is set in the response to a create or update.
 	Warnings []string `json:"warnings,omitempty"`
+	// Last is when a schedule last ran. Only lists have it, and only if the event store responds.
+	Last time.Time `json:"last,omitzero"`
 	// Next is when a schedule runs next. It is zero if no run is planned.
 	Next time.Time `json:"next,omitzero"`
 }

@@ -1,0 +1,63 @@
+package wire
+
+import "time"
+
+// HistoryQuery selects part of the last day.
+type HistoryQuery struct {
+	// App and Function restrict the report; empty means all.
+	App, Function string
+	// Since is rounded down to a minute. Zero means an hour ago.
+	Since time.Time
+	// Step is the length of a row, in whole minutes. Zero gives one row per version.
+	Step time.Duration
+	// Total merges all versions, in rows without a name.
+	Total bool
+}
+
+// History reports the calls of all nodes.
+type History struct {
+	// Rows is ordered by time, and omits steps without calls.
+	Rows []HistoryRow `json:"rows"`
+	// Groups has the failed and the slow calls, the most frequent first.
+	Groups []CallGroup `json:"groups"`
+	// Truncated means that there were more than 5,000 rows, so some are missing or incomplete.
+	Truncated bool `json:"truncated,omitempty"`
+	// Missing names the nodes that did not respond. The calls that entered there are not counted.
+	Missing []string `json:"missing,omitempty"`
+}
+
+// HistoryRow is a version's traffic in one step. Percentiles are estimates.
+type HistoryRow struct {
+	App      string        `json:"app"`
+	Function string        `json:"function"`
+	Version  uint64        `json:"version"`
+	Start    time.Time     `json:"start"`
+	Calls    uint64        `json:"calls"`
+	Errors   uint64        `json:"errors"`
+	Cold     uint64        `json:"cold"`
+	P50      time.Duration `json:"p50_ns"`
+	P99      time.Duration `json:"p99_ns"`
+}
+
+// Failing reports whether at least five of the calls, and one in ten, failed.
+func (r HistoryRow) Failing() bool { return r.Errors >= 5 && 10*r.Errors >= r.Calls }
+
+// CallGroup counts a version's calls that failed alike, or that took at least a second.
+type CallGroup struct {
+	App      string `json:"app"`
+	Function string `json:"function"`
+	Version  uint64 `json:"version"`
+	Failed   bool   `json:"failed"`
+	Calls    uint64 `json:"calls"`
+	// The rest describes the latest of the calls.
+	Last      time.Time     `json:"last"`
+	RequestID string        `json:"request_id"`
+	Error     string        `json:"error,omitempty"`
+	Took      time.Duration `json:"took_ns"`
+}
+
+// ConsoleLink signs one browser in to the console.
+type ConsoleLink struct {
+	URL     string    `json:"url"`
+	Expires time.Time `json:"expires"`
+}

@@ -1,0 +1,132 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// action is a change that the console asks about before it makes it. In its texts, ${NAME}
+// stands for a parameter, which is required.
+type action struct {
+	Verb, Question, Effect, Command, Back string
+	run                                   func(ctx context.Context, c *client.Client, p url.Values) error
+}
+
+func actions() map[string]action {
+	const function = "functions/${app}/${name}"
+	switchTrigger := func(on bool) func(context.Context, *client.Client, url.Values) error {
+		return func(ctx context.Context, c *client.Client, p url.Values) error {
+			_, err := c.SwitchTrigger(ctx, p.Get("app"), p.Get("trigger"), on)
+			return err
+		}
+	}
+	drain := func(on bool) func(context.Context, *client.Client, url.Values) error {
+		return func(ctx context.Context, c *client.Client, p url.Values) error {
+			return c.Drain(ctx, p.Get("node"), on)
+		}
+	}
+	return map[string]action{
+		"rollback": {
+			"Roll back", "Roll back ${app}/${name}?", "Calls go to the version that was live before. Version ${from} stays, and can go live again.",
+			"covey rollback ${app}/${name}", function,
+			func(ctx context.Context, c *client.Client, p url.Values) error {
+				if f, err := c.Function(ctx, p.Get("app"), p.Get("name")); err != nil {
+					return err
+				} else if fmt.Sprint(f.Live) != p.Get("from") { // a second rollback would go further back
+					return fmt.Errorf("%w: version %d is live now", client.ErrInvalid, f.Live)
+				}
+				_, err := c.Rollback(ctx, p.Get("app"), p.Get("name"), wire.RollbackRequest{})
+				return err
+			},
+		},
+		"switch": {
+			"Switch", "Send all calls of ${app}/${name} to version ${to}?", "Calls that are running finish on their version.",
+			"covey alias create ${app}/${name} live ${to}", function, shift,
+		},
+		"shift": {
+			"Shift traffic", "Send ${percent}% of the calls of ${app}/${name} to version ${to}?", "The rest go to version ${from}.",
+			"covey alias create ${app}/${name} live ${from} --split ${to}=${weight}", function, shift,
+		},
+		"redrive": {
+			"Redrive", "Try the dead letters of ${kind}/${name} again?", "They return to their queue. Unless the cause is fixed, they will fail again.",
+			"covey dlq redrive ${kind}/${name} --app ${app}", "queues",
+			func(ctx context.Context, c *client.Client, p url.Values) error {
+				_, err := c.Redrive(ctx, p.Get("app"), p.Get("kind"), p.Get("name"))
+				return err
+			},
+		},
+		"pause": {
+			"Pause", "Pause the trigger ${trigger}?", "It stops calling ${name} until you resume it.",
+			"covey trigger disable ${app}/${trigger}", function, switchTrigger(false),
+		},
+		"resume": {
+			"Resume", "Resume the trigger ${trigger}?", "It starts calling ${name} again.",
+			"covey trigger enable ${app}/${trigger}", function, switchTrigger(true),
+		},
+		"drain": {
+			"Drain", "Drain the node ${node}?", "It finishes its calls and takes no new ones. The other nodes take over its functions.",
+			"covey node drain ${node}", "nodes", drain(true),
+		},
+		"undrain": {"Stop draining", "Stop draining the node ${node}?", "It takes calls again.", "covey node resume ${node}", "nodes", drain(false)},
+	}
+}
+
+func shift(ctx context.Context, c *client.Client, p url.Values) error {
+	number := func(name string) uint64 {
+		n, _ := strconv.ParseUint(p.Get(name), 10, 64) // the API refuses 0
+		return n
+	}
+	change := wire.AliasChange{Version: number("to")}
+	if p.Has("weight") {
+		change = wire.AliasChange{Version: number("from"), Other: number("to"), OtherWeight: float64(number("percent")) / 100}
+	}
+	_, err := c.PutAlias(ctx, p.Get("app"), p.Get("name"), "live", change, 0)
+	return err
+}
+
+// actionLink takes the parameters as names and values in turn.
+func actionLink(name string, parameters ...string) string {
+	values := url.Values{}
+	for i := 0; i+1 < len(parameters); i += 2 {
+		values.Set(parameters[i], parameters[i+1])
+	}
+	return link("actions", name) + "?" + values.Encode()
+}
+
+// confirm asks on GET, and acts on POST.
+func confirm(r *request) (*page, error) {
+	name, p := r.PathValue("action"), r.URL.Query()
+	p.Del("weight")
+	if percent, err := strconv.Atoi(p.Get("percent")); name == "shift" && (percent == 100 || p.Get("from") == p.Get("to")) {
+		name = "switch"
+	} else if name == "shift" && err == nil {
+		p.Set("weight", fmt.Sprint(float64(percent)/100))
+	}
+	a, valid := actions()[name]
+	for _, text := range []*string{&a.Question, &a.Effect, &a.Command, &a.Back} {
+		*text = os.Expand(*text, func(parameter string) string {
+			valid = valid && word.MatchString(p.Get(parameter))
+			return p.Get(parameter)
+		})
+	}
+	if !valid {
+		return nil, fmt.Errorf("%w: this is not an action of the console", client.ErrInvalid)
+	}
+	out := &page{template: "confirm", Title: a.Question}
+	var err error
+	if r.Method == http.MethodPost {
+		if err = a.run(r.Context(), r.api, p); err == nil {
+			return &page{location: Prefix + a.Back}, nil
+		}
+		out.status = statusOf(err)
+	}
+	out.Data = part[action]{a, err}
+	return out, nil
+}

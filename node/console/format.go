@@ -1,0 +1,93 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"html/template"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/node/client"
+)
+
+// formats returns the functions that templates can call. None returns unescaped HTML.
+func formats() template.FuncMap {
+	return template.FuncMap{
+		"number": number, "duration": duration, "bytes": size, "percent": percent, "plural": plural, "link": link, "action": actionLink,
+		"join": strings.Join, "reason": reason, "sentence": sentence,
+		"firstLine": func(text string) string {
+			line, _, _ := strings.Cut(strings.TrimPrefix(text, "function: "), "\n")
+			return fmt.Sprintf("%.200s", line)
+		},
+		"clip":   func(text string) string { return fmt.Sprintf("%.2000s", text) },
+		"pieces": func(text string) []string { return strings.Split(text, "`") },
+		"odd":    func(i int) bool { return i%2 == 1 },
+		"list":   func(items ...any) []any { return items },
+	}
+}
+
+// number groups digits in threes.
+func number(n any) string {
+	text := fmt.Sprint(n)
+	for at := len(text) - 3; at > 0; at -= 3 {
+		text = text[:at] + "," + text[at:]
+	}
+	return text
+}
+
+func plural(n any, noun string) string {
+	if fmt.Sprint(n) != "1" {
+		noun += "s"
+	}
+	return number(n) + " " + noun
+}
+
+func duration(d time.Duration) string {
+	switch ms := d.Seconds() * 1000; {
+	case d <= 0:
+		return "–"
+	case ms < 10:
+		return fmt.Sprintf("%.2g ms", max(min(ms, 9.9), 0.001))
+	case ms < 1000:
+		return fmt.Sprintf("%.0f ms", ms)
+	case d < time.Minute:
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	}
+	return d.Round(time.Second).String()
+}
+
+// size takes an int64 or a uint64.
+func size(n any) string {
+	signed, _ := n.(int64)
+	unsigned, _ := n.(uint64)
+	value, unit := float64(signed)+float64(unsigned), 0
+	for ; value >= 1024 && unit < 4; unit++ {
+		value /= 1024
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + []string{"B", "KiB", "MiB", "GiB", "TiB"}[unit]
+}
+
+// percent is for the attributes of SVG.
+func percent(part, whole int64) string {
+	return fmt.Sprintf("%.2f%%", min(100*float64(part)/float64(max(whole, 1)), 100))
+}
+
+func link(segments ...string) string {
+	for i, s := range segments {
+		segments[i] = url.PathEscape(s)
+	}
+	return Prefix + strings.Join(segments, "/")
+}
+
+// reason returns the explanation in an error, without the API's address and code.
+func reason(err error) string {
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Detail != "" {
+		return e.Detail
+	}
+	return err.Error()
+}
+
+// word matches what is safe in a command that someone may paste into a shell.
+var word = regexp.MustCompile(`^\w[\w.:@-]{0,199}$`)

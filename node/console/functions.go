@@ -1,0 +1,161 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+func functions(r *request) (*page, error) {
+	var d struct {
+		Traffic   traffic
+		All       part[[]wire.Function]
+		Functions []*functionRow
+	}
+	d.Traffic.load(r, "", "")
+	load(r, &d.All, func(ctx context.Context) ([]wire.Function, error) { return r.api.Functions(ctx, "") })
+	r.loading.Wait()
+	d.Functions = d.Traffic.rank(d.All.V)
+	p := &page{template: "functions", Section: "Functions", Command: "covey history", Title: plural(len(d.Functions), "function"), Data: &d}
+	if failing := slices.DeleteFunc(slices.Clone(d.Functions), func(f *functionRow) bool { return !f.Failing }); len(failing) > 0 {
+		p.Title, p.Tone = fmt.Sprintf("%s, %d failing", p.Title, len(failing)), "bad"
+	}
+	return p, d.All.Err
+}
+
+// versionRow is a version with its traffic.
+type versionRow struct {
+	wire.Version
+	Traffic wire.HistoryRow
+	// Share is its percentage of the calls to "live".
+	Share float64
+}
+
+func function(r *request) (*page, error) {
+	app, name := r.PathValue("app"), r.PathValue("name")
+	f, err := r.api.Function(r.Context(), app, name)
+	if err != nil {
+		return nil, err
+	}
+	var d struct {
+		Traffic  traffic
+		Function *functionRow
+		All      part[[]wire.Version]
+		Triggers part[[]wire.Trigger]
+		Scan     part[wire.Scan]
+		Logs     part[[]wire.LogLine]
+		Versions []versionRow
+	}
+	d.Traffic.load(r, app, name)
+	load(r, &d.All, func(ctx context.Context) ([]wire.Version, error) { return r.api.Versions(ctx, app, name) })
+	load(r, &d.Triggers, func(ctx context.Context) ([]wire.Trigger, error) { return r.api.Triggers(ctx, app, name) })
+	load(r, &d.Scan, func(ctx context.Context) (wire.Scan, error) { return value(r.api.Scan(ctx, app, name, f.Live)) })
+	r.logs(&d.Logs, wire.LogQuery{App: app, Function: name, Tail: 40, Since: r.now.Add(-24 * time.Hour)})
+	r.loading.Wait()
+
+	d.Function = d.Traffic.rank([]wire.Function{*f})[0]
+	slices.SortFunc(d.All.V, func(a, b wire.Version) int { return cmp.Compare(b.Number, a.Number) })
+	for _, v := range d.All.V {
+		row := versionRow{Version: v}
+		for _, t := range d.Traffic.Versions.V.Rows {
+			if t.Version == v.Number {
+				row.Traffic = t
+			}
+		}
+		for _, a := range f.Aliases {
+			if a.Name == "live" {
+				row.Share = 100 * map[uint64]float64{a.Other: a.OtherWeight, a.Version: 1 - a.OtherWeight}[v.Number]
+			}
+		}
+		if d.Traffic.mark(v.Created, fmt.Sprint("version ", v.Number)); len(d.Versions) < 10 || len(v.Aliases) > 0 {
+			d.Versions = append(d.Versions, row)
+		}
+	}
+	p := &page{template: "function", Section: "Functions", Command: "covey function show " + d.Function.String(), Data: &d}
+	p.Title = fmt.Sprintf("%s runs version %d.", d.Function, f.Live)
+	if d.Function.Failing {
+		p.Title, p.Tone = fmt.Sprintf("Version %d of %s is failing.", f.Live, d.Function), "bad"
+	}
+	return p, nil
+}
+
+func (r *request) logs(into *part[[]wire.LogLine], query wire.LogQuery) {
+	load(r, into, func(ctx context.Context) (lines []wire.LogLine, _ error) {
+		for line, err := range r.api.Logs(ctx, query) {
+			if err != nil {
+				return lines, err
+			}
+			lines = append(lines, line)
+		}
+		return lines, nil
+	})
+}
+
+func testCall(r *request) (*page, error) {
+	call := &client.Call{App: r.PathValue("app"), Function: r.PathValue("name"), Body: []byte(r.PostForm.Get("payload"))}
+	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
+	defer cancel()
+	reply, err := r.api.Invoke(ctx, call)
+	if e, ok := errors.AsType[*client.Error](err); ok && errors.Is(err, client.ErrFunction) {
+		return &page{location: link("invocations", e.RequestID)}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return &page{template: "reply", Section: "Functions", Title: fmt.Sprintf("%s/%s responded.", call.App, call.Function), Data: map[string]any{
+		"Call": call, "Reply": reply, "Body": fmt.Sprintf("%.65536s", reply.Body), "Size": int64(len(reply.Body)),
+	}}, nil
+}
+
+// span is a bar of the waterfall. X and Width are percentages of the call's duration.
+type span struct {
+	wire.Step
+	X, Width string
+}
+
+func invocation(r *request) (*page, error) {
+	record, err := r.api.ExplainIn(r.Context(), r.Form.Get("app"), r.PathValue("id"))
+	if err != nil {
+		return nil, err
+	}
+	d := struct {
+		*wire.Record
+		Nodes part[[]wire.NodeStatus]
+		Logs  part[[]wire.LogLine]
+		Spans []span
+	}{Record: record}
+	load(r, &d.Nodes, r.api.Nodes)
+	r.logs(&d.Logs, wire.LogQuery{App: record.App, Function: record.Function, RequestID: record.RequestID, Tail: 200})
+	r.loading.Wait()
+	var at time.Duration
+	for i, a := range record.Attempts {
+		for _, n := range d.Nodes.V {
+			if n.ID == a.Node {
+				record.Attempts[i].Node = n.Name
+			}
+		}
+		if i == len(record.Attempts)-1 && len(a.Steps) == 0 {
+			a.Steps = []wire.Step{{Name: "attempt", Took: a.Took}}
+		} else if i < len(record.Attempts)-1 {
+			continue // the last attempt's first step includes it
+		}
+		for _, step := range a.Steps {
+			d.Spans = append(d.Spans, span{step, percent(int64(at), int64(record.Took)), percent(int64(max(step.Took, record.Took/300)), int64(record.Took))})
+			at += step.Took
+		}
+	}
+	p := &page{template: "invocation", Section: "Functions", Data: &d}
+	if word.MatchString(record.RequestID) { // the caller chose it
+		p.Command = "covey explain " + record.RequestID
+	}
+	p.Title = fmt.Sprintf("A call of %s/%s took %s.", record.App, record.Function, duration(record.Took))
+	if record.Error != "" {
+		p.Title, p.Tone = fmt.Sprintf("A call of %s/%s failed after %s.", record.App, record.Function, duration(record.Took)), "bad"
+	}
+	return p, nil
+}

@@ -1,0 +1,100 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// overviewRows limits each list of the overview.
+const overviewRows = 8
+
+func overview(r *request) (*page, error) {
+	var d struct {
+		Traffic   traffic
+		Status    part[wire.Status]
+		Nodes     part[[]wire.NodeStatus]
+		All       part[[]wire.Function]
+		Queues    part[[]queueRow]
+		Schedules part[[]wire.Trigger]
+		Changes   part[wire.AuditRecords]
+		Functions []*functionRow
+		// Failing is the function that the page offers to roll back, or nil.
+		Failing *functionRow
+	}
+	d.Traffic.load(r, "", "")
+	load(r, &d.Status, func(ctx context.Context) (wire.Status, error) { return value(r.api.Status(ctx)) })
+	load(r, &d.Nodes, r.api.Nodes)
+	load(r, &d.All, func(ctx context.Context) ([]wire.Function, error) { return r.api.Functions(ctx, "") })
+	load(r, &d.Queues, r.queues)
+	load(r, &d.Schedules, func(ctx context.Context) ([]wire.Trigger, error) { return r.api.Triggers(ctx, "", "") })
+	load(r, &d.Changes, func(ctx context.Context) (wire.AuditRecords, error) {
+		return value(r.api.Audit(ctx, wire.AuditQuery{Outcome: "ok", Limit: 5}))
+	})
+	r.loading.Wait()
+
+	d.Functions = d.Traffic.rank(d.All.V)
+	for _, f := range d.Functions {
+		if at := slices.IndexFunc(f.Aliases, func(a wire.Alias) bool { return a.Name == "live" }); at >= 0 {
+			d.Traffic.mark(f.Aliases[at].Updated, fmt.Sprint(f.Name, ":", f.Live))
+		}
+		if f.Failing && d.Failing == nil {
+			d.Failing = f
+		}
+	}
+	d.Queues.V = slices.DeleteFunc(d.Queues.V, func(q queueRow) bool { return q.Dead+q.Ready == 0 })
+	d.Schedules.V = slices.DeleteFunc(d.Schedules.V, func(t wire.Trigger) bool { return t.Next.IsZero() })
+	slices.SortFunc(d.Schedules.V, func(a, b wire.Trigger) int { return a.Next.Compare(b.Next) })
+	d.Functions, d.Queues.V, d.Schedules.V = first(d.Functions, overviewRows), first(d.Queues.V, overviewRows), first(d.Schedules.V, overviewRows)
+
+	p := &page{template: "overview", Section: "Overview", Command: "covey status", Title: "All is well.", Data: &d}
+	switch problems := d.Status.V.Problems; {
+	case len(problems) > 0 && problems[0].Severity == wire.Critical:
+		p.Title, p.Tone = sentence(problems[0].Text), "bad"
+	case d.Failing != nil:
+		p.Title, p.Tone = fmt.Sprintf("%s is failing.", d.Failing), "bad"
+	case cmp.Or(d.All.Err, d.Traffic.Versions.Err) != nil || d.Status.Err != nil && !d.Status.Denied():
+		p.Title, p.Tone = "This node cannot tell how the cluster is doing.", "warn"
+	case len(d.Queues.V) > 0 && d.Queues.V[0].Dead > 0:
+		p.Title, p.Tone = fmt.Sprintf("%s has %s.", d.Queues.V[0].Name, plural(d.Queues.V[0].Dead, "dead letter")), "warn"
+	case len(d.All.V) == 0:
+		p.Title = "The cluster is ready for its first function."
+	case len(problems) > 0:
+		p.Title, p.Tone = fmt.Sprintf("Everything works, with %s.", plural(len(problems), "warning")), "warn"
+	}
+	return p, nil
+}
+
+func first[T any](all []T, n int) []T { return all[:min(len(all), n)] }
+
+// sentence adds a full stop. It capitalizes only common words, because names are case-sensitive.
+func sentence(text string) string {
+	if word, _, _ := strings.Cut(text, " "); slices.Contains([]string{"no", "the", "this", "see", "start", "run"}, word) {
+		text = strings.ToUpper(text[:1]) + text[1:]
+	}
+	return text + "."
+}
+
+// queueRow is a queue of any app.
+type queueRow struct {
+	App string
+	wire.QueueStatus
+}
+
+// queues returns the queues that the token sees, the most troubled first.
+func (r *request) queues(ctx context.Context) (all []queueRow, _ error) {
+	apps, err := r.api.Apps(ctx)
+	for i := 0; i < len(apps) && err == nil; i++ {
+		var backlog wire.Backlog
+		backlog, err = value(r.api.Backlog(ctx, apps[i].Name))
+		for _, q := range backlog.Queues {
+			all = append(all, queueRow{apps[i].Name, q})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b queueRow) int { return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Ready, a.Ready)) })
+	return all, err
+}

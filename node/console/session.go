@@ -1,0 +1,131 @@
+package console
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// LinkLifetime is how long a sign-in link works.
+	LinkLifetime    = 10 * time.Minute
+	sessionLifetime = 12 * time.Hour
+	// A new session or link displaces the oldest of its token, or of the node.
+	maxPerToken, maxSecrets = 16, 4096
+)
+
+// secrets maps random values to the tokens that they stand for. It exists only in memory, so
+// a restart signs everyone out.
+type secrets struct {
+	mu  sync.Mutex
+	all map[[sha256.Size]byte]grant
+}
+
+type grant struct {
+	token   string
+	expires time.Time
+}
+
+func (s *secrets) issue(token string, expires time.Time) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var counts [2]int
+	var oldest [2][sha256.Size]byte
+	for hash, g := range s.all {
+		for i, within := range [...]bool{g.token == token, true} {
+			if within {
+				if counts[i]++; counts[i] == 1 || g.expires.Before(s.all[oldest[i]].expires) {
+					oldest[i] = hash
+				}
+			}
+		}
+	}
+	switch {
+	case s.all == nil:
+		s.all = map[[sha256.Size]byte]grant{}
+	case counts[0] >= maxPerToken:
+		delete(s.all, oldest[0])
+	case counts[1] >= maxSecrets:
+		delete(s.all, oldest[1])
+	}
+	secret := rand.Text()
+	s.all[sha256.Sum256([]byte(secret))] = grant{strings.Clone(token), expires}
+	return secret
+}
+
+// token returns what a secret stands for, or "". If last is set, the secret stops working.
+func (s *secrets) token(secret string, now time.Time, last bool) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	hash := sha256.Sum256([]byte(secret))
+	g := s.all[hash]
+	if last || !now.Before(g.expires) {
+		delete(s.all, hash)
+	}
+	if !now.Before(g.expires) {
+		return ""
+	}
+	return g.token
+}
+
+// Link returns the path and query of a link that signs one browser in with a token.
+func (c *Console) Link(token string) string {
+	return Prefix + "signin?code=" + c.links.issue(token, c.cfg.Now().Add(LinkLifetime))
+}
+
+// cookieName contains the port, because nodes on one machine share their cookies.
+func cookieName(r *http.Request) string {
+	if at := strings.LastIndexByte(r.Host, ':'); at > strings.LastIndexByte(r.Host, ']') {
+		return "covey-" + r.Host[at+1:]
+	}
+	return "covey"
+}
+
+func setCookie(w http.ResponseWriter, r *http.Request, value string, seconds int) {
+	http.SetCookie(w, &http.Cookie{
+		Name: cookieName(r), Value: value, Path: Prefix, MaxAge: seconds, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https",
+	})
+}
+
+// tokenOf returns the token of a request's session, or "". A session ends with its token.
+func (c *Console) tokenOf(r *http.Request) string {
+	// A page on another port can add a cookie of the same name. Two mean that one is not ours.
+	if cookies := r.CookiesNamed(cookieName(r)); len(cookies) == 1 {
+		if token := c.sessions.token(cookies[0].Value, c.cfg.Now(), false); c.cfg.Valid(token) {
+			return token
+		}
+	}
+	return ""
+}
+
+// signIn shows the form, and accepts a token from it or the code of a link.
+func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
+	p, token := &page{template: "signin", Title: "Sign in"}, strings.TrimSpace(r.PostFormValue("token"))
+	code := r.URL.Query().Get("code")
+	if code != "" && r.Method == http.MethodGet {
+		token = c.links.token(code, c.cfg.Now(), true)
+	}
+	switch {
+	case c.cfg.Valid(token):
+		setCookie(w, r, c.sessions.issue(token, c.cfg.Now().Add(sessionLifetime)), int(sessionLifetime.Seconds()))
+		http.Redirect(w, r, Prefix, http.StatusSeeOther)
+		return
+	case r.Method == http.MethodPost:
+		p.status, p.Data = http.StatusUnauthorized, "This token is not valid."
+	case code != "":
+		p.status, p.Data = http.StatusUnauthorized, "This link has expired or was used before."
+	}
+	c.render(w, r, p)
+}
+
+func (c *Console) signOut(w http.ResponseWriter, r *http.Request) {
+	for _, cookie := range r.CookiesNamed(cookieName(r)) {
+		c.sessions.token(cookie.Value, c.cfg.Now(), true)
+	}
+	setCookie(w, r, "", -1)
+	http.Redirect(w, r, Prefix+"signin", http.StatusSeeOther)
+}

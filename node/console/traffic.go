@@ -1,0 +1,134 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// traffic is the history of an app, a function or everything that a token sees.
+type traffic struct {
+	// Range is one of the keys of ranges.
+	Range string
+	// Versions has one row per version, and Steps one per step.
+	Versions, Steps part[wire.History]
+
+	query wire.HistoryQuery
+	now   time.Time
+	marks [][2]any // Unix time and label
+}
+
+// ranges holds the periods that charts offer, and their steps.
+var ranges = map[string][2]time.Duration{"1h": {time.Hour, time.Minute}, "6h": {6 * time.Hour, 5 * time.Minute}, "24h": {24 * time.Hour, 15 * time.Minute}}
+
+func (t *traffic) load(r *request, app, function string) {
+	if t.Range = r.Form.Get("range"); ranges[t.Range][0] == 0 {
+		t.Range = "1h"
+	}
+	period := ranges[t.Range]
+	all := wire.HistoryQuery{App: app, Function: function, Since: r.now.Add(-period[0]).Truncate(period[1])}
+	t.query, t.now = all, r.now
+	t.query.Step, t.query.Total = period[1], true
+	load(r, &t.Versions, func(ctx context.Context) (wire.History, error) { return value(r.api.History(ctx, all)) })
+	load(r, &t.Steps, func(ctx context.Context) (wire.History, error) { return value(r.api.History(ctx, t.query)) })
+}
+
+// mark adds a deploy to the charts.
+func (t *traffic) mark(at time.Time, label string) {
+	if at.After(t.query.Since) && len(t.marks) < 30 {
+		t.marks = append(t.marks, [2]any{at.Truncate(t.query.Step).Unix(), label})
+	}
+}
+
+// Total adds up all versions.
+func (t *traffic) Total() (sum wire.HistoryRow) {
+	for _, r := range t.Steps.V.Rows {
+		sum.Calls, sum.Errors = sum.Calls+r.Calls, sum.Errors+r.Errors
+	}
+	return sum
+}
+
+// Failures returns the most frequent errors, and Slow the slow calls.
+func (t *traffic) Failures() []wire.CallGroup { return t.groups(true) }
+func (t *traffic) Slow() []wire.CallGroup     { return t.groups(false) }
+
+func (t *traffic) groups(failed bool) []wire.CallGroup {
+	all := slices.DeleteFunc(slices.Clone(t.Versions.V.Groups), func(g wire.CallGroup) bool { return g.Failed != failed })
+	return all[:min(len(all), 8)]
+}
+
+// chart is drawn by console.js.
+type chart struct{ Name, Summary, JSON string }
+
+// Charts returns the charts of calls, errors and latency.
+func (t *traffic) Charts() []chart {
+	byStart := map[int64]wire.HistoryRow{}
+	for _, r := range t.Steps.V.Rows {
+		byStart[r.Start.Unix()] = r
+	}
+	var times, calls, errors, p50, p99 []any
+	for at := t.query.Since; !at.After(t.now); at = at.Add(t.query.Step) {
+		r, called := byStart[at.Unix()]
+		times, calls, errors = append(times, at.Unix()), append(calls, r.Calls), append(errors, r.Errors)
+		if p50, p99 = append(p50, nil), append(p99, nil); called {
+			p50[len(p50)-1], p99[len(p99)-1] = r.P50.Seconds()*1000, r.P99.Seconds()*1000
+		}
+	}
+	draw := func(kind string, names []string, series ...[]any) string {
+		text, _ := json.Marshal(map[string]any{"kind": kind, "names": names, "data": append([][]any{times}, series...), "marks": t.marks}) // only numbers and text
+		return string(text)
+	}
+	total := t.Total()
+	return []chart{
+		{"Calls", number(total.Calls), draw("calls", []string{"calls"}, calls)},
+		{"Errors", number(total.Errors), draw("errors", []string{"errors"}, errors)},
+		{"Latency", "p50 and p99", draw("latency", []string{"p50", "p99"}, p50, p99)},
+	}
+}
+
+// functionRow is a function with the traffic of all its versions, and the latency of the busiest.
+type functionRow struct {
+	wire.Function
+	Calls, Errors, Cold uint64
+	Busiest             wire.HistoryRow
+	// Error is the most frequent one.
+	Error string
+	// Failing means that the live version is failing, and last did so just now.
+	Failing bool
+}
+
+// rank returns the functions, the most troubled first.
+func (t *traffic) rank(functions []wire.Function) []*functionRow {
+	all, byName := make([]*functionRow, len(functions)), map[[2]string]*functionRow{}
+	for i, f := range functions {
+		all[i] = &functionRow{Function: f}
+		byName[[2]string{f.App, f.Name}] = all[i]
+	}
+	recent := map[*functionRow]bool{}
+	for _, g := range t.Versions.V.Groups {
+		if f := byName[[2]string{g.App, g.Function}]; f != nil && g.Failed {
+			f.Error, recent[f] = cmp.Or(f.Error, g.Error), recent[f] || g.Version == f.Live && t.now.Sub(g.Last) < 5*time.Minute
+		}
+	}
+	for _, r := range t.Versions.V.Rows {
+		if f := byName[[2]string{r.App, r.Function}]; f != nil {
+			f.Calls, f.Errors, f.Cold = f.Calls+r.Calls, f.Errors+r.Errors, f.Cold+r.Cold
+			f.Failing = f.Failing || r.Version == f.Live && recent[f] && r.Failing()
+			if r.Calls >= f.Busiest.Calls {
+				f.Busiest = r
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *functionRow) int {
+		return cmp.Or(cmp.Compare(b.Errors, a.Errors), cmp.Compare(b.Calls, a.Calls))
+	})
+	return all
+}
+
+// String returns "APP/NAME".
+func (f *functionRow) String() string { return fmt.Sprint(f.App, "/", f.Name) }

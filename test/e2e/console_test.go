@@ -1,0 +1,146 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// visitor is a browser without JavaScript.
+type visitor struct {
+	t      *testing.T
+	client *http.Client
+	origin string
+}
+
+// visit follows a sign-in link for a token.
+func (c *cluster) visit(t *testing.T, token string) (v *visitor, link string) {
+	made, err := (&cluster{t: t, nodes: c.nodes, token: strings.TrimSpace(token)}).client(c.nodes[0]).ConsoleLink(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	jar, _ := cookiejar.New(nil)
+	origin, link, _ := strings.Cut(made.URL, "/console/")
+	v = &visitor{t, &http.Client{Jar: jar}, origin}
+	t.Cleanup(v.client.CloseIdleConnections)
+	v.expect("GET", link, "", 200, "Sign out")
+	return v, link
+}
+
+// expect requests a page. It repeats a GET, because a page leaves out what is late.
+func (v *visitor) expect(method, path, origin string, status int, want string) (body string) {
+	v.t.Helper()
+	await(v.t, formTime, method+" "+path, func() error {
+		r, _ := http.NewRequestWithContext(v.t.Context(), method, v.origin+"/console/"+path, nil)
+		if origin != "" {
+			r.Header.Set("Origin", origin)
+		}
+		resp, err := v.client.Do(r)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		text, _ := io.ReadAll(resp.Body)
+		if body = string(text); resp.StatusCode != status || !strings.Contains(body, want) {
+			err = fmt.Errorf("got %d, want %d and %q:\n%s", resp.StatusCode, status, want, body)
+		}
+		if err != nil && (method != "GET" || resp.StatusCode == http.StatusInternalServerError) {
+			v.t.Fatalf("%s %s: %v", method, path, err)
+		}
+		return err
+	})
+	return body
+}
+
+func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	o := operator{t, c.nodes[0].dir}
+	admin, link := c.visit(t, c.token)
+	admin.expect("GET", "", "", 200, "covey new hello")
+	c.deploy("noted", wire.FunctionSpec{})
+	c.deploy("noted", wire.FunctionSpec{TimeoutMS: 5000})
+	o.do("queue create default/noted-jobs")
+	o.do("queue send noted-jobs -d {}")
+	o.expect(false, "", "invoke noted -d <script>")
+	o.expect(true, "default/noted:2", "invocation list --failed")
+	o.expect(true, `"errors": 1`, "history -o json")
+	failed, err := c.client().History(t.Context(), wire.HistoryQuery{})
+	if err != nil || len(failed.Groups) != 1 {
+		t.Fatalf("got %+v, %v", failed, err)
+	}
+
+	confined, _ := c.visit(t, o.do("token create --scope deploy --scope read --only-app shop"))
+	for _, path := range []string{"", "functions", "queues", "activity", "usage"} {
+		if admin.expect("GET", path, "", 200, "noted"); strings.Contains(confined.expect("GET", path, "", 200, ""), "noted") {
+			t.Errorf("the page %q shows another app", path)
+		}
+	}
+	for path, status := range map[string]int{
+		"nodes": 403, "functions/default/noted": 403, "queues/default/queue/noted-jobs": 403, "invocations/" + failed.Groups[0].RequestID: 404,
+	} {
+		admin.expect("GET", path, "", 200, "")
+		confined.expect("GET", path, "", status, "")
+	}
+
+	reader, _ := c.visit(t, o.do("token create --scope read --description reader"))
+	query := "?app=default&name=noted&kind=queue&trigger=t&from=2&to=1&percent=10&node=" + c.id(c.nodes[0])
+	for name := range strings.FieldsSeq("rollback switch shift redrive pause resume drain undrain") {
+		admin.expect("GET", "actions/"+name+query, "", 200, "covey ")
+		reader.expect("POST", "actions/"+name+query, reader.origin, 403, "That failed")
+	}
+	reader.expect("POST", "functions/default/noted/call", reader.origin, 403, "")
+	for _, origin := range []string{"", "null", "http://" + c.nodes[0].api} {
+		admin.expect("POST", "actions/rollback"+query, origin, 403, "")
+	}
+	admin.expect("GET", "actions/rollback?app=default&name=x%3Brm", "", 400, "")
+	admin.expect("POST", "actions/rollback?app=default&name=noted&from=3", admin.origin, 400, "version 2 is live now")
+	admin.expect("GET", "functions/default/noted", "", 200, "runs version 2")
+	admin.expect("POST", "actions/shift"+query, admin.origin, 200, "")
+	admin.expect("GET", "functions/default/noted", "", 200, "10% of calls")
+	admin.expect("POST", "actions/drain"+query, admin.origin, 200, "")
+	admin.expect("GET", "nodes", "", 200, "Stop draining")
+
+	// Functions share the host, so their routes must not get the cookie.
+	if cookies := admin.client.Jar.Cookies(&url.URL{Scheme: "http", Host: c.nodes[0].api, Path: "/app/default/x"}); len(cookies) > 0 {
+		t.Errorf("a function would get %v", cookies)
+	}
+	tokens, _ := c.client().Tokens(t.Context())
+	for _, token := range tokens {
+		if token.Description == "reader" {
+			o.do("token delete %s --yes", token.ID)
+		}
+	}
+	reader.expect("GET", "functions", "", 200, "Sign in")
+	reader.expect("GET", link, "", 401, "was used before")
+	admin.expect("POST", "signout", admin.origin, 200, "Sign in")
+	admin.expect("GET", "functions", "", 200, "Sign in")
+}
+
+// With SCREENSHOTS set to a directory, it also saves every page there.
+func TestIntegrationConsoleLeadsFromAFailureToItsRepair(t *testing.T) {
+	t.Parallel()
+	chromium, playwright, axe := testenv.Program(t, "chromium-headless-shell"), testenv.Dependency(t, "playwright"), testenv.Dependency(t, "axe")
+	testenv.Program(t, "/usr/bin/python3")
+	c := newCluster(t, 3)
+	c.awaitHealthy(3, formTime)
+	const manifest = "app: shop\nname: invoice\nidempotent: true\nstartTimeout: 1m\nmax: 3\nsources: {queue/orders: {}}\ntriggers:\n  bill: {queue: orders, attempts: 1}\n"
+	good := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    return 'billed'\n")
+	bad := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    return {}[event.get('field', 'vat_id')]\n")
+	operator{t, c.nodes[0].dir}.do("deploy %s", good)
+	shell(t, `NODE_PATH=$1/node_modules:$2/node_modules HOME=$3; export NODE_PATH HOME; shift 3; /usr/bin/node testdata/console.js "$@"`,
+		playwright, axe, t.TempDir(), chromium, coveyBin, c.nodes[0].dir, bad, c.token,
+		fmt.Sprint(c.nodes[0].api, ",", c.nodes[1].api, ",", c.nodes[2].api), fmt.Sprint(c.nodes[2].pid(), ",", c.nodes[1].pid()), os.Getenv("SCREENSHOTS"))
+	for _, n := range c.nodes[1:] { // the script has killed them
+		<-n.running().exited
+		n.proc = nil
+	}
+}

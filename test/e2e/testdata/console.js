@@ -1,0 +1,125 @@
+// Uses the console in Chromium, as an operator would after a bad deploy.
+const assert = require('node:assert/strict');
+const { execFile } = require('node:child_process');
+const { promisify } = require('node:util');
+const axe = require('axe-core');
+const { chromium } = require('playwright-core');
+
+const [executablePath, binary, dataDir, badVersion, token, addresses, victims, screenshots] = process.argv.slice(2);
+const covey = async (...args) => (await promisify(execFile)(binary, [...args, '--data-dir', dataDir])).stdout.trim();
+const markup = '<img src=x onerror="window.injected=1">';
+const sent = { calls: 0, errors: 0 };
+
+// load calls the function through every node at once.
+async function load(rounds, body = {}) {
+	await Promise.all(addresses.split(',').map(async (address) => {
+		for (let i = 0; i < rounds; i++) {
+			const response = await fetch(`http://${address}/v1/apps/shop/functions/invoice/invocations`, {
+				method: 'POST', body: JSON.stringify(body), headers: { Authorization: `Bearer ${token}`, 'Content-Type': 'application/json' },
+			});
+			await response.text();
+			sent.calls++;
+			sent.errors += response.ok ? 0 : 1;
+		}
+	}));
+}
+
+// inspect runs axe-core on the current page. CI checks two of the four looks, to save time.
+async function inspect(page, name) {
+	const looks = [['light', 1440], ['dark', 390]].concat(screenshots ? [['dark', 1440], ['light', 390]] : []);
+	await page.evaluate(axe.source);
+	await page.evaluate(() => document.addEventListener('htmx:confirm', window.hold = (e) => e.preventDefault()));
+	await page.waitForFunction(() => !document.querySelector('.htmx-request'));
+	for (const [colorScheme, width] of looks) {
+		await page.emulateMedia({ colorScheme });
+		await page.setViewportSize({ width, height: 900 });
+		const { violations } = await page.evaluate(() => axe.run());
+		assert.deepEqual(violations.map((v) => `${v.id}: ${v.nodes[0].html}`), [], `${name}, ${colorScheme}, ${width}`);
+		if (screenshots) await page.screenshot({ path: `${screenshots}/${name}-${colorScheme}-${width}.png`, fullPage: true });
+	}
+	assert.equal(await page.evaluate(() => window.injected ?? document.querySelector('img')), null);
+	await page.evaluate(() => document.removeEventListener('htmx:confirm', window.hold));
+	await page.setViewportSize({ width: 1440, height: 900 });
+}
+
+async function operate(page) {
+	const link = await covey('console');
+	const open = (path) => page.goto(new URL(`/console/${path}`, link).href);
+	const see = (selector, text) => page.locator(selector, { hasText: text }).first().waitFor();
+	const click = (role, name) => page.getByRole(role, { name }).first().click();
+	const counts = async () => {
+		await see('#total-Calls', new RegExp(`^${sent.calls}$`));
+		await see('#total-Errors', new RegExp(`^${sent.errors}$`));
+	};
+	await page.goto(`http://${addresses.split(',')[0]}/console`);
+	await inspect(page, 'signin');
+	await page.goto(link);
+	await load(20);
+	await counts();
+
+	await covey('deploy', badVersion);
+	await load(10);
+	await load(1, { field: markup });
+	await counts();
+	for (let i = 0; i < 3; i++) await covey('queue', 'send', 'shop/orders', '-d', '{}');
+	await see('h1', 'shop/invoice:2 failed');
+	await see('a[href*="/queues/shop/"]', /^3$/);
+	await inspect(page, 'overview');
+	await click('link', /KeyError.*vat_id/);
+	await see('.logs', 'Traceback');
+	await inspect(page, 'invocation');
+	for (const path of ['functions', 'functions/shop/invoice', 'queues', 'queues/shop/queue/orders', 'nodes', 'activity', 'usage']) {
+		assert.equal((await open(path)).status(), 200, path);
+		if (path === 'functions/shop/invoice') await see('.logs', markup);
+		await inspect(page, path.replaceAll('/', '-'));
+	}
+
+	await open('');
+	await click('link', 'Roll back invoice');
+	await see('pre', 'covey rollback shop/invoice');
+	await inspect(page, 'confirm');
+	await click('button', 'Roll back');
+	await see('h1', 'shop/invoice runs version 1');
+	await click('button', 'Call the live version');
+	await see('pre', 'billed');
+	await inspect(page, 'reply');
+	await open('queues');
+	await click('link', 'Redrive');
+	await click('button', 'Redrive');
+	await see('h1', '0 messages waiting, and 0 dead letters');
+	// The cluster decides how often a message is delivered, so from here on only errors are compared.
+	await open('');
+	await see('#total-Errors', /^[1-9]/);
+	const errors = Number(await page.innerText('#total-Errors'));
+	const failed = sent.errors;
+	await load(10);
+	await see('h1', /All is well|Everything works/);
+	await see('#total-Errors', new RegExp(`^${errors}$`));
+	assert.equal(sent.errors, failed);
+
+	for (const [i, says] of ['node-3 is down', 'No quorum'].entries()) {
+		const killed = Date.now();
+		process.kill(Number(victims.split(',')[i]), 'SIGKILL');
+		await see('main', says);
+		if (screenshots) console.log(`"${says}" after ${Date.now() - killed} ms`);
+	}
+	await inspect(page, 'no-quorum');
+}
+
+(async () => {
+	const browser = await chromium.launch({ executablePath });
+	const page = await browser.newPage();
+	try {
+		const complaints = [];
+		page.setDefaultTimeout(90_000);
+		page.on('pageerror', (error) => complaints.push(error.message));
+		page.on('console', (message) => /Content.Security/.test(message.text()) && complaints.push(message.text()));
+		await operate(page);
+		assert.deepEqual(complaints, []);
+	} catch (error) {
+		console.log(sent, await page.innerText('body'));
+		throw error;
+	} finally {
+		await browser.close();
+	}
+})();
