@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	corenode "github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -90,7 +91,8 @@ func covey(args ...string) (stdout string, err error) { return run(coveyBin, arg
 
 // run is covey with another program.
 func run(program string, args ...string) (stdout string, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+	// A deploy waits for an instance, which gets only the processor time that tests leave over.
+	ctx, cancel := context.WithTimeout(context.Background(), 3*testenv.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = environment()

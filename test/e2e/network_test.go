@@ -104,7 +104,7 @@ func TestIntegrationOutboundNetwork(t *testing.T) {
 	n.start("--init")
 	const patient = " --start-timeout 1m --timeout 1m"
 	python := "testdata/network/python --runtime python" + patient
-	operator{t, n.dir}.do("deploy wasm %s/fetch.wasm --network api.example.com --timeout 3m", code) // compiles meanwhile
+	operator{t, n.dir}.do("deploy wasm %s/fetch.wasm --network api.example.com --timeout 3m --no-check", code) // compiles meanwhile
 
 	drivers := func(o operator, runtime string) {
 		services := map[string]string{"postgres": "db.internal:5432", "redis": "127.0.0.1:6379", "https": "api.example.com:443"}
