@@ -157,6 +157,10 @@ type Spec struct {
 	Handler string
 	// Digest identifies the code for Config.Code.
 	Digest string
+	// Image is true if Digest identifies the configuration of a container image, whose
+	// layers Layers identifies, lowest first.
+	Image  bool
+	Layers []string
 	// SDK identifies the archive of AWS's SDKs that new instances get. It may be empty.
 	SDK string
 

@@ -515,9 +515,11 @@ type Artifact struct {
 	// Empty means every operating system, or every architecture.
 	Os   string `protobuf:"bytes,1,opt,name=os,proto3" json:"os,omitempty"`
 	Arch string `protobuf:"bytes,2,opt,name=arch,proto3" json:"arch,omitempty"`
-	// Digest of the code in the blob store.
-	Digest        string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	Size          uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	// Digest of the code in the blob store. For an image, that of its OCI configuration.
+	Digest string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	Size   uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	// Set if the code is a container image.
+	Image         *Image `protobuf:"bytes,170,opt,name=image,proto3" json:"image,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -574,6 +576,121 @@ func (x *Artifact) GetDigest() string {
 }
 
 func (x *Artifact) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Artifact) GetImage() *Image {
+	if x != nil {
+		return x.Image
+	}
+	return nil
+}
+
+// Image is the rest of a container image for one platform.
+type Image struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Where it came from, as NAME:TAG@DIGEST. Nodes never contact the registry.
+	Reference string `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	// The lowest layer comes first.
+	Layers        []*Layer `protobuf:"bytes,2,rep,name=layers,proto3" json:"layers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Image) Reset() {
+	*x = Image{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Image) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Image) ProtoMessage() {}
+
+func (x *Image) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Image.ProtoReflect.Descriptor instead.
+func (*Image) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Image) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+func (x *Image) GetLayers() []*Layer {
+	if x != nil {
+		return x.Layers
+	}
+	return nil
+}
+
+// Layer is a tar archive in the blob store, compressed as it was in the registry.
+type Layer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Digest        string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Layer) Reset() {
+	*x = Layer{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Layer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Layer) ProtoMessage() {}
+
+func (x *Layer) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Layer.ProtoReflect.Descriptor instead.
+func (*Layer) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Layer) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *Layer) GetSize() uint64 {
 	if x != nil {
 		return x.Size
 	}
@@ -643,7 +760,7 @@ type VersionConfig struct {
 
 func (x *VersionConfig) Reset() {
 	*x = VersionConfig{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -655,7 +772,7 @@ func (x *VersionConfig) String() string {
 func (*VersionConfig) ProtoMessage() {}
 
 func (x *VersionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -668,7 +785,7 @@ func (x *VersionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionConfig.ProtoReflect.Descriptor instead.
 func (*VersionConfig) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{3}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *VersionConfig) GetRuntime() string {
@@ -884,7 +1001,7 @@ type Permissions struct {
 
 func (x *Permissions) Reset() {
 	*x = Permissions{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +1013,7 @@ func (x *Permissions) String() string {
 func (*Permissions) ProtoMessage() {}
 
 func (x *Permissions) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +1026,7 @@ func (x *Permissions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Permissions.ProtoReflect.Descriptor instead.
 func (*Permissions) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{4}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Permissions) GetRules() []string {
@@ -932,7 +1049,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1061,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1074,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Grant) GetApp() string {
@@ -1001,7 +1118,7 @@ type Provision struct {
 
 func (x *Provision) Reset() {
 	*x = Provision{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1130,7 @@ func (x *Provision) String() string {
 func (*Provision) ProtoMessage() {}
 
 func (x *Provision) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1143,7 @@ func (x *Provision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provision.ProtoReflect.Descriptor instead.
 func (*Provision) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Provision) GetCount() uint32 {
@@ -1076,7 +1193,7 @@ type Rate struct {
 
 func (x *Rate) Reset() {
 	*x = Rate{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1205,7 @@ func (x *Rate) String() string {
 func (*Rate) ProtoMessage() {}
 
 func (x *Rate) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1218,7 @@ func (x *Rate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rate.ProtoReflect.Descriptor instead.
 func (*Rate) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Rate) GetPerSecond() uint32 {
@@ -1130,7 +1247,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1259,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1272,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Version) GetNumber() uint64 {
@@ -1201,7 +1318,7 @@ type Alias struct {
 
 func (x *Alias) Reset() {
 	*x = Alias{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1213,7 +1330,7 @@ func (x *Alias) String() string {
 func (*Alias) ProtoMessage() {}
 
 func (x *Alias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1226,7 +1343,7 @@ func (x *Alias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alias.ProtoReflect.Descriptor instead.
 func (*Alias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Alias) GetName() string {
@@ -1304,7 +1421,7 @@ type Function struct {
 
 func (x *Function) Reset() {
 	*x = Function{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1433,7 @@ func (x *Function) String() string {
 func (*Function) ProtoMessage() {}
 
 func (x *Function) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1446,7 @@ func (x *Function) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Function.ProtoReflect.Descriptor instead.
 func (*Function) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Function) GetApp() string {
@@ -1410,7 +1527,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1539,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1552,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Limits) GetFunctions() uint32 {
@@ -1553,7 +1670,7 @@ type BudgetStatus struct {
 
 func (x *BudgetStatus) Reset() {
 	*x = BudgetStatus{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1682,7 @@ func (x *BudgetStatus) String() string {
 func (*BudgetStatus) ProtoMessage() {}
 
 func (x *BudgetStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1695,7 @@ func (x *BudgetStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BudgetStatus.ProtoReflect.Descriptor instead.
 func (*BudgetStatus) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BudgetStatus) GetUntilUnixMs() int64 {
@@ -1630,7 +1747,7 @@ type App struct {
 
 func (x *App) Reset() {
 	*x = App{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1759,7 @@ func (x *App) String() string {
 func (*App) ProtoMessage() {}
 
 func (x *App) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1772,7 @@ func (x *App) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use App.ProtoReflect.Descriptor instead.
 func (*App) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *App) GetName() string {
@@ -1705,7 +1822,7 @@ type VersionRef struct {
 
 func (x *VersionRef) Reset() {
 	*x = VersionRef{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1834,7 @@ func (x *VersionRef) String() string {
 func (*VersionRef) ProtoMessage() {}
 
 func (x *VersionRef) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1847,7 @@ func (x *VersionRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRef.ProtoReflect.Descriptor instead.
 func (*VersionRef) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *VersionRef) GetApp() string {
@@ -1771,7 +1888,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1783,7 +1900,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1796,7 +1913,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Place) GetNode() string {
@@ -1841,7 +1958,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1970,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +1983,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Assignment) GetVersion() *VersionRef {
@@ -1920,7 +2037,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2049,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2062,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Token) GetId() string {
@@ -2055,7 +2172,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2184,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2197,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Usage) GetApp() string {
@@ -2190,7 +2307,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2202,7 +2319,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2215,7 +2332,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Reservation) GetApp() string {
@@ -2262,7 +2379,7 @@ type ReservedPlace struct {
 
 func (x *ReservedPlace) Reset() {
 	*x = ReservedPlace{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2274,7 +2391,7 @@ func (x *ReservedPlace) String() string {
 func (*ReservedPlace) ProtoMessage() {}
 
 func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2287,7 +2404,7 @@ func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservedPlace.ProtoReflect.Descriptor instead.
 func (*ReservedPlace) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReservedPlace) GetNode() string {
@@ -2333,7 +2450,7 @@ type AwsSdk struct {
 
 func (x *AwsSdk) Reset() {
 	*x = AwsSdk{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2462,7 @@ func (x *AwsSdk) String() string {
 func (*AwsSdk) ProtoMessage() {}
 
 func (x *AwsSdk) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2475,7 @@ func (x *AwsSdk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwsSdk.ProtoReflect.Descriptor instead.
 func (*AwsSdk) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AwsSdk) GetDigest() string {
@@ -2397,7 +2514,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2526,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2539,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Secret) GetApp() string {
@@ -2477,7 +2594,7 @@ type SealingKey struct {
 
 func (x *SealingKey) Reset() {
 	*x = SealingKey{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +2606,7 @@ func (x *SealingKey) String() string {
 func (*SealingKey) ProtoMessage() {}
 
 func (x *SealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +2619,7 @@ func (x *SealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingKey.ProtoReflect.Descriptor instead.
 func (*SealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SealingKey) GetCurrent() []byte {
@@ -2569,12 +2686,19 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fNetworkRules\x12\x18\n" +
 	"\adefault\x18\x01 \x03(\tR\adefault\x12\x18\n" +
 	"\aceiling\x18\x02 \x03(\tR\aceiling\x12\x18\n" +
-	"\aprivate\x18\x03 \x03(\tR\aprivate\"Z\n" +
+	"\aprivate\x18\x03 \x03(\tR\aprivate\"\x8a\x01\n" +
 	"\bArtifact\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\xfa\t\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\x12.\n" +
+	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\"V\n" +
+	"\x05Image\x12\x1c\n" +
+	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
+	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
+	"\x05Layer\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xfa\t\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -2800,7 +2924,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),              // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
@@ -2809,61 +2933,65 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*Member)(nil),         // 4: covey.cluster.v1.Member
 	(*NetworkRules)(nil),   // 5: covey.cluster.v1.NetworkRules
 	(*Artifact)(nil),       // 6: covey.cluster.v1.Artifact
-	(*VersionConfig)(nil),  // 7: covey.cluster.v1.VersionConfig
-	(*Permissions)(nil),    // 8: covey.cluster.v1.Permissions
-	(*Grant)(nil),          // 9: covey.cluster.v1.Grant
-	(*Provision)(nil),      // 10: covey.cluster.v1.Provision
-	(*Rate)(nil),           // 11: covey.cluster.v1.Rate
-	(*Version)(nil),        // 12: covey.cluster.v1.Version
-	(*Alias)(nil),          // 13: covey.cluster.v1.Alias
-	(*Function)(nil),       // 14: covey.cluster.v1.Function
-	(*Limits)(nil),         // 15: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),   // 16: covey.cluster.v1.BudgetStatus
-	(*App)(nil),            // 17: covey.cluster.v1.App
-	(*VersionRef)(nil),     // 18: covey.cluster.v1.VersionRef
-	(*Place)(nil),          // 19: covey.cluster.v1.Place
-	(*Assignment)(nil),     // 20: covey.cluster.v1.Assignment
-	(*Token)(nil),          // 21: covey.cluster.v1.Token
-	(*Usage)(nil),          // 22: covey.cluster.v1.Usage
-	(*Reservation)(nil),    // 23: covey.cluster.v1.Reservation
-	(*ReservedPlace)(nil),  // 24: covey.cluster.v1.ReservedPlace
-	(*AwsSdk)(nil),         // 25: covey.cluster.v1.AwsSdk
-	(*Secret)(nil),         // 26: covey.cluster.v1.Secret
-	(*SealingKey)(nil),     // 27: covey.cluster.v1.SealingKey
-	nil,                    // 28: covey.cluster.v1.Member.VersionsEntry
-	nil,                    // 29: covey.cluster.v1.Member.LabelsEntry
-	nil,                    // 30: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                    // 31: covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	(*AdvisoryPolicy)(nil), // 32: covey.cluster.v1.AdvisoryPolicy
+	(*Image)(nil),          // 7: covey.cluster.v1.Image
+	(*Layer)(nil),          // 8: covey.cluster.v1.Layer
+	(*VersionConfig)(nil),  // 9: covey.cluster.v1.VersionConfig
+	(*Permissions)(nil),    // 10: covey.cluster.v1.Permissions
+	(*Grant)(nil),          // 11: covey.cluster.v1.Grant
+	(*Provision)(nil),      // 12: covey.cluster.v1.Provision
+	(*Rate)(nil),           // 13: covey.cluster.v1.Rate
+	(*Version)(nil),        // 14: covey.cluster.v1.Version
+	(*Alias)(nil),          // 15: covey.cluster.v1.Alias
+	(*Function)(nil),       // 16: covey.cluster.v1.Function
+	(*Limits)(nil),         // 17: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),   // 18: covey.cluster.v1.BudgetStatus
+	(*App)(nil),            // 19: covey.cluster.v1.App
+	(*VersionRef)(nil),     // 20: covey.cluster.v1.VersionRef
+	(*Place)(nil),          // 21: covey.cluster.v1.Place
+	(*Assignment)(nil),     // 22: covey.cluster.v1.Assignment
+	(*Token)(nil),          // 23: covey.cluster.v1.Token
+	(*Usage)(nil),          // 24: covey.cluster.v1.Usage
+	(*Reservation)(nil),    // 25: covey.cluster.v1.Reservation
+	(*ReservedPlace)(nil),  // 26: covey.cluster.v1.ReservedPlace
+	(*AwsSdk)(nil),         // 27: covey.cluster.v1.AwsSdk
+	(*Secret)(nil),         // 28: covey.cluster.v1.Secret
+	(*SealingKey)(nil),     // 29: covey.cluster.v1.SealingKey
+	nil,                    // 30: covey.cluster.v1.Member.VersionsEntry
+	nil,                    // 31: covey.cluster.v1.Member.LabelsEntry
+	nil,                    // 32: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                    // 33: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AdvisoryPolicy)(nil), // 34: covey.cluster.v1.AdvisoryPolicy
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	28, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	30, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	29, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	31, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
-	30, // 4: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
-	6,  // 5: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
-	10, // 6: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
-	11, // 7: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	31, // 8: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	8,  // 9: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
-	7,  // 10: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
-	12, // 11: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
-	13, // 12: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	32, // 13: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
-	5,  // 14: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
-	15, // 15: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	16, // 16: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
-	18, // 17: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	19, // 18: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
-	2,  // 19: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 20: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	24, // 21: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	7,  // 4: covey.cluster.v1.Artifact.image:type_name -> covey.cluster.v1.Image
+	8,  // 5: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Layer
+	32, // 6: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	6,  // 7: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
+	12, // 8: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
+	13, // 9: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
+	33, // 10: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	10, // 11: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
+	9,  // 12: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
+	14, // 13: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
+	15, // 14: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
+	34, // 15: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	5,  // 16: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
+	17, // 17: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
+	18, // 18: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
+	20, // 19: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	21, // 20: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
+	2,  // 21: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 22: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	26, // 23: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }
@@ -2872,14 +3000,14 @@ func file_cluster_clusterpb_model_proto_init() {
 		return
 	}
 	file_cluster_clusterpb_advisories_proto_init()
-	file_cluster_clusterpb_model_proto_msgTypes[3].OneofWrappers = []any{}
+	file_cluster_clusterpb_model_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
