@@ -1,0 +1,131 @@
+package image
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+)
+
+const (
+	// keepFree and keepInodes are what unpacked layers leave to Raft and the blob store.
+	keepFree   = 224 << 20
+	keepInodes = 10_000
+	// maxUnusedImages bounds the parsed configs that no instance is using.
+	maxUnusedImages = 64
+	// collectEvery is how soon the store notices that something else has filled the disk.
+	collectEvery = 30 * time.Second
+)
+
+// collect evicts unused layers until the store is closed.
+func (s *Store) collect() {
+	tick := time.NewTicker(collectEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-s.released:
+		case <-tick.C:
+		case <-s.ctx.Done():
+			return
+		}
+		s.trim(0)
+	}
+}
+
+// trim deletes unused layers in LRU order, until the rest fit in their limit and in half
+// of the disk space that is spare after setting aside the wanted bytes.
+func (s *Store) trim(wanted int64) {
+	free, inodes := s.free()
+	s.mu.Lock()
+	unused := maps.Clone(s.layers)
+	var idle []string
+	for key, e := range s.images {
+		if e.refs == 0 {
+			idle = append(idle, key)
+			continue
+		}
+		for _, name := range e.names {
+			delete(unused, name)
+		}
+	}
+	var kept int64
+	for _, l := range unused {
+		kept += l.Bytes
+	}
+	allowed := min(s.limits.unusedBytes, (free+kept-keepFree-wanted)/2)
+	var trash []string
+	for _, name := range slices.SortedFunc(maps.Keys(unused), func(a, b string) int { return cmp.Compare(unused[a].used, unused[b].used) }) {
+		if kept <= allowed && inodes >= 2*keepInodes {
+			break
+		}
+		kept, inodes = kept-unused[name].Bytes, inodes+unused[name].Entries
+		delete(s.layers, name)
+		// Rename under the lock, so that the layer can be unpacked again immediately.
+		trash = append(trash, s.discard(name), s.discard(name+".json"))
+	}
+	slices.SortFunc(idle, func(a, b string) int { return cmp.Compare(s.images[b].used, s.images[a].used) })
+	for i, key := range idle {
+		evicted := func(name string) bool { return unused[name] != nil && s.layers[name] == nil }
+		if i >= maxUnusedImages || slices.ContainsFunc(s.images[key].names, evicted) {
+			delete(s.images, key)
+		}
+	}
+	s.mu.Unlock()
+	s.remove(trash...)
+}
+
+// reserve checks that a layer that has taken some bytes may take more, and evicts unused
+// layers if necessary. A layer gets at most half of the spare disk space, because quotas
+// count only its blob, which can be a thousand times smaller.
+func (s *Store) reserve(taken, more int64) error {
+	fits := func() bool {
+		free, inodes := s.free()
+		return free-more-keepFree >= taken+more && inodes >= keepInodes
+	}
+	if fits() {
+		return nil
+	}
+	if s.trim(taken + 2*more); fits() {
+		return nil
+	}
+	return fmt.Errorf("%w; free some disk space for %s", syscall.ENOSPC, s.cfg.Dir)
+}
+
+// diskFree returns what is available on the file system of dir, or plenty if it is unknown.
+func diskFree(dir string) (bytes, inodes int64) {
+	const plenty = math.MaxInt64 / 4
+	var st syscall.Statfs_t
+	if syscall.Statfs(dir, &st) != nil {
+		return plenty, plenty
+	}
+	if st.Files == 0 { // btrfs has no fixed number
+		st.Ffree = plenty
+	}
+	return int64(st.Bavail * uint64(st.Bsize)), int64(min(st.Ffree, plenty))
+}
+
+// discard moves a file of the store out of the way, and returns the path to remove.
+func (s *Store) discard(name string) string {
+	path := s.path("trash-" + rand.Text())
+	if err := os.Rename(s.path(name), path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		// A full disk may have no room for the new name. Without its record, a layer that
+		// is half deleted is never used again.
+		s.remove(s.path(name+".json"), s.path(name))
+	}
+	return path
+}
+
+func (s *Store) remove(paths ...string) {
+	for _, path := range paths {
+		if err := os.RemoveAll(path); err != nil {
+			s.cfg.Logger.Warn().Str("path", path).Err(err).Msg("cannot remove unpacked layer")
+		}
+	}
+}

@@ -1,0 +1,313 @@
+package image
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base32"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+)
+
+const (
+	// maxLayers is Docker's limit too. This many names fit in the options of mount(2).
+	maxLayers = 127
+	// maxUnpacking bounds the layers that are unpacked at once, and so the memory for it.
+	maxUnpacking = 2
+	// fillTimeout bounds fetching and unpacking an image. Only a hung disk or unreachable
+	// peers should exceed it.
+	fillTimeout = 30 * time.Minute
+)
+
+// Config configures a [Store].
+type Config struct {
+	// Dir holds the unpacked layers. The store deletes anything else in it.
+	Dir string
+	// Blob opens a config or a layer, fetching it if necessary. The store closes the file.
+	Blob   func(ctx context.Context, digest string) (*os.File, error)
+	Logger zerolog.Logger
+}
+
+// Store is a cache of unpacked images. It is safe for concurrent use.
+type Store struct {
+	cfg        Config
+	privileged bool   // whether the daemon is root
+	boot       string // identifies this boot of the machine and the daemon's user
+	limits     limits
+	free       func() (bytes, inodes int64)
+
+	ctx       context.Context // ends with Close, and all work with it
+	cancel    context.CancelCauseFunc
+	work      sync.WaitGroup
+	unpacking chan struct{} // a semaphore
+	released  chan struct{} // wakes collect
+
+	mu     sync.Mutex
+	images map[string]*entry // by the digests of config and layers
+	layers map[string]*layer // by name
+	clock  uint64            // orders uses
+}
+
+// entry is an image that is unpacked, being unpacked, or known to be invalid.
+type entry struct {
+	names []string      // of its layers, lowest first
+	ready chan struct{} // closed when image and err are set
+	image Image
+	err   error
+
+	// Guarded by Store.mu. The layers stay while refs is positive.
+	refs int
+	used uint64
+}
+
+// layer is a directory of the store. The file NAME.json holds its exported fields.
+type layer struct {
+	Boot    string
+	DiffID  string // the digest of the uncompressed archive
+	Bytes   int64
+	Entries int64
+	Opaque  bool // whether it hides all lower layers; overlayfs ignores that mark on a root
+
+	ready chan struct{} // closed when the fields above and err are set
+	err   error
+	used  uint64 // guarded by Store.mu
+}
+
+// Open returns a store with the complete layers that cfg.Dir holds from this boot of the
+// machine. It deletes the rest in the background. The caller must close the store.
+func Open(cfg Config) (*Store, error) {
+	s, err := newStore(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("open image store: %w", err)
+	}
+	s.work.Go(s.collect)
+	return s, nil
+}
+
+func newStore(cfg Config) (s *Store, err error) {
+	if cfg.Dir == "" || cfg.Blob == nil {
+		return nil, errors.New("Config.Dir and Config.Blob are required")
+	}
+	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(os.MkdirAll(cfg.Dir, 0o700), os.Chmod(cfg.Dir, 0o700)); err != nil {
+		return nil, err
+	}
+	files, err := os.ReadDir(cfg.Dir)
+	if err != nil {
+		return nil, err
+	}
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		boot = []byte(rand.Text()) // matches no earlier layer
+	}
+	s = &Store{
+		cfg: cfg, privileged: os.Geteuid() == 0, boot: fmt.Sprintf("%s/%d", strings.TrimSpace(string(boot)), os.Geteuid()),
+		limits: defaultLimits(), free: func() (int64, int64) { return diskFree(cfg.Dir) },
+		unpacking: make(chan struct{}, maxUnpacking), released: make(chan struct{}, 1),
+		images: map[string]*entry{}, layers: map[string]*layer{},
+	}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	var trash []string
+	for _, f := range files { // sorted, so a layer comes before its record
+		l := &layer{ready: make(chan struct{})}
+		record, _ := os.ReadFile(s.path(f.Name() + ".json")) // an unreadable record does not parse
+		if f.IsDir() && json.Unmarshal(record, l) == nil && l.Boot == s.boot {
+			close(l.ready)
+			s.layers[f.Name()] = l
+		} else if s.layers[strings.TrimSuffix(f.Name(), ".json")] == nil {
+			trash = append(trash, s.discard(f.Name()))
+		}
+	}
+	s.work.Go(func() { s.remove(trash...) })
+	return s, nil
+}
+
+// Close stops all unpacking and waits for it. Complete layers stay on disk.
+func (s *Store) Close() {
+	s.mu.Lock() // Acquire starts no work after this
+	s.cancel(errClosed)
+	s.mu.Unlock()
+	s.work.Wait()
+}
+
+// Dir returns the absolute path of the directory that holds the layers. Only the daemon's
+// user can enter it.
+func (s *Store) Dir() string { return s.cfg.Dir }
+
+func (s *Store) path(name string) string { return filepath.Join(s.cfg.Dir, name) }
+
+// Acquire returns an image, given the digests of its OCI config and of its layers, lowest
+// first. The caller must release it. If the image is unpacked already, Acquire does no I/O.
+// Concurrent callers share one unpacking, which continues if they cancel. The error wraps
+// [ErrInvalid] if the image is at fault.
+func (s *Store) Acquire(ctx context.Context, config string, layers []string) (*Image, error) {
+	if len(layers) > maxLayers {
+		return nil, fmt.Errorf("%w: it has %d layers, and the limit is %d; merge some build steps", ErrInvalid, len(layers), maxLayers)
+	}
+	key := config + " " + strings.Join(layers, " ")
+	s.mu.Lock()
+	if s.ctx.Err() != nil {
+		s.mu.Unlock()
+		return nil, errClosed
+	}
+	e := s.images[key]
+	if e == nil {
+		// The unpacking holds its own reference, because callers may cancel.
+		e = &entry{names: layerNames(layers), ready: make(chan struct{}), refs: 1}
+		s.images[key] = e
+		layers := slices.Clone(layers)
+		s.work.Go(func() {
+			e.image, e.err = s.fill(config, layers, e.names)
+			if e.err != nil && !errors.Is(e.err, ErrInvalid) { // remembering a bomb saves unpacking it again
+				s.mu.Lock()
+				delete(s.images, key)
+				s.mu.Unlock()
+			}
+			s.release(e)
+			close(e.ready)
+		})
+	}
+	e.refs++
+	s.mu.Unlock()
+	select {
+	case <-e.ready:
+	case <-ctx.Done():
+		s.release(e)
+		return nil, fmt.Errorf("wait for the image to be unpacked: %w", context.Cause(ctx))
+	}
+	if e.err != nil {
+		s.release(e)
+		return nil, e.err
+	}
+	img := e.image
+	img.release = sync.OnceFunc(func() { s.release(e) })
+	return &img, nil
+}
+
+// layerNames returns the directory names for a stack of blobs: 100 bits of a hash of each
+// blob's digest and the digests below it.
+func layerNames(digests []string) []string {
+	names, h := make([]string, len(digests)), sha256.New()
+	for i, digest := range digests {
+		fmt.Fprintf(h, "%q", digest)
+		names[i] = strings.ToLower(base32.StdEncoding.EncodeToString(h.Sum(nil))[:20])
+	}
+	return names
+}
+
+// fill reads an image's config and unpacks the layers that are missing.
+func (s *Store) fill(config string, digests, names []string) (Image, error) {
+	ctx, cancel := context.WithTimeout(s.ctx, fillTimeout)
+	defer cancel()
+	img, diffIDs, err := s.readConfig(ctx, config)
+	if err != nil {
+		return Image{}, err
+	}
+	if len(diffIDs) != len(digests) {
+		return Image{}, fmt.Errorf("%w: it has %d layers, but its config lists %d", ErrInvalid, len(digests), len(diffIDs))
+	}
+	var below stack
+	for i, digest := range digests {
+		l, err := s.layer(ctx, names[i], digest, below)
+		if err == nil && l.DiffID != diffIDs[i] {
+			err = fmt.Errorf("%w: the layer's content has the digest %s, but the config expects %.80q", ErrInvalid, l.DiffID, diffIDs[i])
+		}
+		if err != nil {
+			return Image{}, fmt.Errorf("unpack layer %d of %d (%s): %w", i+1, len(digests), digest, err)
+		}
+		if l.Opaque {
+			below.dirs = nil
+		}
+		below = stack{append([]string{names[i]}, below.dirs...), below.bytes + l.Bytes, below.entries + l.Entries}
+	}
+	img.Dirs = slices.Clip(below.dirs)
+	return img, nil
+}
+
+// layer returns the named layer. It unpacks the blob, unless another image has or does.
+func (s *Store) layer(ctx context.Context, name, digest string, below stack) (*layer, error) {
+	s.mu.Lock()
+	l, found := s.layers[name]
+	if !found {
+		l = &layer{Boot: s.boot, ready: make(chan struct{})}
+		s.layers[name] = l
+	}
+	s.mu.Unlock()
+	if !found {
+		if l.err = s.create(ctx, l, name, digest, below); l.err != nil {
+			s.mu.Lock()
+			delete(s.layers, name)
+			s.mu.Unlock()
+		}
+		close(l.ready)
+	}
+	<-l.ready // the other image's context also ends with Close or fillTimeout
+	return l, l.err
+}
+
+// create unpacks a blob. The directory gets its name only when it is complete.
+func (s *Store) create(ctx context.Context, l *layer, name, digest string, below stack) error {
+	blob, err := s.cfg.Blob(ctx, digest)
+	if err != nil {
+		return err
+	}
+	defer blob.Close() // read only
+	select {
+	case s.unpacking <- struct{}{}:
+		defer func() { <-s.unpacking }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	start := time.Now()
+	partial, err := os.MkdirTemp(s.cfg.Dir, "partial-")
+	if err != nil {
+		return err
+	}
+	defer s.remove(partial)
+	u := &unpacker{store: s, dir: partial, below: below, layer: l}
+	if err := u.unpack(ctx, blob, digest); err != nil {
+		return err
+	}
+	record, err := json.Marshal(l)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(s.path(name+".json"), record, 0o600); err != nil {
+		return err
+	}
+	s.cfg.Logger.Debug().Str("digest", digest).Int64("bytes", l.Bytes).Int64("took_ms", time.Since(start).Milliseconds()).Msg("layer unpacked")
+	return os.Rename(partial, s.path(name))
+}
+
+// release drops a reference to e.
+func (s *Store) release(e *entry) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e.refs--; e.refs > 0 {
+		return
+	}
+	// Upper layers count as older, so that they are evicted before the layers they need.
+	for _, name := range slices.Backward(e.names) {
+		if l := s.layers[name]; l != nil {
+			s.clock++
+			l.used = s.clock
+		}
+	}
+	s.clock++
+	e.used = s.clock
+	select {
+	case s.released <- struct{}{}:
+	default:
+	}
+}
