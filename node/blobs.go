@@ -184,6 +184,16 @@ func (u uploads) Put(ctx context.Context, app string, r io.Reader) (digest strin
 	return d.String(), size, err
 }
 
+// PutLayer implements management.Code.
+func (u uploads) PutLayer(ctx context.Context, app string, d blob.Digest, r io.Reader) (int64, error) {
+	return u.store.PutLayer(ctx, app, d, r)
+}
+
+// Owned implements management.Code.
+func (u uploads) Owned(ctx context.Context, app string, digests []string) (map[string]uint64, error) {
+	return u.store.Owned(ctx, app, digests)
+}
+
 // Open implements management.Code.
 func (u uploads) Open(ctx context.Context, digest string) (io.ReadSeekCloser, error) {
 	return u.code.open(ctx, digest)
@@ -224,11 +234,15 @@ func (n *Node) blobAlive(node string) bool {
 	return false
 }
 
-// blobEverywhere yields the digests of function code.
+// blobEverywhere yields the digests of function code. It omits layers, because a node that
+// runs an image keeps them unpacked.
 func (n *Node) blobEverywhere() iter.Seq[blob.Digest] {
-	view := n.cluster.View()
+	return parseDigests(n.cluster.View().DigestsWithoutLayers())
+}
+
+func parseDigests(texts iter.Seq[string]) iter.Seq[blob.Digest] {
 	return func(yield func(blob.Digest) bool) {
-		for text := range view.Digests() {
+		for text := range texts {
 			if d, err := blob.ParseDigest(text); err == nil && !yield(d) {
 				return
 			}
@@ -252,7 +266,7 @@ func (n *Node) blobNamed(ctx context.Context) (iter.Seq[blob.Digest], error) {
 		return nil, errors.Join(errBehind, err)
 	}
 	return func(yield func(blob.Digest) bool) {
-		for _, some := range []iter.Seq[blob.Digest]{inEvents, n.blobEverywhere()} {
+		for _, some := range []iter.Seq[blob.Digest]{inEvents, parseDigests(n.cluster.View().Digests())} {
 			for d := range some {
 				if !yield(d) {
 					return
@@ -303,7 +317,8 @@ func (n *Node) prefetch(ctx context.Context, view *state.View, have map[string]b
 	}
 	for _, f := range view.Functions("") {
 		for _, ver := range f.Versions {
-			if !f.Aliased(ver.Key.Number) || !self.Eligible(ver.Config) {
+			// Images are large, so only the start of an instance fetches them.
+			if !f.Aliased(ver.Key.Number) || !self.Eligible(ver.Config) || state.IsImage(ver.Config) {
 				continue
 			}
 			artifact := self.Artifact(ver.Config)

@@ -43,7 +43,7 @@ var descriptions = map[protoreflect.Name]description{
 	"put_grant":           {"put", "${app}", "grant/${to}", "rules"},
 	"deploy": {
 		"deploy", "${app}", "function/${name}",
-		"config.runtime config.artifacts.digest keep_live config.env_names config.secrets config.secret_files config.network config.permissions.rules",
+		"config.runtime config.artifacts.digest config.artifacts.image.reference keep_live config.env_names config.secrets config.secret_files config.network config.permissions.rules",
 	},
 	"delete_function": {"delete", "${app}", "function/${name}", "with_triggers"},
 	"delete_version":  {"delete", "${version.app}", "function/${version.function}:${version.version}", ""},

@@ -54,7 +54,7 @@ type Tombstone struct {
 // Eligible reports whether the node has the runtime, sandbox level, network, labels and
 // platform that cfg requires. It ignores draining and reachability.
 func (m *Member) Eligible(cfg *clusterpb.VersionConfig) bool {
-	return slices.Contains(m.Runtimes, cfg.GetRuntime()) &&
+	return slices.Contains(m.Runtimes, cfg.GetRuntime()) && (!IsImage(cfg) || slices.Contains(m.Runtimes, ImageRuntime)) &&
 		m.SandboxLevel >= int(cfg.GetMinSandbox()) && m.ServesNetwork(cfg) &&
 		m.Artifact(cfg) != nil && m.matchesSelector(cfg)
 }

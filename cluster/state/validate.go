@@ -126,6 +126,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.variables(cfg)
 	p.labels(cfg.GetLabels())
 	p.artifacts(cfg.GetArtifacts())
+	p.images(cfg)
 	return p.err()
 }
 

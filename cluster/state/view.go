@@ -225,7 +225,12 @@ func (v *View) Tokens() []*Token { return slices.Collect(all(v.tokens, "")) }
 func (v *View) AWSSDK() *clusterpb.AwsSdk { return v.awsSDK }
 
 // Digests yields the digests of all blobs that the state refers to, possibly with duplicates.
-func (v *View) Digests() iter.Seq[string] {
+func (v *View) Digests() iter.Seq[string] { return v.digests(true) }
+
+// DigestsWithoutLayers is like Digests, but omits the layers of images.
+func (v *View) DigestsWithoutLayers() iter.Seq[string] { return v.digests(false) }
+
+func (v *View) digests(layers bool) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if v.awsSDK != nil && !yield(v.awsSDK.GetDigest()) || !v.advisoryDigests(yield) {
 			return
@@ -235,6 +240,11 @@ func (v *View) Digests() iter.Seq[string] {
 				for _, a := range ver.Config.GetArtifacts() {
 					if !yield(a.GetDigest()) {
 						return
+					}
+					for _, l := range a.GetImage().GetLayers() {
+						if layers && !yield(l.GetDigest()) {
+							return
+						}
 					}
 				}
 			}

@@ -137,15 +137,16 @@ func TestEveryPackageDeclaresItsImports(t *testing.T) {
 // homes gives each third-party library the folders that may import it, so
 // that replacing one is a change in one place.
 var homes = map[string][]string{
-	"github.com/hashicorp/raft":       {"cluster"},
-	"github.com/hashicorp/memberlist": {"cluster"},
-	"github.com/hashicorp/go-plugin":  {"plugins", "executor"},
-	"github.com/spf13/cobra":          {"cmd/covey/cli", "cmd"},
-	"github.com/knadh/koanf":          {"cmd/covey/cli"},
-	"deps.dev/util/semver":            {"internal/osv"},
-	"github.com/pandatix/go-cvss":     {"internal/osv"},
-	"go.opentelemetry.io":             {"node/telemetry/otlp"},
-	"go.etcd.io/bbolt":                {"internal/boltfile", "cluster", "events"},
+	"github.com/hashicorp/raft":              {"cluster"},
+	"github.com/hashicorp/memberlist":        {"cluster"},
+	"github.com/hashicorp/go-plugin":         {"plugins", "executor"},
+	"github.com/spf13/cobra":                 {"cmd/covey/cli", "cmd"},
+	"github.com/knadh/koanf":                 {"cmd/covey/cli"},
+	"github.com/google/go-containerregistry": {"cmd/covey/cli", "test"},
+	"deps.dev/util/semver":                   {"internal/osv"},
+	"github.com/pandatix/go-cvss":            {"internal/osv"},
+	"go.opentelemetry.io":                    {"node/telemetry/otlp"},
+	"go.etcd.io/bbolt":                       {"internal/boltfile", "cluster", "events"},
 }
 
 func TestEachLibraryHasOneHome(t *testing.T) {

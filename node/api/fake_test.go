@@ -20,6 +20,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -338,3 +339,10 @@ func (unlimited) Drop(context.Context, string, func(string) bool) error { return
 func (unlimited) Deploy(_ context.Context, _ auth.Principal, _ string, _ []*clusterpb.Artifact, propose func() error) error {
 	return propose()
 }
+
+func (n *fakeNode) PutLayer(ctx context.Context, app string, _ blob.Digest, r io.Reader) (int64, error) {
+	_, size, err := n.Put(ctx, app, r)
+	return size, err
+}
+
+func (*fakeNode) Owned(context.Context, string, []string) (map[string]uint64, error) { return nil, nil }

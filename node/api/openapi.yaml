@@ -2294,6 +2294,51 @@ paths:
         "403": {$ref: "#/components/responses/Denied"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/apps/{app}/layers/{digest}:
+    put:
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Digest"
+      operationId: uploadLayer
+      summary: Upload a layer or the configuration of an image
+      description: The body may have 4 GiB and must match the digest. Unless a version uses it within an hour, it expires.
+      tags: [functions]
+      requestBody:
+        content:
+          "*/*":
+            schema: {}
+      responses:
+        "201":
+          description: Stored durably
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Upload"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/apps/{app}/missing-layers:
+    post:
+      parameters:
+        - $ref: "#/components/parameters/App"
+      operationId: missingLayers
+      summary: Find the layers that an app has neither uploaded nor deployed
+      tags: [functions]
+      requestBody:
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Digests"}
+      responses:
+        "200":
+          description: The digests to upload, whether or not another app has them
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Digests"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/status:
     get:
       operationId: status
@@ -2668,6 +2713,12 @@ components:
       in: header
       description: AWS4-HMAC-SHA256 with an access key of this cluster. On Lambda's routes only.
   parameters:
+    Digest:
+      name: digest
+      in: path
+      required: true
+      description: "sha256: and the digest in hexadecimal."
+      schema: {type: string}
     Arch:
       name: arch
       in: query
@@ -3230,6 +3281,25 @@ components:
         arch: {type: string}
         digest: {type: string}
         size: {type: integer, minimum: 0}
+        image: {$ref: "#/components/schemas/Image"}
+    Image:
+      type: object
+      description: A container image. The artifact's digest is that of its OCI configuration.
+      required: [reference, layers]
+      properties:
+        reference: {type: string, description: "Where it came from, as NAME:TAG@DIGEST."}
+        layers: {type: array, maxItems: 127, description: The lowest layer comes first., items: {$ref: "#/components/schemas/Layer"}}
+    Layer:
+      type: object
+      required: [digest, size]
+      properties:
+        digest: {type: string}
+        size: {type: integer, minimum: 0}
+    Digests:
+      type: object
+      required: [digests]
+      properties:
+        digests: {type: array, items: {type: string}}
     AWSSDK:
       type: object
       properties:

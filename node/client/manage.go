@@ -56,9 +56,26 @@ func (c *Client) fetch(ctx context.Context, method, path string, in, out any, id
 // Upload stores code and returns its digest. open is called for each attempt
 // and must return the same content; size is its length.
 func (c *Client) Upload(ctx context.Context, open func() (io.ReadCloser, error), size int64) (*wire.Upload, error) {
+	return c.upload(ctx, http.MethodPost, "/v1/code", open, size)
+}
+
+// UploadLayer is like Upload for a layer or the configuration of an app's image.
+func (c *Client) UploadLayer(ctx context.Context, app string, layer wire.Layer, open func() (io.ReadCloser, error)) error {
+	_, err := c.upload(ctx, http.MethodPut, "/v1/apps/"+url.PathEscape(app)+"/layers/"+url.PathEscape(layer.Digest), open, int64(layer.Size))
+	return err
+}
+
+// MissingLayers returns those digests that an app must upload before it can deploy them.
+func (c *Client) MissingLayers(ctx context.Context, app string, digests []string) ([]string, error) {
+	var out wire.Digests
+	err := c.fetch(ctx, http.MethodPost, "/v1/apps/"+url.PathEscape(app)+"/missing-layers", wire.Digests{Digests: digests}, &out, true)
+	return out.Digests, err
+}
+
+func (c *Client) upload(ctx context.Context, method, path string, open func() (io.ReadCloser, error), size int64) (*wire.Upload, error) {
 	var out wire.Upload
 	req := &request{
-		method: http.MethodPost, path: "/v1/code", id: newID(), idempotent: true, size: size, header: http.Header{},
+		method: method, path: path, id: newID(), idempotent: true, size: size, header: http.Header{},
 		// The transport closes the body of a request when it is done with it.
 		body: func() (io.Reader, error) { return open() },
 	}

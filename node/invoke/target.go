@@ -114,6 +114,8 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Runtime:      c.GetRuntime(),
 		Handler:      c.GetHandler(),
 		Digest:       artifact.GetDigest(),
+		Image:        artifact.GetImage() != nil,
+		Layers:       state.LayerDigests(artifact),
 		SDK:          view.AWSSDK().GetDigest(),
 		Memory:       int64(c.GetMemoryBytes()),
 		Timeout:      ver.Timeout(),

@@ -18,6 +18,7 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/cmd/covey/cli/pull"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
@@ -28,6 +29,7 @@ import (
 type deployFlags struct {
 	function  functionFlags
 	platforms []string
+	registry  pull.Options
 	warmUp
 	keepLive bool
 	noCheck  bool
@@ -49,6 +51,11 @@ file, or an AWS Lambda zip. Covey detects the runtime, compiles Go and TypeScrip
 installs what requirements.txt, pyproject.toml or package.json lists, for the nodes'
 platform. It leaves out the files in .coveyignore. PATH defaults to the current directory.
 
+With --image, the code is a container image, from a registry, a docker save archive or an
+OCI layout. This command pulls it with Docker's credentials and uploads the layers that the
+app lacks, so nodes never contact the registry. A single argument is then the NAME, and no
+covey.yaml is read, unless it starts with . or /.
+
 The directory's covey.yaml describes the function, and flags override it. Anything you
 leave out gets its default, and Covey prints the settings that change. To change only some,
 use covey function update.
@@ -68,6 +75,8 @@ warm on. If those instances fail to start, "live" does not move.`,
   covey deploy report ./report --runtime python --handler main.handler
   covey deploy site ./site --domains www.example.com
   covey deploy legacy function.zip --handler lambda_function.lambda_handler
+  covey deploy web --image nginx:1.27
+  covey deploy report --image ./report.tar --command app.handler
   covey deploy hello ./hello --warm auto      # live moves once the new version is warm
   covey deploy report ./report --node-selector disk=ssd
   covey deploy hello ./hello --platform linux/amd64,linux/arm64`,
@@ -80,6 +89,8 @@ warm on. If those instances fail to start, "live" does not move.`,
 	failOnFlag(cmd, &d.failOn)
 	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
 	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")
+	cmd.Flags().StringVar(&d.registry.CAFile, "registry-ca", "", "PEM file with the CA of the image's registry, in addition to the system's and Docker's")
+	cmd.Flags().BoolVar(&d.registry.Insecure, "insecure-registry", false, "pull the image over plain HTTP, or without verifying the registry's certificate")
 	return cmd
 }
 
@@ -99,6 +110,9 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 	}
 	if err := d.warmUp.check(); err != nil {
 		return err
+	}
+	if cmd.Flags().Changed("image") && len(args) == 1 && !strings.HasPrefix(args[0], ".") && !filepath.IsAbs(args[0]) {
+		args = []string{args[0], ""}
 	}
 	src, err := d.function.load(args[len(args)-1])
 	if err != nil {
@@ -123,7 +137,7 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		}
 		triggers.show(sess, d.prune)
 	}
-	spec, err := buildAndUpload(cmd.Context(), sess, c, src, d.platforms)
+	spec, err := buildAndUpload(cmd.Context(), sess, c, app, src, d)
 	if err != nil {
 		return err
 	}
@@ -148,7 +162,7 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 }
 
 // buildAndUpload returns the function's complete specification.
-func buildAndUpload(ctx context.Context, sess *session, c *client.Client, src *build.Source, platforms []string) (wire.FunctionSpec, error) {
+func buildAndUpload(ctx context.Context, sess *session, c *client.Client, app string, src *build.Source, d *deployFlags) (wire.FunctionSpec, error) {
 	spec := src.Manifest.Spec()
 	dir, err := os.MkdirTemp("", "covey-deploy-")
 	if err != nil {
@@ -159,7 +173,17 @@ func buildAndUpload(ctx context.Context, sess *session, c *client.Client, src *b
 	if err != nil {
 		return spec, err
 	}
-	code, err := src.Make(ctx, build.Options{Nodes: nodes, Platforms: platforms, Output: sess.env.Stderr, Dir: dir})
+	opts := build.Options{Nodes: nodes, Platforms: d.platforms, Output: sess.env.Stderr, Dir: dir}
+	if src.Manifest.Image != "" {
+		image, err := src.Image(ctx, opts, d.registry)
+		if err != nil {
+			return spec, inputError(err)
+		}
+		defer image.Close()
+		err = uploadImage(ctx, sess, c, app, image, &spec)
+		return spec, err
+	}
+	code, err := src.Make(ctx, opts)
 	if err != nil {
 		return spec, inputError(err)
 	}
@@ -242,6 +266,9 @@ func (f *functionFlags) load(path string) (*build.Source, error) {
 		return nil, inputError(err)
 	}
 	flags, err := f.override(src.Manifest)
+	if flags.Has(setting.Setting{Name: "image"}) {
+		src.ImageDir = "."
+	}
 	if err == nil && flags.Has(setting.Setting{Name: "layers"}) {
 		for i, layer := range src.Manifest.Layers { // a flag's paths start in the working directory
 			src.Manifest.Layers[i], _ = filepath.Abs(layer)
@@ -298,12 +325,10 @@ func upload(ctx context.Context, sess *session, c *client.Client, artifact build
 	}
 	open := func() (io.ReadCloser, error) {
 		f, err := os.Open(artifact.Path)
-		if err != nil || sess.json() || !terminal(sess.env.Stderr) {
-			return f, err
+		if err != nil {
+			return nil, err
 		}
-		bar := progressbar.NewOptions64(info.Size(), progressbar.OptionSetWriter(unescaped(sess.env.Stderr)), progressbar.OptionShowBytes(true),
-			progressbar.OptionSetDescription("upload"), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond))
-		return &progressFile{File: f, bar: bar}, nil
+		return withProgress(sess, f, "upload", info.Size()), nil
 	}
 	stored, err := c.Upload(ctx, open, info.Size())
 	if err != nil {
@@ -312,19 +337,22 @@ func upload(ctx context.Context, sess *session, c *client.Client, artifact build
 	return wire.Artifact{OS: artifact.OS, Arch: artifact.Arch, Digest: stored.Digest, Size: uint64(stored.Size)}, nil
 }
 
-// progressFile advances a progress bar as it is read.
-type progressFile struct {
-	*os.File
+// withProgress shows a progress bar on a terminal while r is read.
+func withProgress(sess *session, r io.ReadCloser, what string, size int64) io.ReadCloser {
+	if sess.json() || !terminal(sess.env.Stderr) {
+		return r
+	}
+	return &progressReader{r, progressbar.NewOptions64(size, progressbar.OptionSetWriter(unescaped(sess.env.Stderr)), progressbar.OptionShowBytes(true),
+		progressbar.OptionSetDescription(what), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond))}
+}
+
+type progressReader struct {
+	io.ReadCloser
 	bar *progressbar.ProgressBar
 }
 
-func (m *progressFile) Read(p []byte) (int, error) {
-	n, err := m.File.Read(p)
+func (m *progressReader) Read(p []byte) (int, error) {
+	n, err := m.ReadCloser.Read(p)
 	_ = m.bar.Add(n) // a display error must not fail the upload
 	return n, err
-}
-
-// WriteTo overrides os.File.WriteTo, which would bypass Read.
-func (m *progressFile) WriteTo(w io.Writer) (int64, error) {
-	return io.Copy(w, struct{ io.Reader }{m})
 }

@@ -168,7 +168,14 @@ func specRows(t *table, s *wire.FunctionSpec) {
 		if artifact.OS+artifact.Arch != "" {
 			machine = artifact.OS + "/" + artifact.Arch
 		}
-		t.row("code "+machine, fmt.Sprintf("%s (%s)", artifact.Digest, size(artifact.Size)))
+		if artifact.Image == nil {
+			t.row("code "+machine, fmt.Sprintf("%s (%s)", artifact.Digest, size(artifact.Size)))
+			continue
+		}
+		t.row("image "+machine, artifact.Image.Reference)
+		for i, layer := range artifact.Image.Layers {
+			t.row(fmt.Sprintf("  layer %d", i+1), fmt.Sprintf("%s (%s)", layer.Digest, size(layer.Size)))
+		}
 	}
 }
 

@@ -228,7 +228,7 @@ func (w *localFunction) update(ctx context.Context) error {
 			delete(m.Triggers, name)
 		}
 	}
-	spec, err := buildAndUpload(ctx, w.session, c, src, nil)
+	spec, err := buildAndUpload(ctx, w.session, c, w.app, src, new(deployFlags))
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,9 @@ func (s *Handler) getAccountSettings(w http.ResponseWriter, r *http.Request) {
 		usage.FunctionCount++
 		for _, v := range f.Versions {
 			for _, code := range v.Config.GetArtifacts() {
-				usage.TotalCodeSize += code.GetSize()
+				if code.GetImage() == nil { // as on Lambda
+					usage.TotalCodeSize += code.GetSize()
+				}
 			}
 		}
 	}

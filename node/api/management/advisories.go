@@ -99,7 +99,9 @@ func (s *Functions) getVulnerabilities(c *rest.Request) error {
 
 // recordPackages sets the inventory of a new version. Call release after committing it.
 func (s *Functions) recordPackages(ctx context.Context, view *state.View, key state.VersionKey, cfg *clusterpb.VersionConfig) (release func()) {
-	sameCode := func(a, b *clusterpb.Artifact) bool { return a.GetDigest() == b.GetDigest() }
+	sameCode := func(a, b *clusterpb.Artifact) bool {
+		return a.GetDigest() == b.GetDigest() && slices.Equal(state.LayerDigests(a), state.LayerDigests(b))
+	}
 	if live, err := view.Resolve(key.App, key.Function, "", 0); err == nil && live.Config.GetInventory() != "" &&
 		slices.EqualFunc(live.Config.GetArtifacts(), cfg.GetArtifacts(), sameCode) {
 		cfg.Inventory = live.Config.GetInventory()

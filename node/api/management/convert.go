@@ -37,7 +37,7 @@ func configOf(spec *wire.FunctionSpec) *clusterpb.VersionConfig {
 		cfg.Rate = &clusterpb.Rate{PerSecond: r.PerSecond, Burst: r.Burst}
 	}
 	for _, a := range spec.Artifacts {
-		cfg.Artifacts = append(cfg.Artifacts, &clusterpb.Artifact{Os: a.OS, Arch: a.Arch, Digest: a.Digest, Size: a.Size})
+		cfg.Artifacts = append(cfg.Artifacts, &clusterpb.Artifact{Os: a.OS, Arch: a.Arch, Digest: a.Digest, Size: a.Size, Image: imageOf(a.Image)})
 	}
 	return cfg
 }
@@ -71,9 +71,31 @@ func specOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 		spec.Rate = &wire.Rate{PerSecond: r.GetPerSecond(), Burst: r.GetBurst()}
 	}
 	for _, a := range cfg.GetArtifacts() {
-		spec.Artifacts = append(spec.Artifacts, wire.Artifact{OS: a.GetOs(), Arch: a.GetArch(), Digest: a.GetDigest(), Size: a.GetSize()})
+		spec.Artifacts = append(spec.Artifacts, wire.Artifact{OS: a.GetOs(), Arch: a.GetArch(), Digest: a.GetDigest(), Size: a.GetSize(), Image: imageView(a.GetImage())})
 	}
 	return spec
+}
+
+func imageOf(image *wire.Image) *clusterpb.Image {
+	if image == nil {
+		return nil
+	}
+	out := &clusterpb.Image{Reference: image.Reference}
+	for _, l := range image.Layers {
+		out.Layers = append(out.Layers, &clusterpb.Layer{Digest: l.Digest, Size: l.Size})
+	}
+	return out
+}
+
+func imageView(image *clusterpb.Image) *wire.Image {
+	if image == nil {
+		return nil
+	}
+	out := &wire.Image{Reference: image.GetReference()}
+	for _, l := range image.GetLayers() {
+		out.Layers = append(out.Layers, wire.Layer{Digest: l.GetDigest(), Size: l.GetSize()})
+	}
+	return out
 }
 
 // provisionOf is the inverse of provisionView. Its input must have passed

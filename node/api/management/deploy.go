@@ -87,6 +87,11 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		if err := seal(); err != nil {
 			return err
 		}
+		for _, a := range cfg.GetArtifacts() { // it may have been uploaded as a layer
+			if a.GetSize() > uint64(s.MaxCode) {
+				return &http.MaxBytesError{Limit: s.MaxCode}
+			}
+		}
 		// The code runs only once it has passed every limit and network rule.
 		version, err := view.Preview(op)
 		if err != nil {
@@ -126,6 +131,9 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	if before, err := view.Resolve(app, state.FunctionName(name), "", 1); err == nil {
 		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
 		out.Changes = changes(settingsOf(before.Config, env), settingsOf(cfg, in.Env))
+		if from, to := before.Config.GetArtifacts()[0].GetImage().GetReference(), cfg.GetArtifacts()[0].GetImage().GetReference(); from != to {
+			out.Changes = append(out.Changes, wire.Change{Setting: "image", From: from, To: to})
+		}
 	}
 	return c.Reply(http.StatusCreated, out)
 }

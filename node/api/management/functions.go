@@ -3,6 +3,7 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -30,6 +32,11 @@ type Code interface {
 	// Put returns once the code is durably replicated. app is the app that the caller is
 	// confined to, if any.
 	Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error)
+	// PutLayer is like Put for a blob of an app's image. It returns blob.ErrMismatch if the
+	// content does not have the digest d.
+	PutLayer(ctx context.Context, app string, d blob.Digest, r io.Reader) (size int64, err error)
+	// Owned returns the sizes of those digests that an app has uploaded or deployed.
+	Owned(ctx context.Context, app string, digests []string) (map[string]uint64, error)
 	// Open returns stored code, after verifying it.
 	Open(ctx context.Context, digest string) (io.ReadSeekCloser, error)
 }
@@ -75,6 +82,8 @@ func (s *Functions) Routes() []rest.Route {
 		{Method: "PUT", Path: "/v1/apps/{app}/grants/{to}", Action: auth.Deploy, Handle: s.putGrant},
 		{Method: "GET", Path: "/v1/platforms", Action: auth.Read, On: rest.OnVisible, Handle: s.listPlatforms},
 		{Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Unaudited: true, Handle: s.uploadCode},
+		{Method: "PUT", Path: "/v1/apps/{app}/layers/{digest}", Action: auth.Deploy, Unaudited: true, Handle: s.uploadLayer},
+		{Method: "POST", Path: "/v1/apps/{app}/missing-layers", Action: auth.Deploy, Unaudited: true, Handle: s.missingLayers},
 		{Method: "GET", Path: "/v1/aws-sdk", Action: auth.Read, On: rest.OnVisible, Handle: s.getAWSSDK},
 		{Method: "PUT", Path: "/v1/aws-sdk", Action: auth.Admin, On: rest.OnCluster, Handle: s.putAWSSDK},
 		{Method: "GET", Path: "/v1/advisories", Action: auth.Read, On: rest.OnVisible, Handle: s.getAdvisories},
@@ -206,6 +215,9 @@ func (s *Functions) downloadCode(c *rest.Request) error {
 		return err
 	}
 	artifact := v.Config.GetArtifacts()[0]
+	if image := artifact.GetImage(); image != nil {
+		return rest.BadRequest(fmt.Sprintf("%s is a container image, which cannot be downloaded; it came from %s", v.Key, image.GetReference()))
+	}
 	if arch := c.R.URL.Query().Get("arch"); arch != "" {
 		if artifact = state.SelectArtifact(v.Config, "linux", arch); artifact == nil {
 			return rest.NotFound(fmt.Sprintf("%s has no code for %.20q", v.Key, arch))
@@ -240,14 +252,50 @@ func (s *Functions) deleteVersion(c *rest.Request) error {
 // uploadCode serves POST /v1/code. It stores the body as a blob and responds once that
 // is durable.
 func (s *Functions) uploadCode(c *rest.Request) error {
-	if c.R.ContentLength > s.MaxCode {
-		return &http.MaxBytesError{Limit: s.MaxCode}
+	return s.upload(c, s.MaxCode, func(body io.Reader) (string, int64, error) {
+		return s.Code.Put(c.R.Context(), string(c.Caller.App), body)
+	})
+}
+
+// uploadLayer serves PUT …/layers/{digest}, which is uploadCode for a blob of an image.
+func (s *Functions) uploadLayer(c *rest.Request) error {
+	d, err := blob.ParseDigest(c.R.PathValue("digest"))
+	if err := cmp.Or(err, state.CheckAppName(rest.AppOf(c.R))); err != nil {
+		return rest.BadRequest(err.Error())
+	}
+	return s.upload(c, state.MaxLayerBytes, func(body io.Reader) (string, int64, error) {
+		size, err := s.Code.PutLayer(c.R.Context(), string(rest.AppOf(c.R)), d, body)
+		if errors.Is(err, blob.ErrMismatch) && !errors.Is(err, blob.ErrNotDurable) {
+			err = rest.BadRequest(err.Error())
+		}
+		return d.String(), size, err
+	})
+}
+
+// missingLayers serves POST …/missing-layers.
+func (s *Functions) missingLayers(c *rest.Request) error {
+	var in wire.Digests
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	owned, err := s.Code.Owned(c.R.Context(), string(rest.AppOf(c.R)), in.Digests)
+	if err != nil {
+		return err
+	}
+	missing := slices.DeleteFunc(append([]string{}, in.Digests...), func(d string) bool { _, ok := owned[d]; return ok })
+	return c.Reply(http.StatusOK, wire.Digests{Digests: missing})
+}
+
+// upload passes a body of at most limit bytes to put.
+func (s *Functions) upload(c *rest.Request, limit int64, put func(io.Reader) (digest string, size int64, err error)) error {
+	if c.R.ContentLength > limit {
+		return &http.MaxBytesError{Limit: limit}
 	}
 	if c.R.ContentLength == 0 {
 		return rest.BadRequest("the body is empty")
 	}
-	body := idleio.NewReader(c.W, http.MaxBytesReader(c.W, c.R.Body, s.MaxCode), s.BodyTimeout)
-	digest, size, err := s.Code.Put(c.R.Context(), string(c.Caller.App), body)
+	body := idleio.NewReader(c.W, http.MaxBytesReader(c.W, c.R.Body, limit), s.BodyTimeout)
+	digest, size, err := put(body)
 	if body.Err() != nil {
 		// Report the failed upload rather than the store error that it caused.
 		if _, ok := errors.AsType[*http.MaxBytesError](body.Err()); ok {

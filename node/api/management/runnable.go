@@ -111,6 +111,8 @@ func ineligibleReason(m *state.Member, cfg *clusterpb.VersionConfig) string {
 			has = "only " + strings.Join(m.Runtimes, ", ")
 		}
 		return fmt.Sprintf("no %s, %s", cfg.GetRuntime(), has)
+	case state.IsImage(cfg) && !slices.Contains(m.Runtimes, state.ImageRuntime):
+		return "cannot run container images (its log says why when it starts)"
 	case m.Artifact(cfg) == nil:
 		var machines []string
 		for _, a := range cfg.GetArtifacts() {

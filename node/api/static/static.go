@@ -123,7 +123,9 @@ func (s *Server) open(ctx context.Context, t *clusterpb.Trigger, name string) (*
 		if v == previous {
 			break
 		}
-		previous = v
+		if previous = v; state.IsImage(v.Config) { // it has no package
+			continue
+		}
 		if f, err := s.openPackaged(ctx, v.Config.GetArtifacts()[0].GetDigest(), files.GetDir(), name); !errors.Is(err, fs.ErrNotExist) {
 			return f, err
 		}

@@ -15,6 +15,27 @@ type Artifact struct {
 	// Digest is "sha256:" and the hexadecimal digest, as the upload returned it.
 	Digest string `json:"digest"`
 	Size   uint64 `json:"size"`
+	// Image is set for a container image. Digest is then that of its OCI configuration.
+	Image *Image `json:"image,omitempty"`
+}
+
+// Image is a container image for one platform.
+type Image struct {
+	// Reference says where it came from, as NAME:TAG@DIGEST.
+	Reference string `json:"reference"`
+	// Layers has the lowest layer first.
+	Layers []Layer `json:"layers"`
+}
+
+// Layer is a tar archive, either plain or compressed with gzip or zstd.
+type Layer struct {
+	Digest string `json:"digest"`
+	Size   uint64 `json:"size"`
+}
+
+// Digests is a list of layers and image configurations.
+type Digests struct {
+	Digests []string `json:"digests"`
 }
 
 // AWSSDK is the archive of AWS's SDKs that nodes provide to all functions.

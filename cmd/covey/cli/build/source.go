@@ -12,6 +12,7 @@ import (
 	"regexp"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/cmd/covey/cli/pull"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -33,13 +34,18 @@ type Source struct {
 	Path string
 	// Dir is Path or, for a file, its parent directory.
 	Dir string
+	// ImageDir replaces Dir as the base of an image's path.
+	ImageDir string
 	// Manifest is the parsed covey.yaml. It is empty if HasManifest is false.
 	Manifest    *manifest.Manifest
 	HasManifest bool
 }
 
-// Load reads a function's manifest, if it has one.
+// Load reads a function's manifest, if it has one. The path is empty for an image without files.
 func Load(path string) (*Source, error) {
+	if path == "" {
+		return &Source{Manifest: new(manifest.Manifest)}, nil
+	}
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, inputf("read %s: %w", path, err)
@@ -139,4 +145,21 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		code.Artifacts[0].OS, code.Artifacts[0].Arch = "", ""
 	}
 	return code, nil
+}
+
+// Image runs the manifest's build command, and opens its image for the nodes' platforms.
+func (s *Source) Image(ctx context.Context, opts Options, from pull.Options) (*pull.Image, error) {
+	for name, t := range s.Manifest.Triggers {
+		if t.StaticDir != "" {
+			return nil, inputf("trigger %s: an image has no directory to serve; serve the files from the image's server or from a bucket", name)
+		}
+	}
+	if err := s.build(ctx, opts.Output); err != nil {
+		return nil, err
+	}
+	for _, p := range opts.targets("") {
+		from.Platforms = append(from.Platforms, p.OS+"/"+p.Arch)
+	}
+	from.Dir, from.Scratch = cmp.Or(s.ImageDir, s.Dir), opts.Dir
+	return pull.Open(ctx, s.Manifest.Image, from)
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/netpolicy"
@@ -40,6 +41,9 @@ type Manifest struct {
 	// FunctionSpec lacks the artifacts and the rate limit; see Spec.
 	wire.FunctionSpec
 	RateLimit wire.Rate
+
+	// Image is a reference in a registry, or a path relative to the manifest's directory.
+	Image string
 
 	Build, Code      string
 	Include, Exclude []string
@@ -116,6 +120,12 @@ func (m *Manifest) Override(flags setting.Input) error {
 func (m *Manifest) check() error {
 	if m.Max > 0 && m.Min > m.Max {
 		return fmt.Errorf("min (%d) is greater than max (%d)", m.Min, m.Max)
+	}
+	if m.Image != "" && m.Runtime != "" && !slices.Contains(state.ImageRuntimes(), m.Runtime) {
+		return fmt.Errorf("an image cannot have the runtime %s; use http, lambda or exec", m.Runtime)
+	}
+	if m.Image != "" && len(m.Code)+len(m.Layers)+len(m.Include)+len(m.Exclude) > 0 {
+		return errors.New("image cannot be combined with code, layers, include or exclude; build the files into the image")
 	}
 	if len(m.Network) > 1 && slices.Contains(m.Network, netpolicy.None) {
 		return errors.New("network: none cannot be combined with other entries")

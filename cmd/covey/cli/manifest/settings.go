@@ -45,6 +45,7 @@ func (m *Manifest) Settings() setting.List {
 		{Name: "runtime", Value: &m.Runtime, Choices: Runtimes(), Help: "runtime of the function"},
 		{Name: "handler", Value: &m.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs"},
 		{Name: "command", Value: &m.Handler, Help: "command line to run for http, exec and plugin; another name for handler"},
+		{Name: "image", Value: &m.Image, Help: "container image to run: a reference in a registry, a docker save archive or an OCI layout"},
 		{Name: "build", Value: &m.Build, NoFlag: true, Max: 64 << 10, Help: "shell command to run in the directory before it is packaged"},
 		{
 			Name: "code", Value: &m.Code, NoFlag: true, Validate: checkPath, Help: "file or subdirectory to deploy instead of the whole directory",

@@ -1,0 +1,64 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+)
+
+const (
+	// ImageRuntime is listed in Member.Runtimes by the nodes that can run container images.
+	// No version has it as its runtime.
+	ImageRuntime = "image"
+	// MaxLayers limits the layers of an image, as in Docker.
+	MaxLayers = 127
+	// MaxLayerBytes limits the stored size of one layer.
+	MaxLayerBytes = 4 << 30
+	// MaxImageConfigBytes limits an image's configuration, which nodes read into memory.
+	MaxImageConfigBytes = 4 << 20
+)
+
+// ImageRuntimes returns the runtimes that an image can have.
+func ImageRuntimes() []string { return []string{"http", "lambda", "exec"} }
+
+// IsImage reports whether a version's code is a container image.
+func IsImage(cfg *clusterpb.VersionConfig) bool {
+	return len(cfg.GetArtifacts()) > 0 && cfg.GetArtifacts()[0].GetImage() != nil
+}
+
+// LayerDigests returns the digests of an artifact's layers, lowest first.
+func LayerDigests(a *clusterpb.Artifact) (digests []string) {
+	for _, l := range a.GetImage().GetLayers() {
+		digests = append(digests, l.GetDigest())
+	}
+	return digests
+}
+
+// CodeSizes adds the sizes of the artifacts' blobs to sizes, by digest.
+func CodeSizes(sizes map[string]uint64, artifacts []*clusterpb.Artifact) {
+	for _, a := range artifacts {
+		sizes[a.GetDigest()] = a.GetSize()
+		for _, l := range a.GetImage().GetLayers() {
+			sizes[l.GetDigest()] = l.GetSize()
+		}
+	}
+}
+
+// images validates the artifacts that are container images.
+func (p *problems) images(cfg *clusterpb.VersionConfig) {
+	p.check(cfg.GetRuntime() != ImageRuntime && (!IsImage(cfg) || slices.Contains(ImageRuntimes(), cfg.GetRuntime())),
+		"runtime is %q, but an image needs http, lambda or exec", clip(cfg.GetRuntime()))
+	for i, a := range cfg.GetArtifacts() {
+		image := a.GetImage()
+		p.check((image != nil) == IsImage(cfg), "artifacts[%d]: either all artifacts are images or none is", i)
+		if image == nil {
+			continue
+		}
+		p.text("image.reference", image.GetReference())
+		p.check(a.GetOs() == "linux" && a.GetArch() != "", "artifacts[%d]: an image needs the os linux and an arch", i)
+		p.check(a.GetSize() <= MaxImageConfigBytes, "artifacts[%d]: the image's configuration has %d bytes, at most %d are allowed", i, a.GetSize(), MaxImageConfigBytes)
+		between(p, "the number of the image's layers", uint64(len(image.GetLayers())), 1, MaxLayers)
+		bad := slices.IndexFunc(image.GetLayers(), func(l *clusterpb.Layer) bool { return !isDigest(l.GetDigest()) })
+		p.check(bad < 0, "artifacts[%d]: the digest of layers[%d] is not a sha256 in hexadecimal", i, bad)
+	}
+}

@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync/atomic"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/cmd/covey/cli/pull"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// uploadImage copies the blobs that the app lacks to the cluster, and completes spec.
+func uploadImage(ctx context.Context, sess *session, c *client.Client, app string, image *pull.Image, spec *wire.FunctionSpec) error {
+	for _, a := range image.Artifacts {
+		sess.say("image %s for %s/%s", a.Image.Reference, a.OS, a.Arch)
+		blobs := append(slices.Clone(a.Image.Layers), wire.Layer{Digest: a.Digest, Size: a.Size})
+		digests := make([]string, len(blobs))
+		for i, b := range blobs {
+			digests[i] = b.Digest
+		}
+		missing, err := c.MissingLayers(ctx, app, digests)
+		if err != nil {
+			return fmt.Errorf("look up the image's layers: %w", err)
+		}
+		for i, b := range blobs {
+			what, outcome := fmt.Sprintf("layer %d/%d %.12s", i+1, len(blobs)-1, b.Digest[len("sha256:"):]), "already in the cluster"
+			if i == len(blobs)-1 {
+				what = "the configuration"
+			}
+			if slices.Contains(missing, b.Digest) && slices.Index(digests, b.Digest) == i {
+				if err := uploadLayer(ctx, sess, c, app, image, b, what); err != nil {
+					return fmt.Errorf("copy %s: %w", what, err)
+				}
+				outcome = "uploaded"
+			}
+			if i < len(blobs)-1 {
+				sess.say("%s (%s): %s", what, size(b.Size), outcome)
+			}
+		}
+	}
+	spec.Artifacts = image.Artifacts
+	if spec.Runtime == "" {
+		why := "the image is expected to serve HTTP"
+		if spec.Runtime = manifest.HTTP; image.Lambda != "" {
+			spec.Runtime, why = manifest.Lambda, "the image has "+image.Lambda
+		}
+		sess.say("runtime %s, because %s; --runtime overrides that", spec.Runtime, why)
+	}
+	return nil
+}
+
+// uploadLayer streams one blob to the cluster, which verifies its digest. The client starts
+// the blob again if either connection breaks.
+func uploadLayer(ctx context.Context, sess *session, c *client.Client, app string, image *pull.Image, layer wire.Layer, what string) error {
+	var source *watchedReader
+	err := c.UploadLayer(ctx, app, layer, func() (io.ReadCloser, error) {
+		r, err := image.Blob(ctx, layer.Digest)
+		if err != nil {
+			return nil, err
+		}
+		source = &watchedReader{ReadCloser: r}
+		return withProgress(sess, source, what, int64(layer.Size)), nil
+	})
+	if _, answered := errors.AsType[*client.Error](err); err != nil && !answered && source != nil && source.err.Load() != nil {
+		return fmt.Errorf("read the image: %w; deploy again to resume with this layer", *source.err.Load())
+	}
+	return err
+}
+
+// watchedReader remembers a read error, which the client would blame on the node.
+type watchedReader struct {
+	io.ReadCloser
+	err atomic.Pointer[error]
+}
+
+func (w *watchedReader) Read(p []byte) (int, error) {
+	n, err := w.ReadCloser.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		w.err.Store(new(err))
+	}
+	return n, err
+}
