@@ -16,8 +16,10 @@ import (
 // Check waits its turn for about memoryWait.
 func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duration) error {
 	var packages []string
-	if spec.Runtime != runtimeGo && e.hosts != nil {
-		// Keep unpacking out of the start timeout. The start reports any error.
+	// Keep unpacking out of the start timeout. The start reports any error.
+	if spec.Image {
+		_ = e.Prepare(ctx, &spec)
+	} else if spec.Runtime != runtimeGo && e.hosts != nil {
 		if dir, release, err := e.hosts.Unpack(ctx, spec.Digest); err == nil {
 			defer release()
 			for _, pattern := range []string{"*.dist-info", "vendor/*.dist-info"} {

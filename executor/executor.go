@@ -276,11 +276,15 @@ func (e *Executor) Reconcile(specs []Spec) {
 	if phase(e.phase.Load()) != phaseRunning {
 		return
 	}
-	wanted, runtimes := make(map[Key]bool, len(specs)), map[string]bool{}
+	wanted, prewarm := make(map[Key]bool, len(specs)), map[string]bool{}
 	for _, s := range specs {
 		spec := &s
 		wanted[spec.Key] = true
-		runtimes[spec.Runtime] = true
+		if spec.Image {
+			prewarm[runtimes.ForImage(spec.Runtime)] = true
+		} else {
+			prewarm[spec.Runtime] = true
+		}
 		known := (*e.pools.Load())[spec.Key] != nil
 		if spec.Min == 0 && !known {
 			continue // the first call creates the pool
@@ -301,7 +305,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 	}
 	e.serveLimiters()
 	if e.hosts != nil {
-		e.hosts.Want(runtimes)
+		e.hosts.Want(prewarm)
 	}
 }
 
@@ -312,7 +316,7 @@ func (e *Executor) Prepare(ctx context.Context, spec *Spec) error {
 		if e.hosts == nil {
 			return runtimes.ErrRuntime
 		}
-		return e.hosts.Prepare(ctx, spec.Runtime, spec.Digest, spec.Handler)
+		return e.hosts.Prepare(ctx, spec.function())
 	}
 	code, err := e.cfg.Code(ctx, spec.Digest)
 	if err != nil {

@@ -3,6 +3,7 @@ package executor
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,11 +16,13 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/runtime/container"
 )
 
 // runtimeGo runs a static binary directly: one built with the Go SDK, or a stock gRPC
@@ -60,7 +63,12 @@ func (l *processLauncher) compile(ctx context.Context, spec *Spec) error {
 	if l.hosts == nil {
 		return nil
 	}
-	return l.hosts.Compile(ctx, spec.Runtime, spec.Digest, spec.Handler)
+	return l.hosts.Compile(ctx, spec.function())
+}
+
+// function describes the version to package runtimes.
+func (s *Spec) function() runtimes.Function {
+	return runtimes.Function{Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Layers: s.Layers, SDK: s.SDK, Memory: s.Memory}
 }
 
 // launch has go-plugin start the instance's process and negotiate its protocol. From
@@ -166,7 +174,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, mounts []sa
 		Instance: in.id,
 		Code:     code,
 		Args:     []string{in.spec.Function},
-		Env:      append(functionEnvironment(in), plugins.Environment()...),
+		Env:      append(functionEnvironment(in, nil), plugins.Environment()...),
 		Mounts:   mounts,
 		DirEnv:   plugins.SocketDirKey,
 		Files:    []*os.File{theirs},
@@ -188,7 +196,9 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	if level := l.sandbox.Level(); level < spec.MinLevel {
 		return nil, fmt.Errorf("%w: %v is required, this node has %v", sandbox.ErrLevel, spec.MinLevel, level)
 	}
-	h, err := l.hosts.Take(ctx, runtimes.Function{Runtime: spec.Runtime, Digest: spec.Digest, Handler: spec.Handler, SDK: spec.SDK, Memory: spec.Memory, Mounts: mounts})
+	f := spec.function()
+	f.Mounts = mounts
+	h, err := l.hosts.Take(ctx, f)
 	if err != nil {
 		return nil, err
 	}
@@ -204,7 +214,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
 		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, maxAutoConcurrency)),
 	}
-	for _, pair := range functionEnvironment(in) {
+	for _, pair := range functionEnvironment(in, h.Image) {
 		name, value, _ := strings.Cut(pair, "=")
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
 	}
@@ -220,8 +230,8 @@ func (l *processLauncher) limitsMemory() bool {
 }
 
 // functionEnvironment builds a function's environment. Platform variables override the
-// function's, which override the defaults.
-func functionEnvironment(in *instance) []string {
+// function's, which override the defaults. Those come from the image, if it is not nil.
+func functionEnvironment(in *instance, img *image.Image) []string {
 	spec, own := in.spec, in.secrets.Env
 	ours := map[string]string{
 		"COVEY_APP":                   spec.App,
@@ -229,7 +239,18 @@ func functionEnvironment(in *instance) []string {
 		"COVEY_VERSION":               strconv.FormatUint(spec.Version, 10),
 		"COVEY_FUNCTION_MEMORY_BYTES": strconv.FormatInt(spec.Memory, 10),
 	}
-	defaults := runtimes.DefaultEnvironment()
+	defaults := map[string]string{"PATH": container.DefaultPath}
+	if img == nil {
+		defaults = runtimes.DefaultEnvironment()
+	} else {
+		for _, pair := range img.Env {
+			if name, value, _ := strings.Cut(pair, "="); ours[name] == "" && name != container.Variable && !plugins.ReservedVariable(name) {
+				defaults[name] = value
+			}
+		}
+		config, _ := json.Marshal(container.Config{Entrypoint: img.Entrypoint, Cmd: img.Cmd, WorkingDir: img.WorkingDir, User: img.User, Ports: img.Ports})
+		ours[container.Variable] = string(config)
+	}
 	maps.Copy(defaults, in.attached.Env)
 	if spec.Runtime == runtimeGo {
 		// Make the garbage collector work harder before the process is OOM-killed.

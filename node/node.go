@@ -522,8 +522,6 @@ func (n *Node) openRuntimes(ctx context.Context) error {
 	for _, warning := range n.runtimes.Warnings() {
 		n.log.Warn().Str("reason", warning).Msg("runtime does not work on this machine")
 	}
-	for _, rt := range n.runtimes.Runtimes {
-		n.log.Info().Str("runtime", rt.Name).Str("version", rt.Version).Msg("runtime is available")
-	}
+	n.log.Info().Strs("runtimes", n.runtimes.Names()).Any("versions", n.runtimes.Versions()).Msg("runtimes are available")
 	return nil
 }

@@ -32,6 +32,8 @@ type Source struct {
 	Compiles bool
 	// Native is true if the runtime executes files of the function's package.
 	Native bool
+	// Images is copied to [Runtime.Images].
+	Images bool
 
 	// Arguments is the argv of a runtime built into the covey binary. If it is set, the
 	// fields below are unused.
@@ -92,7 +94,8 @@ const (
 type Detected struct {
 	// Runtimes lists the runtimes that started, in the order of DetectConfig.Sources.
 	Runtimes []Runtime
-	// Missing says, by name, why each of the others cannot be used. It may include "go".
+	// Missing says, by name, why each of the others cannot be used. It may include "go"
+	// and ImageSupport.
 	Missing map[string]error
 }
 
@@ -102,10 +105,13 @@ func (d Detected) Names() (names []string) {
 		names = append(names, "go")
 	}
 	for _, rt := range d.Runtimes {
+		if rt.inImage {
+			rt.Name = ImageSupport
+		}
 		names = append(names, rt.Name)
 	}
 	slices.Sort(names)
-	return names
+	return slices.Compact(names)
 }
 
 // Versions returns, by runtime, the part of each interpreter's version that native
@@ -140,7 +146,7 @@ func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
 	for i, src := range cfg.Sources {
 		probes.Go(func() {
 			if found[i], errs[i] = cfg.find(ctx, src); errs[i] == nil {
-				errs[i] = cfg.try(ctx, found[i])
+				errs[i] = cfg.try(ctx, found[i], nil)
 			}
 		})
 	}
@@ -156,6 +162,11 @@ func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
 		}
 		d.Runtimes = append(d.Runtimes, *found[i])
 	}
+	if images, err := cfg.detectImages(ctx, d.Runtimes); err != nil {
+		d.Missing[ImageSupport] = err
+	} else {
+		d.Runtimes = append(d.Runtimes, images...)
+	}
 	return d, ctx.Err()
 }
 
@@ -168,7 +179,7 @@ func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
 		if c.Program == nil {
 			return nil, ErrNotInstalled
 		}
-		return &Runtime{Name: src.Name, Program: c.Program, Args: src.Arguments, Prepares: src.Prepares, Compiles: src.Compiles, Native: src.Native}, nil
+		return &Runtime{Name: src.Name, Program: c.Program, Args: src.Arguments, Prepares: src.Prepares, Compiles: src.Compiles, Native: src.Native, Images: src.Images}, nil
 	}
 	dir := filesDir(c.Sandbox.CodeDir(c.DataDir), src.Name)
 	if err := writeFiles(dir, src.Files); err != nil {
@@ -190,9 +201,9 @@ func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
 }
 
 // try starts a runtime as an instance would, without giving it a function.
-func (c *DetectConfig) try(ctx context.Context, rt *Runtime) error {
-	b, err := startRuntime(ctx, c.Sandbox, rt, "probe")
-	if errors.Is(err, fs.ErrPermission) && rt.Program != nil {
+func (c *DetectConfig) try(ctx context.Context, rt *Runtime, root *sandbox.Image) error {
+	b, err := startRuntime(ctx, c.Sandbox, rt, "probe", root)
+	if errors.Is(err, fs.ErrPermission) && rt.Program != nil && root == nil {
 		return fmt.Errorf("%w; make the covey binary executable for all users (chmod 755)", err)
 	} else if err != nil {
 		return err
@@ -292,8 +303,12 @@ type Runtime struct {
 	Compiles bool
 	// Native is true if the function is a program of its own, which may run as a child.
 	Native bool
+	// Images is true if the function can be a container image.
+	Images bool
 	// Version is the interpreter's version, for display.
 	Version string
+
+	inImage bool // this is the copy of a runtime that ForImage names
 }
 
 var (
@@ -336,9 +351,9 @@ func Sources() []Source {
 			Name: "nodejs", Prepares: true, Files: nodejs.Files(), Link: nodejs.Link, Interpreters: nodejs.Interpreters(),
 			Command: nodejs.Command, Probe: nodejs.Probe,
 		},
-		{Name: "exec", Native: true, Arguments: []string{"covey", "runtime", "exec"}},
-		{Name: "http", Prepares: true, Native: true, Arguments: []string{"covey", "runtime", "http"}},
-		{Name: "lambda", Prepares: true, Native: true, Arguments: []string{"covey", "runtime", "lambda"}},
+		{Name: "exec", Native: true, Images: true, Arguments: []string{"covey", "runtime", "exec"}},
+		{Name: "http", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "runtime", "http"}},
+		{Name: "lambda", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "runtime", "lambda"}},
 		{Name: "plugin", Native: true, Arguments: []string{"covey", "runtime", "plugin"}},
 		{Name: "wasm", Prepares: true, Compiles: true, Arguments: []string{"covey", "runtime", "wasm"}},
 	}

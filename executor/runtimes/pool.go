@@ -13,13 +13,14 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
 )
 
 // Config configures a Pool.
 type Config struct {
-	// DataDir is the node's data directory; code is unpacked in DataDir/trees.
-	// Required, absolute.
+	// DataDir is the node's data directory; code is unpacked in DataDir/trees, and
+	// images in DataDir/layers. Required, absolute.
 	DataDir string
 	// Sandbox starts the processes. Required.
 	Sandbox *sandbox.Sandbox
@@ -52,6 +53,7 @@ type Pool struct {
 	cfg       Config
 	log       zerolog.Logger
 	codeCache *codeCache
+	images    *image.Store
 	warmPools map[string]*warmPool // by runtime; immutable after New
 	serial    atomic.Uint64
 	work      sync.WaitGroup // processes being discarded
@@ -74,6 +76,9 @@ func New(cfg Config) (*Pool, error) {
 		p.warmPools[rt.Name] = &warmPool{pool: p, rt: rt, wake: make(chan struct{}, 1)}
 	}
 	var err error
+	if p.images, err = image.Open(image.Config{Dir: filepath.Join(cfg.DataDir, "layers"), Blob: cfg.Code, Logger: p.log}); err != nil {
+		return nil, err
+	}
 	p.codeCache, err = newCodeCache(filepath.Join(cfg.Sandbox.CodeDir(cfg.DataDir), "trees"), cfg.Code, p.log)
 	return p, err
 }
@@ -92,6 +97,7 @@ func (p *Pool) Run(ctx context.Context) {
 	p.cancel()
 	p.work.Wait()
 	p.codeCache.work.Wait()
+	p.images.Close()
 }
 
 // Want sets which runtimes to prewarm.
@@ -114,6 +120,8 @@ type Host struct {
 	Stdout, Stderr *os.File
 	// Code, Cache and SDK are paths as the process sees them. The last two may be empty.
 	Code, Cache, SDK string
+	// Image is the process's root, or nil. With an image, the three paths are empty.
+	Image *image.Image
 	// Fetched and Spawned are the times taken to get the code and the process.
 	Fetched, Spawned time.Duration
 
@@ -129,6 +137,9 @@ const maxDead = 3
 // Function describes what an instance runs.
 type Function struct {
 	Runtime, Digest, Handler string
+	// Image is true if Digest is the configuration of a container image with these Layers.
+	Image  bool
+	Layers []string
 	// SDK is the digest of the archive with AWS's SDKs, or "".
 	SDK string
 	// Memory is the limit in bytes.
@@ -141,6 +152,9 @@ type Function struct {
 // limited. It blocks while the code is fetched, unpacked and, if the runtime requires it,
 // compiled. On error it releases everything.
 func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
+	if f.Image {
+		return p.takeImage(ctx, f)
+	}
 	s := p.warmPools[f.Runtime]
 	if s == nil {
 		return nil, fmt.Errorf("%w: %q", ErrRuntime, f.Runtime)
@@ -187,32 +201,44 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 		}
 	}
 	h.Fetched = time.Since(begun)
-	var b *prewarmed
-	for range maxDead {
-		if b, err = p.processFor(ctx, s, mounts, f.Memory); !errors.Is(err, os.ErrProcessDone) {
-			break
-		}
-	}
-	if err != nil {
+	if err := p.spawn(ctx, h, s, nil, mounts, f.Memory); err != nil {
 		return nil, err
 	}
-	h.Process, h.Conn, h.Stdout, h.Stderr, h.Spawned = b.process, b.conn, b.stdout, b.stderr, time.Since(begun)-h.Fetched
 	return h, nil
 }
 
-// processFor returns a process with the mounts and the memory limit. It is a prewarmed one
-// if the sandbox can mount into a running process.
-func (p *Pool) processFor(ctx context.Context, s *warmPool, mounts []sandbox.Mount, memory int64) (b *prewarmed, err error) {
+// spawn gives h its process. root may be nil.
+func (p *Pool) spawn(ctx context.Context, h *Host, s *warmPool, root *sandbox.Image, mounts []sandbox.Mount, memory int64) (err error) {
+	begun := time.Now()
+	var b *prewarmed
+	for range maxDead {
+		if b, err = p.processFor(ctx, s, root, mounts, memory); !errors.Is(err, os.ErrProcessDone) {
+			break
+		}
+	}
+	if err == nil {
+		h.Process, h.Conn, h.Stdout, h.Stderr, h.Spawned = b.process, b.conn, b.stdout, b.stderr, time.Since(begun)
+	}
+	return err
+}
+
+// processFor returns a process with the root, the mounts and the memory limit. It is a
+// prewarmed one if the sandbox can mount into a running process.
+func (p *Pool) processFor(ctx context.Context, s *warmPool, root *sandbox.Image, mounts []sandbox.Mount, memory int64) (b *prewarmed, err error) {
 	late := p.cfg.Sandbox.CanMount()
 	if !late {
-		b, err = p.start(ctx, s.rt, mounts...)
+		b, err = p.start(ctx, s.rt, root, mounts...)
 	} else if b = s.take(); b == nil {
-		b, err = p.start(ctx, s.rt)
+		b, err = p.start(ctx, s.rt, nil)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err = b.process.Limit(memory); err == nil && late {
+	switch err = b.process.Limit(memory); {
+	case err != nil || !late:
+	case root != nil:
+		err = b.process.EnterImage(root, mounts...)
+	default:
 		err = b.process.Mount(mounts...)
 	}
 	if err != nil {

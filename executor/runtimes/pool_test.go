@@ -248,7 +248,7 @@ func TestIntegrationPrepareLeavesACacheThatInstancesSee(t *testing.T) {
 		testenv.Missing(t, "mount namespaces")
 	}
 	for range 2 { // the second does nothing
-		if err := p.Prepare(t.Context(), "test", "d1", ""); err != nil {
+		if err := p.Prepare(t.Context(), Function{Runtime: "test", Digest: "d1"}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -29,17 +29,24 @@ const (
 // Prepare unpacks the code and precompiles it if the runtime supports that. It blocks
 // until done. A failure to precompile is only logged, because instances can run without
 // the cache.
-func (p *Pool) Prepare(ctx context.Context, runtime, digest, handler string) error {
-	s := p.warmPools[runtime]
-	if s == nil {
-		return fmt.Errorf("%w: %q", ErrRuntime, runtime)
+func (p *Pool) Prepare(ctx context.Context, f Function) error {
+	if f.Image {
+		img, err := p.acquireImage(ctx, f)
+		if err == nil {
+			img.Release()
+		}
+		return err
 	}
-	t, err := p.codeCache.acquire(ctx, digest)
+	s := p.warmPools[f.Runtime]
+	if s == nil {
+		return fmt.Errorf("%w: %q", ErrRuntime, f.Runtime)
+	}
+	t, err := p.codeCache.acquire(ctx, f.Digest)
 	if err != nil {
 		return err
 	}
 	defer p.codeCache.release(t)
-	return p.ensurePrepared(ctx, s.rt, t, handler)
+	return p.ensurePrepared(ctx, s.rt, t, f.Handler)
 }
 
 // Unpack returns the directory with a package's files, which exists until release.
@@ -51,13 +58,13 @@ func (p *Pool) Unpack(ctx context.Context, digest string) (dir string, release f
 	return t.path, func() { p.codeCache.release(t) }, nil
 }
 
-// Compile calls Prepare if the runtime has Compiles set or the function's Lambda client
-// must be compiled, and does nothing otherwise.
-func (p *Pool) Compile(ctx context.Context, runtime, digest, handler string) error {
-	if s := p.warmPools[runtime]; s == nil || !s.rt.Compiles && (runtime != "lambda" || !namesClass(handler)) {
+// Compile calls Prepare if that may take longer than a start is allowed to: for an image, a
+// runtime with Compiles set, or a Lambda client that must be compiled.
+func (p *Pool) Compile(ctx context.Context, f Function) error {
+	if s := p.warmPools[f.Runtime]; s == nil || !f.Image && !s.rt.Compiles && (f.Runtime != "lambda" || !namesClass(f.Handler)) {
 		return nil
 	}
-	return p.Prepare(ctx, runtime, digest, handler)
+	return p.Prepare(ctx, f)
 }
 
 // namesClass reports whether a Lambda handler looks like Java's or .NET's. A wrong guess
@@ -110,7 +117,7 @@ func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (_ string, err e
 			_ = removeAll(path) // otherwise removed at the next startup
 		}
 	}()
-	b, err := p.start(ctx, rt)
+	b, err := p.start(ctx, rt, nil)
 	if err != nil {
 		return "", err
 	}

@@ -31,12 +31,13 @@ type prewarmed struct {
 	stdout, stderr *os.File // read ends
 }
 
-// start starts a runtime process. It can read the mounts' sources, as well as the runtime's files.
-func (p *Pool) start(ctx context.Context, rt *Runtime, mounts ...sandbox.Mount) (*prewarmed, error) {
-	return startRuntime(ctx, p.cfg.Sandbox, rt, fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1)), mounts...)
+// start starts a runtime process. It can read the mounts' sources, as well as the runtime's
+// files. root may be nil.
+func (p *Pool) start(ctx context.Context, rt *Runtime, root *sandbox.Image, mounts ...sandbox.Mount) (*prewarmed, error) {
+	return startRuntime(ctx, p.cfg.Sandbox, rt, fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1)), root, mounts...)
 }
 
-func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name string, mounts ...sandbox.Mount) (_ *prewarmed, err error) {
+func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name string, root *sandbox.Image, mounts ...sandbox.Mount) (_ *prewarmed, err error) {
 	b := &prewarmed{}
 	var theirs [3]*os.File
 	defer func() {
@@ -58,22 +59,24 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name s
 	if b.stderr, theirs[2], err = os.Pipe(); err != nil {
 		return nil, fmt.Errorf("create stderr pipe: %w", err)
 	}
-	var paths []string
-	for _, m := range mounts {
-		paths = append(paths, m.Source)
+	spec := sandbox.Spec{
+		Instance: name, Code: rt.Program, Path: rt.Path, Args: rt.Args, Env: plugins.Environment(), DirEnv: plugins.SocketDirKey,
+		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], Mounts: mounts, ReadProc: rt.Native,
+		Image: root, AwaitsImage: rt.inImage && root == nil,
 	}
-	if rt.Files != "" {
-		paths = append(paths, rt.Files)
+	if !rt.inImage {
+		for _, m := range mounts {
+			spec.ReadPaths = append(spec.ReadPaths, m.Source)
+		}
+		if rt.Files != "" {
+			spec.ReadPaths = append(spec.ReadPaths, rt.Files)
+		}
+		spec.Env = append(spec.Env, "LANG=C.UTF-8")
+		for name, value := range DefaultEnvironment() {
+			spec.Env = append(spec.Env, name+"="+value)
+		}
 	}
-	env := append(plugins.Environment(), "LANG=C.UTF-8")
-	for name, value := range DefaultEnvironment() {
-		env = append(env, name+"="+value)
-	}
-	b.process, err = box.Start(ctx, sandbox.Spec{
-		Instance: name, Code: rt.Program, Path: rt.Path, Args: rt.Args,
-		Env: env, DirEnv: plugins.SocketDirKey,
-		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths, Mounts: mounts, ReadProc: rt.Native,
-	})
+	b.process, err = box.Start(ctx, spec)
 	if err != nil {
 		return nil, fmt.Errorf("start runtime %s: %w", rt.Name, err)
 	}
@@ -211,7 +214,7 @@ func (s *warmPool) next() (wait time.Duration, idle bool) {
 
 // add starts a process and returns the delay before the next.
 func (s *warmPool) add(ctx context.Context) time.Duration {
-	b, err := s.pool.start(ctx, s.rt)
+	b, err := s.pool.start(ctx, s.rt, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {

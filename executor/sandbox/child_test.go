@@ -22,6 +22,7 @@ import (
 // daemons.
 func childPrograms() map[string]func() {
 	return map[string]func(){
+		"container": childContainer,
 		"daemon":    childDaemon,
 		"leaks":     childLeaks,
 		"describe":  childDescribe,

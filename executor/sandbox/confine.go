@@ -53,14 +53,17 @@ func (s *script) identity(uid uint32) {
 	s.sys("set user", unix.SYS_SETRESUID, id, id, id)
 }
 
-// dropCapabilities drops the capabilities that the user namespace granted for setup.
-func (s *script) dropCapabilities() {
+// dropCapabilities drops the capabilities that the user namespace granted for setup,
+// except for the bits in keep.
+func (s *script) dropCapabilities(keep uint64) {
 	s.sys("clear ambient capabilities", unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
 	for c := uintptr(0); c <= unix.CAP_LAST_CAP; c++ {
-		s.sys("drop capability", unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, c, 0, 0, 0).optional = true
+		if keep&(1<<c) == 0 {
+			s.sys("drop capability", unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, c, 0, 0, 0).optional = true
+		}
 	}
-	header := s.words(unix.LINUX_CAPABILITY_VERSION_3) // version and pid 0
-	s.sys("drop capabilities", unix.SYS_CAPSET, header, s.words(0, 0, 0))
+	header := s.words(unix.LINUX_CAPABILITY_VERSION_3)                                // version and pid 0
+	s.sys("drop capabilities", unix.SYS_CAPSET, header, s.words(keep|keep<<32, 0, 0)) // effective and permitted
 }
 
 // noNewPrivs disables setuid programs and file capabilities.

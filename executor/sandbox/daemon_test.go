@@ -235,10 +235,21 @@ func childDescribe() {
 const nobody = 65534
 
 // TestIntegrationUnprivilegedRunsTheSuite reruns this package's tests as the user
-// "nobody". It executes the test binary by descriptor because its directory is private.
+// "nobody".
 func TestIntegrationUnprivilegedRunsTheSuite(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
+	out := rerun(t, nobody, nil, "-test.run=^TestModes")
+	for _, want := range []string{"--- PASS: TestModes", "user_namespace", "landlock"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("output lacks %q:\n%s", want, out)
+		}
+	}
+}
+
+// rerun runs the test binary as a user and returns its output. It executes the binary by
+// descriptor, because its directory is private.
+func rerun(t *testing.T, uid int, env []string, flags ...string) string {
 	exe, err := os.Open("/proc/self/exe")
 	if err != nil {
 		t.Fatal(err)
@@ -249,15 +260,15 @@ func TestIntegrationUnprivilegedRunsTheSuite(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	if err := os.Chown(dir, nobody, nobody); err != nil {
+	if err := os.Chown(dir, uid, uid); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("/proc/self/fd/3", "-test.run=^TestModes", "-test.v", "-test.count=1")
+	cmd := exec.Command("/proc/self/fd/3", append(flags, "-test.v", "-test.count=1")...)
 	cmd.Args[0] = "sandbox.test"
 	cmd.Dir = dir
-	cmd.Env = []string{"TMPDIR=" + dir, "PATH=" + os.Getenv("PATH"), "CI=" + os.Getenv("CI"), "GOTRACEBACK=all", raceOption}
+	cmd.Env = append(env, "TMPDIR="+dir, "PATH="+os.Getenv("PATH"), "CI="+os.Getenv("CI"), "GOTRACEBACK=all", raceOption)
 	cmd.ExtraFiles = []*os.File{exe}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}, Pdeathsig: unix.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(uid)}, Pdeathsig: unix.SIGKILL}
 	// The death signal comes when this thread ends, so no launcher may take it over.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -265,9 +276,5 @@ func TestIntegrationUnprivilegedRunsTheSuite(t *testing.T) {
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
-	for _, want := range []string{"--- PASS: TestModes", "user_namespace", "landlock"} {
-		if !strings.Contains(string(out), want) {
-			t.Errorf("output lacks %q:\n%s", want, out)
-		}
-	}
+	return string(out)
 }

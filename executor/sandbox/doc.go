@@ -17,6 +17,9 @@
 //   - is killed entirely when its main process exits, on Kill, or when the daemon dies,
 //     even by SIGKILL.
 //
+// With Spec.Image, the instance sees the image instead of the system directories, and is
+// root of a user namespace that gives it no privilege on the host (image.go).
+//
 // On other machines the guarantees are weaker. Describe reports them, and Start refuses
 // instances that require more (Spec.MinLevel).
 //

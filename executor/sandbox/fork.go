@@ -226,6 +226,9 @@ func (s *Sandbox) forkAttr(pl *plan, pidFD *int) *syscall.SysProcAttr {
 		uid, gid := os.Getuid(), os.Getgid()
 		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: uid, Size: 1}}
 		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: gid, HostID: gid, Size: 1}}
+		if pl.spec.container() {
+			attr.UidMappings[0].ContainerID, attr.GidMappings[0].ContainerID = 0, 0
+		}
 		// A non-root user would otherwise lose its capabilities when it execs the shim.
 		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_SETPCAP}
 	}

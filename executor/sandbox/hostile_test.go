@@ -61,7 +61,7 @@ func TestModesHideTheDaemonAndOthers(t *testing.T) {
 		if s.mode.namespaces && (r.Processes != 2 || r.Pid != 2 || r.Hostname != hostname) {
 			t.Errorf("sees %d processes, is number %d on %q", r.Processes, r.Pid, r.Hostname)
 		}
-		if s.mode.uids && (r.UID < int(s.cfg.UIDBase) || r.GID != r.UID || r.UID == int(s.slots.uid(other.jail.slot))) {
+		if s.mode.uids && !withImages && (r.UID < int(s.cfg.UIDBase) || r.GID != r.UID || r.UID == int(s.slots.uid(other.jail.slot))) {
 			t.Errorf("user %d, group %d", r.UID, r.GID)
 		}
 	})
@@ -114,7 +114,7 @@ func TestModesNetworkIsLoopbackOnly(t *testing.T) {
 		}
 		shared := s.mode
 		shared.hostNetwork = true
-		r = reportOf[spyReport](t, newSandbox(t, shared), "spy", func(spec *Spec) { spec.Args = targets })
+		r = reportOf[spyReport](t, newSandbox(t, shared), "spy", func(spec *Spec) { spec.Args, spec.Image = targets, nil })
 		for _, target := range targets[1:] {
 			if r.Attempts[target] != "succeeded" {
 				t.Errorf("with the host's network, %s: %s", target, r.Attempts[target])

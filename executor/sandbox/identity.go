@@ -24,6 +24,16 @@ var identityFiles = []string{"passwd", "group", "hostname", "hosts", "resolv.con
 
 // writeIdentity adds the steps that create the identityFiles.
 func (p *plan) writeIdentity() {
+	s, content := p.script, p.identity()
+	s.mountTmpfs(identityDir, "mode=755")
+	for _, name := range identityFiles {
+		s.writeFile(identityDir+"/"+name, 0o444, content[name])
+	}
+	s.setattr("protect "+identityDir, identityDir, unix.MOUNT_ATTR_RDONLY)
+}
+
+// identity returns the content of the identityFiles.
+func (p *plan) identity() map[string]string {
 	uid, gid := int(p.uid), int(p.uid)
 	if !p.mode.uids {
 		uid, gid = os.Getuid(), os.Getgid()
@@ -46,14 +56,7 @@ func (p *plan) writeIdentity() {
 		content["hosts"] += string(hosts[:min(len(hosts), scriptSize/4)])
 		content["resolv.conf"] = string(resolver)
 	}
-	s := p.script
-	s.mountTmpfs(identityDir, "mode=755")
-	for _, name := range identityFiles {
-		s.sys("create /etc/"+name, unix.SYS_OPENAT, atCWD, s.str(identityDir+"/"+name), unix.O_WRONLY|unix.O_CREAT, 0o444)
-		s.sys("write /etc/"+name, unix.SYS_WRITE, nextDescriptor, s.str(content[name]), uintptr(len(content[name])))
-		s.sys("close /etc/"+name, unix.SYS_CLOSE, nextDescriptor)
-	}
-	s.setattr("protect "+identityDir, identityDir, unix.MOUNT_ATTR_RDONLY)
+	return content
 }
 
 // shareOutput lets an instance open its output pipes again as /dev/stdout and /dev/stderr,

@@ -83,7 +83,7 @@ func forEachMode(t *testing.T, promises func(mode) bool, test func(t *testing.T,
 	t.Helper()
 	t.Parallel()
 	for _, m := range modesFor(os.Geteuid()) {
-		if !promises(m) {
+		if !promises(m) || withImages && !m.namespaces {
 			continue
 		}
 		t.Run(strings.ReplaceAll(m.name, " ", "_"), func(t *testing.T) {
@@ -115,6 +115,9 @@ func startChild(t testing.TB, s *Sandbox, program string, change ...func(*Spec))
 	spec := Spec{
 		Instance: program, Code: code, Stdout: theirs, Stderr: theirs,
 		Env: []string{childVariable + "=" + program, raceOption},
+	}
+	if withImages {
+		spec.Image = testImage
 	}
 	for _, f := range change {
 		f(&spec)

@@ -30,6 +30,8 @@ type plan struct {
 	network *os.File         // namespace to join
 	sockets []network.Socket // to open there for the gateway
 
+	slot, slotOffset uint32 // select the ids of an image's users
+
 	// mountPoints lists the paths to create in the template before the fork. The value
 	// is true for a directory.
 	mountPoints map[string]bool
@@ -116,7 +118,9 @@ func (p *plan) write() error {
 	s.limits(p.spec.NoFile, p.spec.Pids, p.mode.limitsProcesses())
 	s.lowerPriority()
 	if p.mode.namespaces {
-		p.fork()
+		if err := p.fork(); err != nil {
+			return err
+		}
 	}
 	return p.confineAndExec()
 }
@@ -150,6 +154,9 @@ func (p *plan) namespaces() error {
 		p.buildRoot()
 	}
 	p.writeIdentity()
+	if p.spec.Image != nil && !p.mode.uids { // otherwise see mapUsers
+		p.enterImage()
+	}
 	s.sys("set host name", unix.SYS_SETHOSTNAME, s.str(hostname), uintptr(len(hostname)))
 	return nil
 }
@@ -195,7 +202,7 @@ func (p *plan) tune(file, value string) {
 // fork splits the shim into pid 1 and pid 2, which executes the code. Pid 1 keeps a
 // single descriptor, on which it reports pid 2's exit status. It then exits, and the
 // kernel kills the rest of the namespace.
-func (p *plan) fork() {
+func (p *plan) fork() error {
 	s := p.script
 	// Prevent the instance from tracing or reading pid 1, even if they share a uid.
 	s.sys("hide process 1", unix.SYS_PRCTL, unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
@@ -203,6 +210,11 @@ func (p *plan) fork() {
 	at := len(s.steps) - 1
 	fork.want = 0
 
+	if p.spec.container() && p.mode.uids {
+		if err := p.mapUsers(); err != nil {
+			return err
+		}
+	}
 	s.sys("keep exit pipe", unix.SYS_DUP3, uintptr(p.exit), 0, 0)
 	s.sys("close the rest", unix.SYS_CLOSE_RANGE, 1, 1<<32-1, 0)
 	status := s.words(0)
@@ -217,6 +229,7 @@ func (p *plan) fork() {
 	s.sys("exit", unix.SYS_EXIT_GROUP, 0)
 
 	s.steps[at].target = s.next()
+	return nil
 }
 
 // confineAndExec adds the steps that drop privileges and then execute the code or park.
@@ -226,11 +239,16 @@ func (p *plan) confineAndExec() error {
 	s.sys("set stdin", unix.SYS_DUP3, uintptr(p.null), 0, 0)
 	s.sys("set umask", unix.SYS_UMASK, 0o022)
 	s.defaultSignals()
-	if p.mode.uids {
+	switch {
+	case p.spec.container():
+		if p.mode.uids {
+			p.unshareUsers()
+		}
+		s.dropCapabilities(imageCapabilities)
+	case p.mode.uids:
 		s.identity(p.uid)
-	}
-	if p.mode.userns {
-		s.dropCapabilities()
+	case p.mode.userns:
+		s.dropCapabilities(0)
 	}
 	s.sys("enter private directory", unix.SYS_CHDIR, s.str(p.dir))
 	if !p.mode.namespaces {

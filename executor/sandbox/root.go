@@ -98,6 +98,9 @@ func (p *plan) buildRoot() {
 	for _, m := range p.spec.Mounts {
 		s.bind(m.Source, p.root+m.Target, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 	}
+	if p.spec.Image != nil && !p.mode.uids { // otherwise see mapLayers
+		s.bind(p.spec.Image.Dir, p.root+layersDir, unix.MOUNT_ATTR_RDONLY)
+	}
 	s.pivot(p.root)
 	s.sys("protect root", unix.SYS_MOUNT_SETATTR, atCWD, s.str("/"), 0, s.words(unix.MOUNT_ATTR_RDONLY, 0, 0, 0), 32)
 }

@@ -283,7 +283,10 @@ func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err erro
 func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	pl := &plan{
 		mode: s.mode, spec: spec, dir: b.dir, uid: s.slots.uid(b.slot), layout: &s.layout,
-		filter: s.filter, cgroup: b.cgroup, network: b.net,
+		filter: s.filter, cgroup: b.cgroup, network: b.net, slot: b.slot, slotOffset: s.slots.offset,
+	}
+	if spec.container() && !s.mode.uids {
+		pl.filter = filterProgram(pretendedCalls...)
 	}
 	if !s.mode.template {
 		pl.root = filepath.Join(s.runDir, rootDir)
@@ -307,7 +310,7 @@ func (s *Sandbox) enter() error {
 
 // check returns all errors in spec, joined.
 func (s *Sandbox) check(spec *Spec) error {
-	var errs []error
+	errs := []error{s.checkImage(spec)}
 	if spec.Instance == "" || strings.Trim(spec.Instance, instanceLetters) != "" {
 		errs = append(errs, fmt.Errorf("instance name %q must be letters, digits, '-' and '_'", spec.Instance))
 	}

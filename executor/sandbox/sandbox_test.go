@@ -103,6 +103,9 @@ func TestModesOnlyGivenDescriptorsAndEnvironment(t *testing.T) {
 		if diff := cmp.Diff(wantEnv, env); diff != "" {
 			t.Errorf("environment (-want +got):\n%s", diff)
 		}
+		if withImages && r.Capabilities == fmt.Sprintf("%016x", imageCapabilities) {
+			r.Capabilities = "0"
+		}
 		if s.mode.seccomp && (r.NoNewPrivs != "1" || r.Seccomp != "2") || strings.Trim(r.Capabilities, "0") != "" && s.mode.name != "process group" {
 			t.Errorf("no_new_privs %q, seccomp %q, capabilities %q", r.NoNewPrivs, r.Seccomp, r.Capabilities)
 		}
@@ -176,10 +179,12 @@ func TestModesWritableIsPrivateAndRemoved(t *testing.T) {
 			t.Fatalf("%+v: %s", st, text)
 		}
 		wants := []string{
-			`"` + dir + `":"written"`, `"/usr":"refused"`, `"/etc":"refused"`, `"/":"refused"`,
-			`"/proc/sys/kernel":"refused"`, `"umask":"022"`,
+			`"` + dir + `":"written"`, `"/proc/sys/kernel":"refused"`, `"umask":"022"`,
 		}
-		if !s.mode.userns { // the private /tmp may contain the directory's mount point
+		if !withImages {
+			wants = append(wants, `"/usr":"refused"`, `"/etc":"refused"`, `"/":"refused"`)
+		}
+		if !s.mode.userns && !withImages { // the private /tmp may contain the directory's mount point
 			wants = append(wants, `"`+filepath.Dir(dir)+`":"refused"`)
 		}
 		for _, want := range wants {

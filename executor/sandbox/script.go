@@ -17,7 +17,7 @@ const (
 	scriptSize   = 4 << 20
 	scriptHeader = 64
 	stepSize     = 80
-	stepsMax     = 384
+	stepsMax     = 512
 	dataOffset   = scriptHeader + stepsMax*stepSize
 	// execScriptBase is where a parked shim loads its second script. See park.go.
 	execScriptBase = scriptBase + scriptSize/2
@@ -70,6 +70,17 @@ func (s *script) sys(name string, nr uintptr, args ...uintptr) *step {
 	copy(st.args[:], args)
 	s.steps = append(s.steps, st)
 	return &s.steps[len(s.steps)-1]
+}
+
+// writeFile adds the steps that write a file. They create it if mode is not 0.
+func (s *script) writeFile(path string, mode uintptr, content string) {
+	flags := uintptr(unix.O_WRONLY | unix.O_CLOEXEC)
+	if mode != 0 {
+		flags |= unix.O_CREAT
+	}
+	s.sys("open "+path, unix.SYS_OPENAT, atCWD, s.str(path), flags, mode)
+	s.sys("write "+path, unix.SYS_WRITE, nextDescriptor, s.str(content), uintptr(len(content)))
+	s.sys("close "+path, unix.SYS_CLOSE, nextDescriptor)
 }
 
 // next returns the label of the step that will be appended next.
@@ -153,16 +164,27 @@ func (s *script) failure(report []byte) error {
 	return &SetupError{Step: s.steps[i].name, Errno: errno}
 }
 
-// run executes a local script on the calling thread. It does not support jumps.
+// run executes a local script on the calling thread. It does not support jumps, and
+// nextDescriptor stands for the file that it opened last.
 func (s *script) run() error {
 	if uintptr(unsafe.Pointer(unsafe.SliceData(s.data))) != s.base {
 		return fmt.Errorf("paths of the root file system are too long: %w", unix.E2BIG)
 	}
+	var opened uintptr
 	for _, st := range s.steps {
 		a := st.args
-		_, _, errno := unix.RawSyscall6(st.nr, a[0], a[1], a[2], a[3], a[4], a[5])
+		if a[0] == nextDescriptor {
+			a[0] = opened
+		}
+		result, _, errno := unix.Syscall6(st.nr, a[0], a[1], a[2], a[3], a[4], a[5])
 		if errno != 0 && !st.optional {
+			if st.nr == unix.SYS_WRITE && st.args[0] == nextDescriptor {
+				_ = unix.Close(int(opened))
+			}
 			return &SetupError{Step: st.name, Errno: errno}
+		}
+		if st.nr == unix.SYS_OPENAT {
+			opened = result
 		}
 	}
 	return nil

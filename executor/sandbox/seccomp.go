@@ -54,8 +54,8 @@ const (
 )
 
 // filterProgram returns the classic BPF program. Each rule is a comparison followed by
-// its own return, which avoids computing jump offsets.
-func filterProgram() []unix.SockFilter {
+// its own return, which avoids computing jump offsets. The pretended calls return 0.
+func filterProgram(pretended ...uint32) []unix.SockFilter {
 	arch := map[string]uint32{"amd64": unix.AUDIT_ARCH_X86_64, "arm64": unix.AUDIT_ARCH_AARCH64}[runtime.GOARCH]
 	load := func(offset uint32) unix.SockFilter {
 		return unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: offset}
@@ -84,6 +84,9 @@ func filterProgram() []unix.SockFilter {
 	}
 	for _, nr := range refusedCalls {
 		program = append(program, unless(unix.BPF_JEQ, nr), ret(unix.EPERM))
+	}
+	for _, nr := range pretended {
+		program = append(program, unless(unix.BPF_JEQ, nr), ret(0))
 	}
 	// Other socket families escape the network namespace (vsock) or expose rarely used
 	// kernel code. Libraries need NETLINK_ROUTE to list interfaces.

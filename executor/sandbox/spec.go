@@ -33,6 +33,15 @@ type Mount struct {
 	Target string
 }
 
+// Image is the file system of a container image.
+type Image struct {
+	// Dir is the host directory that holds the layers.
+	Dir string
+	// Layers names overlayfs's lower directories within Dir, topmost first. The names must
+	// fit in about 3,900 bytes together.
+	Layers []string
+}
+
 // Spec describes one instance to start.
 type Spec struct {
 	// Instance names the instance in logs and errors. Required; letters, digits,
@@ -46,6 +55,13 @@ type Spec struct {
 	Code *os.File
 	// Path is the program's absolute path inside the instance.
 	Path string
+
+	// Image, if set, is the instance's root in place of the host's directories. It is
+	// writable, within TmpSize, and the program runs as root of a user namespace.
+	Image *Image
+	// AwaitsImage starts the instance for an image that Process.EnterImage will give it.
+	// It requires CanMount.
+	AwaitsImage bool
 
 	// Args includes argv[0]. The default is just the instance name.
 	Args []string

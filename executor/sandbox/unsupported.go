@@ -102,6 +102,9 @@ func (*Process) Mount(...Mount) error { return ErrUnsupported }
 // MountWritable returns ErrUnsupported.
 func (*Process) MountWritable(Mount) error { return ErrUnsupported }
 
+// EnterImage returns ErrUnsupported.
+func (*Process) EnterImage(*Image, ...Mount) error { return ErrUnsupported }
+
 // Limit returns ErrUnsupported.
 func (*Process) Limit(int64) error { return ErrUnsupported }
 

@@ -63,7 +63,7 @@ func (p *Process) fileBytes(pids []int, now time.Time) (int64, error) {
 	}
 	var tmp, st unix.Stat_t
 	var space unix.Statfs_t
-	if path := fmt.Sprintf("/proc/%d/root/tmp", p.pid); p.sandbox.mode.namespaces && unix.Stat(path, &tmp) == nil && unix.Statfs(path, &space) == nil {
+	if path := fmt.Sprintf("/proc/%d/root"+sharedMemory, p.pid); p.sandbox.mode.namespaces && unix.Stat(path, &tmp) == nil && unix.Statfs(path, &space) == nil {
 		const inodeSize = 1 << 10
 		sum += int64(space.Blocks-space.Bfree)*space.Bsize + int64(space.Files-space.Ffree)*inodeSize
 	}

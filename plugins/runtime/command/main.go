@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -37,11 +38,11 @@ func Main() {
 
 // load binds the process to a function. During preparation it only validates the handler.
 func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
-	err := usePackages(s)
+	image, err := container.From(s)
 	if err != nil {
 		return nil, err
 	}
-	if h.program, err = find(s.Code, s.Handler, s.Env.Get("PATH")); err != nil {
+	if h.program, err = resolve(s, image); err != nil {
 		return nil, err
 	}
 	h.setup = s

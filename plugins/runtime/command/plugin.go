@@ -48,10 +48,7 @@ func readSetup(conn *os.File) (*frame.Setup, error) {
 
 // execPlugin returns only if it fails.
 func execPlugin(setup *frame.Setup) error {
-	if err := usePackages(setup); err != nil {
-		return err
-	}
-	program, err := find(setup.Code, setup.Handler, setup.Env.Get("PATH"))
+	program, err := resolve(setup, nil)
 	if err != nil {
 		return err
 	}

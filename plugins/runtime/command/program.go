@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -22,6 +23,18 @@ type executable struct {
 
 // maxListed limits the number of files listed in an error.
 const maxListed = 30
+
+// resolve returns the function's program and completes its environment. image may be nil.
+func resolve(setup *covey.Setup, image *container.Config) (*executable, error) {
+	if image != nil {
+		path, args, err := image.Enter(setup)
+		return &executable{path: path, args: args, dir: setup.Code}, err
+	}
+	if err := usePackages(setup); err != nil {
+		return nil, err
+	}
+	return find(setup.Code, setup.Handler, setup.Env.Get("PATH"))
+}
 
 // find looks for the handler's program in the code. If it is a bare name, find then looks
 // in the directories of searchPath.

@@ -11,6 +11,8 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -18,6 +20,7 @@ import (
 
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -29,6 +32,9 @@ const (
 	// Bounds of the readiness polling interval. It starts short because it adds to cold
 	// start latency.
 	minPollInterval, maxPollInterval = 200 * time.Microsecond, 5 * time.Millisecond
+	// scanInterval is how often the runtime looks for a server that ignores $PORT. The
+	// kernel takes milliseconds to list its sockets.
+	scanInterval = 50 * time.Millisecond
 	// slowStart is when the log explains what the runtime is waiting for.
 	slowStart = 3 * time.Second
 	// relistenTimeout is how long a server may refuse connections, as during a reload.
@@ -40,6 +46,7 @@ type server struct {
 	host
 	process *process
 	address string
+	anyPort bool // nothing says where an image listens, so it may ignore $PORT
 
 	dead     chan struct{} // closed when the process has exited
 	stopping atomic.Bool   // the exit is expected
@@ -62,10 +69,12 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if setup.Preparing {
 		return nil, compilePython(ctx, setup)
 	}
-	if err := usePackages(setup); err != nil {
+	image, err := container.From(setup)
+	if err != nil {
 		return nil, err
 	}
-	port, err := choosePort(setup)
+	s.anyPort = image != nil && len(image.Ports) == 0 && setup.Env.Get(envPort) == ""
+	port, err := choosePort(setup, image)
 	if err != nil {
 		return nil, fmt.Errorf("choose a port: %w", err)
 	}
@@ -73,19 +82,20 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 		return nil, covey.Errorf("BadHandler", "the command needs a shell; write it as: sh -c '%s'", strings.ReplaceAll(setup.Handler, "'", `'\''`))
 	}
 	setServerEnv(setup, port)
-	command := regexp.MustCompile(`\$(PORT\b|\{PORT(:?-\d+)?\})`).ReplaceAllLiteralString(setup.Handler, port)
-	if s.program, err = find(setup.Code, command, setup.Env.Get("PATH")); err != nil {
-		return nil, err
-	}
-	s.setup, s.env = setup, stdio.Base(os.Environ(), setup, envHealth)
-	s.api.register(ctx, anyCall)
+	setup.Handler = regexp.MustCompile(`\$(PORT\b|\{PORT(:?-\d+)?\})`).ReplaceAllLiteralString(setup.Handler, port)
+	// Listen first, because an image's user may have no access to this directory.
 	node, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(os.Getenv(plugins.SocketDirKey), plugins.DialSocket)})
 	if err != nil {
 		return nil, fmt.Errorf("listen for the node: %w", err)
 	}
+	if s.program, err = resolve(setup, image); err != nil {
+		return nil, err
+	}
+	s.setup, s.env = setup, stdio.Base(os.Environ(), setup, envHealth)
+	s.api.register(ctx, anyCall)
 	// The handshake is done, so the server can write straight to the instance's log.
 	if s.process, err = s.running.start(s.program, s.apiEnv(""), []uintptr{0, 1, 2}); err != nil {
-		return nil, covey.Errorf("StartFailed", "start %s: %v; check that its interpreter is installed on the node", s.program.path, err)
+		return nil, covey.Errorf("StartFailed", "start %s: %v; check that its interpreter is installed", s.program.path, err)
 	}
 	// These goroutines run until the server or this process exits.
 	go s.reapOrphans()
@@ -123,10 +133,19 @@ func setServerEnv(setup *covey.Setup, port string) {
 	}
 }
 
-// choosePort returns the function's $PORT, or else an unused port.
-func choosePort(setup *covey.Setup) (string, error) {
+// choosePort returns the function's $PORT, or else the port that its image most likely
+// serves HTTP on, or else an unused one.
+func choosePort(setup *covey.Setup, image *container.Config) (string, error) {
 	if port := setup.Env.Get(envPort); port != "" {
 		return port, nil
+	}
+	if image != nil {
+		for _, port := range []int{80, 8080, 8000, 3000} {
+			if slices.Contains(image.Ports, port) {
+				return strconv.Itoa(port), nil
+			}
+		}
+		return strconv.Itoa(append(image.Ports, 8080)[0]), nil
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -156,6 +175,7 @@ func (s *server) reapOrphans() {
 // enforces the start timeout.
 func (s *server) awaitReady(port string) error {
 	slow := time.After(slowStart)
+	scan := time.Tick(scanInterval)
 	for backoff := minPollInterval; ; backoff = min(2*backoff, maxPollInterval) {
 		err := s.probe(port)
 		if err == nil {
@@ -166,9 +186,34 @@ func (s *server) awaitReady(port string) error {
 			return covey.Errorf("StartFailed", "the server exited with status %d before listening on $PORT", s.exitCode())
 		case <-slow:
 			fmt.Fprintf(os.Stderr, "covey: still waiting for the server on $PORT (%s): %v; if it has a fixed port, set PORT in env\n", port, err)
+		case <-scan:
+			if s.anyPort {
+				port = cmp.Or(s.listeningPort(), port)
+			}
 		case <-time.After(backoff):
 		}
 	}
+}
+
+// listeningPort returns the lowest port that the server listens on, or "".
+func (s *server) listeningPort() string {
+	var ports []int
+	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+		text, _ := os.ReadFile(table)
+		for line := range strings.Lines(string(text)) {
+			const listening, lowest = "0A", 80 // the node's own listener is below
+			if fields := strings.Fields(line); len(fields) > 3 && fields[3] == listening {
+				_, hex, _ := strings.Cut(fields[1], ":")
+				if port, _ := strconv.ParseUint(hex, 16, 16); port >= lowest && !strings.Contains(s.api.address(""), fmt.Sprintf(":%d/", port)) {
+					ports = append(ports, int(port))
+				}
+			}
+		}
+	}
+	if len(ports) == 0 {
+		return ""
+	}
+	return strconv.Itoa(slices.Min(ports))
 }
 
 // probe finds the server's loopback address and requests its health check, if it has one.

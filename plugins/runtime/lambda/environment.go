@@ -2,6 +2,7 @@ package lambda
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
@@ -130,7 +131,9 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 			v[name] = value
 		}
 	}
-	v.searchPaths(s.Code, s.Env.Get(frame.EnvProvidedDir))
+	if !p.image {
+		v.searchPaths(s.Code, s.Env.Get(frame.EnvProvidedDir))
+	}
 	for name, value := range p.env {
 		v[name] = value
 	}
@@ -152,9 +155,13 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 		v["AWS_LAMBDA_LOG_LEVEL"] = "INFO"
 	}
 	v["_HANDLER"] = p.handler
-	delete(v, envExecution)
-	if p.execution != "" {
-		v[envExecution] = executionPrefix + p.execution
+	if p.image {
+		v["LAMBDA_TASK_ROOT"] = cmp.Or(v["LAMBDA_TASK_ROOT"], s.Code)
+	} else {
+		v["LAMBDA_TASK_ROOT"], v["LAMBDA_RUNTIME_DIR"] = s.Code, p.clients
+		if delete(v, envExecution); p.execution != "" {
+			v[envExecution] = executionPrefix + p.execution
+		}
 	}
 	v["AWS_LAMBDA_RUNTIME_API"] = api.address()
 	v["AWS_LAMBDA_INITIALIZATION_TYPE"] = "on-demand"
@@ -163,8 +170,6 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 	v["AWS_LAMBDA_FUNCTION_MEMORY_SIZE"] = strconv.FormatUint(megabytes(s.Memory), 10)
 	v["AWS_LAMBDA_LOG_GROUP_NAME"] = "/aws/lambda/" + s.Function
 	v["AWS_LAMBDA_LOG_STREAM_NAME"] = i.began.UTC().Format("2006/01/02") + "/[" + i.version + "]" + i.stream
-	v["LAMBDA_TASK_ROOT"] = s.Code
-	v["LAMBDA_RUNTIME_DIR"] = p.clients
 	delete(v, "AWS_LAMBDA_MAX_CONCURRENCY")
 	if s.Concurrency > 1 {
 		v["AWS_LAMBDA_MAX_CONCURRENCY"] = strconv.FormatUint(uint64(s.Concurrency), 10)

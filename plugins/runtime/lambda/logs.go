@@ -276,6 +276,7 @@ func newOutput(j *journal) (*output, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open pipe: %w", err)
 	}
+	_ = w.Chmod(0o666) // lets any user of an image open /dev/stdout
 	conn, err := r.SyscallConn()
 	if err != nil {
 		return nil, fmt.Errorf("open pipe: %w", errors.Join(err, r.Close(), w.Close()))

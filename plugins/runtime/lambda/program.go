@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/covey-dev/covey/plugins/runtime/container"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -51,6 +52,7 @@ type program struct {
 	path    string
 	args    []string // including argv[0]
 	handler string
+	image   bool // the paths of its files are the image's business
 	// execution is the runtime identifier. It is empty for a custom bootstrap.
 	execution string
 	env       map[string]string
@@ -61,6 +63,11 @@ type program struct {
 // choose selects the program from the declared runtime, or else from the package's
 // files.
 func choose(s *covey.Setup, clients string) (*program, error) {
+	if image, err := container.From(s); err != nil {
+		return nil, err
+	} else if image != nil {
+		return imageProgram(s, image)
+	}
 	p := &program{handler: s.Handler, clients: clients, scratch: clients, env: map[string]string{}}
 	if s.Cache != "" && isDir(filepath.Join(s.Cache, clientDir)) {
 		p.clients = filepath.Join(s.Cache, clientDir)
@@ -93,6 +100,16 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 		err = p.dotnet(s)
 	default:
 		err = p.bootstrap(s)
+	}
+	return p, err
+}
+
+// imageProgram returns the program of a container image, which brings its own client. As on
+// Lambda, the first word of its command is the handler.
+func imageProgram(s *covey.Setup, image *container.Config) (_ *program, err error) {
+	p := &program{family: provided, image: true}
+	if p.path, p.args, err = image.Enter(s); len(image.Cmd) > 0 {
+		p.handler = image.Cmd[0]
 	}
 	return p, err
 }
