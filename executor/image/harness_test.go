@@ -60,7 +60,9 @@ func (f *fixture) blobPath(digest string) string {
 func digestOf(data []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(data)) }
 
 func (f *fixture) put(data []byte) string {
-	must(f.t, os.WriteFile(f.blobPath(digestOf(data)), data, 0o644))
+	// The store may be reading an earlier copy.
+	must(f.t, os.WriteFile(f.blobPath("new"), data, 0o644))
+	must(f.t, os.Rename(f.blobPath("new"), f.blobPath(digestOf(data))))
 	return digestOf(data)
 }
 

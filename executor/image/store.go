@@ -1,6 +1,7 @@
 package image
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -13,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -41,7 +43,7 @@ type Config struct {
 type Store struct {
 	cfg        Config
 	privileged bool   // whether the daemon is root
-	boot       string // identifies this boot of the machine and the daemon's user
+	boot       string // see bootStamp
 	limits     limits
 	free       func() (bytes, inodes int64)
 
@@ -107,12 +109,8 @@ func newStore(cfg Config) (s *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		boot = []byte(rand.Text()) // matches no earlier layer
-	}
 	s = &Store{
-		cfg: cfg, privileged: os.Geteuid() == 0, boot: fmt.Sprintf("%s/%d", strings.TrimSpace(string(boot)), os.Geteuid()),
+		cfg: cfg, privileged: os.Geteuid() == 0, boot: bootStamp(cfg.Dir),
 		limits: defaultLimits(), free: func() (int64, int64) { return diskFree(cfg.Dir) },
 		unpacking: make(chan struct{}, maxUnpacking), released: make(chan struct{}, 1),
 		images: map[string]*entry{}, layers: map[string]*layer{},
@@ -131,6 +129,17 @@ func newStore(cfg Config) (s *Store, err error) {
 	}
 	s.work.Go(func() { s.remove(trash...) })
 	return s, nil
+}
+
+// bootStamp changes whenever the layers in dir may be unfit for use: after a restart of the
+// machine, under another user, and in a copy, which may have lost owners and opaque marks.
+func bootStamp(dir string) string {
+	var st syscall.Stat_t
+	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil || syscall.Stat(dir, &st) != nil {
+		return rand.Text()
+	}
+	return fmt.Sprintf("%s/%d/%d/%d", bytes.TrimSpace(id), os.Geteuid(), st.Dev, st.Ino)
 }
 
 // Close stops all unpacking and waits for it. Complete layers stay on disk.
@@ -281,6 +290,9 @@ func (s *Store) create(ctx context.Context, l *layer, name, digest string, below
 	}
 	record, err := json.Marshal(l)
 	if err != nil {
+		return err
+	}
+	if err := os.RemoveAll(s.path(name)); err != nil { // the record must not vouch for the rest of a failed eviction
 		return err
 	}
 	if err := os.WriteFile(s.path(name+".json"), record, 0o600); err != nil {

@@ -63,6 +63,11 @@ func headerAttrs(h *tar.Header) attrs {
 	return attrs{mode: uint32(h.Mode & 0o7777), uid: id(h.Uid), gid: id(h.Gid), mtime: h.ModTime}
 }
 
+func fileAttrs(info fs.FileInfo) attrs {
+	st := info.Sys().(*syscall.Stat_t)
+	return attrs{mode: uint32(st.Mode) & 0o7777, uid: int(st.Uid), gid: int(st.Gid), mtime: info.ModTime()}
+}
+
 func (d *directory) checkName(name string) error {
 	if len(name) > maxName || len(d.path)+len(name) >= maxPath {
 		return fmt.Errorf("a name is longer than %d bytes, or a path longer than %d", maxName, maxPath)
@@ -167,8 +172,7 @@ func (u *unpacker) lookupBelow(d *directory, name string) (found, error) {
 			return found{file: file, symlink: info.Mode()&fs.ModeSymlink != 0}, nil
 		}
 		if merged.lowers == nil {
-			st := info.Sys().(*syscall.Stat_t)
-			merged.attrs = attrs{mode: uint32(st.Mode) & 0o7777, uid: int(st.Uid), gid: int(st.Gid), mtime: info.ModTime()}
+			merged.attrs = fileAttrs(info)
 		}
 		merged.lowers = append(merged.lowers, lower)
 		if _, err := unix.Lgetxattr(file, u.opaqueAttr(), nil); err == nil {

@@ -2,8 +2,7 @@ package image
 
 import (
 	"archive/tar"
-	"bufio"
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -17,9 +16,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/archive"
 )
 
 const (
@@ -28,8 +27,6 @@ const (
 	whiteoutPrefix = ".wh."
 	opaqueName     = ".wh..wh..opq"
 
-	// maxWindow bounds the memory for decompressing zstd. Builders use 8 MiB by default.
-	maxWindow = 64 << 20
 	// blockSize is the disk space that each entry is assumed to take besides its content.
 	blockSize = 4 << 10
 	// reserveStep is how many bytes may be written between two looks at the free space.
@@ -82,7 +79,7 @@ func (u *unpacker) unpack(ctx context.Context, blob io.ReaderAt, digest string) 
 	u.buf = make([]byte, 128<<10)
 	sum := sha256.New()
 	raw := &boundedReader{ctx, io.TeeReader(io.NewSectionReader(blob, 0, math.MaxInt64), sum), math.MaxInt64}
-	err = u.extract(ctx, bufio.NewReaderSize(raw, 64<<10))
+	err = u.extract(ctx, raw)
 	if _, local := errors.AsType[syscall.Errno](err); local {
 		return err
 	}
@@ -100,30 +97,18 @@ func (u *unpacker) unpack(ctx context.Context, blob io.ReaderAt, digest string) 
 }
 
 // extract applies all entries. An error is the node's fault if it wraps an errno.
-func (u *unpacker) extract(ctx context.Context, blob *bufio.Reader) error {
-	var plain io.Reader = blob
-	magic, _ := blob.Peek(4) // the next read repeats an error
-	switch {
-	case bytes.HasPrefix(magic, []byte("\x1f\x8b\x08")):
-		r, err := gzip.NewReader(blob)
-		if err != nil {
-			return err
-		}
-		plain = r
-	case string(magic) == "\x28\xb5\x2f\xfd", len(magic) == 4 && magic[0]&0xf0 == 0x50 && string(magic[1:]) == "\x2a\x4d\x18": // a frame, or a skippable one
-		r, err := zstd.NewReader(blob, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderMaxMemory(maxWindow))
-		if err != nil {
-			return err
-		}
-		defer r.Close()
-		plain = r
+func (u *unpacker) extract(ctx context.Context, blob io.Reader) error {
+	decompressed, err := archive.Decompress(blob)
+	if err != nil {
+		return err
 	}
+	defer decompressed.Close() // read only
 	sum := sha256.New()
 	// Headers and padding take no disk space, but they take time.
-	plain = &boundedReader{ctx, io.TeeReader(plain, sum), u.store.limits.bytes - u.below.bytes + 1<<20}
-	archive := tar.NewReader(plain)
+	plain := &boundedReader{ctx, io.TeeReader(decompressed, sum), u.store.limits.bytes - u.below.bytes + 1<<20}
+	entries := tar.NewReader(plain)
 	for {
-		h, err := archive.Next()
+		h, err := entries.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
@@ -131,7 +116,7 @@ func (u *unpacker) extract(ctx context.Context, blob *bufio.Reader) error {
 			return fmt.Errorf("read it as a plain, gzip or zstd tar archive: %w", err)
 		}
 		// Holes in a sparse file are not read from plain, so check ctx here too.
-		if err := u.apply(h, &boundedReader{ctx, archive, math.MaxInt64}); err != nil {
+		if err := u.apply(h, &boundedReader{ctx, entries, math.MaxInt64}); err != nil {
 			return fmt.Errorf("entry %.200q: %w", h.Name, err)
 		}
 	}
@@ -269,7 +254,12 @@ func (u *unpacker) link(d *directory, name, to string) error {
 	}
 	if source.file != "" {
 		err = u.replace(d, name, func() error {
-			return unix.Linkat(unix.AT_FDCWD, source.file, unix.AT_FDCWD, filepath.Join(u.dir, d.path, name), 0)
+			target := path.Join(d.path, name)
+			err := unix.Linkat(unix.AT_FDCWD, source.file, unix.AT_FDCWD, filepath.Join(u.dir, target), 0)
+			if errors.Is(err, unix.EMLINK) { // another image can use up the links of a shared file
+				return u.copy(source.file, target)
+			}
+			return err
 		})
 	}
 	// The source is gone if the link has replaced it.
@@ -277,6 +267,26 @@ func (u *unpacker) link(d *directory, name, to string) error {
 		return fmt.Errorf("hard link to %.200q, which is not a file in the image", to)
 	}
 	return err
+}
+
+// copy adds a copy of a regular file.
+func (u *unpacker) copy(source, target string) error {
+	info, err := os.Lstat(source)
+	if err != nil || !info.Mode().IsRegular() {
+		return cmp.Or(err, error(unix.EMLINK))
+	}
+	if err := u.charge(info.Size()); err != nil {
+		return err
+	}
+	f, err := os.Open(source)
+	if err != nil {
+		return err
+	}
+	defer f.Close() // read only
+	if err := u.write(target, f); err != nil {
+		return err
+	}
+	return u.setAttrs(target, tar.TypeReg, fileAttrs(info))
 }
 
 // boundedReader fails when its context ends or when it has read more than left bytes.

@@ -18,7 +18,8 @@ const (
 
 // Compressed reports whether head, the first four bytes of a file, starts a gzip or zstd stream.
 func Compressed(head []byte) bool {
-	return bytes.HasPrefix(head, []byte(gzipMagic)) || bytes.HasPrefix(head, []byte(zstdMagic))
+	skippable := len(head) >= 4 && head[0]&0xf0 == 0x50 && string(head[1:4]) == "\x2a\x4d\x18" // a zstd frame of metadata, as pzstd writes
+	return bytes.HasPrefix(head, []byte(gzipMagic)) || bytes.HasPrefix(head, []byte(zstdMagic)) || skippable
 }
 
 // Decompress undoes gzip or zstd, and passes other content through. The caller limits how
@@ -29,7 +30,7 @@ func Decompress(r io.Reader) (io.ReadCloser, error) {
 	switch {
 	case !Compressed(head):
 		return io.NopCloser(buffered), nil
-	case string(head) != zstdMagic:
+	case bytes.HasPrefix(head, []byte(gzipMagic)):
 		return gzip.NewReader(buffered)
 	}
 	d, err := zstd.NewReader(buffered, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
