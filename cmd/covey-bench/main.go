@@ -136,6 +136,7 @@ func measure(ctx context.Context, o options) (err error) {
 		{"runtimes", b.runtimes},
 		{"grpc plugin", b.grpcPlugin},
 		{"web app", b.webApp},
+		{"images", b.onOneNode(b.images)},
 		{"scan", b.scan},
 		{"events", b.events},
 		{"events leader kills", b.eventsLeaderKills},
