@@ -40,9 +40,9 @@ func (o operations) CheckStart(ctx context.Context, ver *state.Version, able []*
 	if err != nil {
 		return err
 	}
-	alive := n.alive()
+	alive, home := n.alive(), n.imageHome(ver, able)
 	rank := func(m *state.Member) int { // this node probably has the code already
-		return slices.Index([]bool{m.ID == n.cluster.ID() && !m.Draining, alive[m.ID] && !m.Draining, alive[m.ID], true}, true)
+		return slices.Index([]bool{m.ID == home, m.ID == n.cluster.ID() && !m.Draining, alive[m.ID] && !m.Draining, alive[m.ID], true}, true)
 	}
 	able = slices.SortedStableFunc(slices.Values(able), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) })
 	able = able[:min(len(able), checkNodes)]
@@ -63,6 +63,23 @@ func (o operations) CheckStart(ctx context.Context, ver *state.Version, able []*
 	}
 	return rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode,
 		fmt.Sprintf("no node can start the new version now (%s: %s); --no-check deploys it anyway", able[0].Name, status.Convert(err).Message()))
+}
+
+// imageHome returns the node that will get the first call of a new image version, or "".
+// Checking the version there leaves its layers unpacked where they are needed.
+func (n *Node) imageHome(ver *state.Version, able []*state.Member) state.NodeID {
+	if !state.IsImage(ver.Config) {
+		return ""
+	}
+	var ids []state.NodeID
+	for _, m := range able {
+		if !m.Draining {
+			ids = append(ids, m.ID)
+		}
+	}
+	places := state.Split(ver, ids, nil, int(ver.Config.GetMin()))
+	runners := n.sched.Runners(ver, &state.Assignment{Version: ver.Key, Places: places, Everywhere: len(places) == 0})
+	return append(runners, "")[0]
 }
 
 // PrepareSDK implements management.Operations.

@@ -28,8 +28,6 @@ const (
 
 // function holds this node's scheduling state for one version.
 type function struct {
-	hash uint64
-
 	mu sync.Mutex
 	// The inputs of the cached order. It is stale if any of them changes.
 	table      *table
@@ -81,7 +79,7 @@ type function struct {
 const warmScan = 8
 
 func newFunction(hash, seed uint64) *function {
-	f := &function{hash: hash, random: seed ^ hash}
+	f := &function{random: seed ^ hash}
 	f.order, f.warm = f.orderBuf[:0], f.warmBuf[:0]
 	return f
 }
@@ -141,7 +139,7 @@ func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *st
 	limit := max(orderFirst, 2*want)
 	f.order = f.order[:0]
 	f.complete = true
-	t.ring.walk(f.hash, len(t.nodes), func(index int32) bool {
+	t.ring.walk(v.PlacementHash(), len(t.nodes), func(index int32) bool {
 		if t.places != nil {
 			index = t.places[index]
 		}

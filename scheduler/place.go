@@ -114,7 +114,7 @@ func (s *Scheduler) Runners(v *state.Version, a *state.Assignment) []state.NodeI
 	t := s.table.Load()
 	allowed := t.runners(&s.registry, v, a)
 	var ids []state.NodeID
-	t.ring.walk(v.Hash, len(t.nodes), func(index int32) bool {
+	t.ring.walk(v.PlacementHash(), len(t.nodes), func(index int32) bool {
 		n := t.nodes[index]
 		if allowed.has(index) && n.usable.Load() && (n == s.self || n.routable()) {
 			ids = append(ids, n.id)

@@ -24,7 +24,7 @@ func Split(v *Version, nodes []NodeID, prev []NodeShare, provisioned int) []Node
 		return nil
 	}
 	// Ties are broken by preference order, so the order of nodes does not matter.
-	order := preference(v.Hash, nodes)
+	order := preference(v.PlacementHash(), nodes)
 	before := make(map[NodeID]NodeShare, len(prev))
 	for _, p := range prev {
 		before[p.Node] = p
