@@ -86,7 +86,7 @@ var errLimit = errors.New("the code exceeds the scanner's limits")
 // directory scratch. Damaged or excessive content sets Inventory.Incomplete; an error means
 // that reading again may succeed.
 func Read(ctx context.Context, code io.ReaderAt, size int64, scratch string) (*Inventory, error) {
-	r := &reader{ctx: ctx, scratch: scratch, left: maxInflated, found: map[Package]string{}, languages: map[Ecosystem]bool{}}
+	r := newReader(ctx, scratch, maxInflated)
 	head := make([]byte, 4)
 	_, _ = code.ReadAt(head, 0) // shorter code is no program
 	var err error
@@ -95,8 +95,13 @@ func Read(ctx context.Context, code io.ReaderAt, size int64, scratch string) (*I
 	} else {
 		err = r.archive(code, size, "", 1)
 	}
-	if _, local := errors.AsType[*os.PathError](err); local || ctx.Err() != nil {
-		return nil, fmt.Errorf("list packages: %w", cmp.Or(ctx.Err(), err))
+	return r.inventory(err)
+}
+
+// inventory returns what the reader found before it ended with err.
+func (r *reader) inventory(err error) (*Inventory, error) {
+	if _, local := errors.AsType[*os.PathError](err); local || r.ctx.Err() != nil {
+		return nil, fmt.Errorf("list packages: %w", cmp.Or(r.ctx.Err(), err))
 	}
 	inv := &Inventory{Languages: slices.Sorted(maps.Keys(r.languages))}
 	if err := cmp.Or(err, r.skipped); err != nil {
@@ -127,13 +132,18 @@ func (inv *Inventory) Add(packages []Package) {
 type reader struct {
 	ctx     context.Context
 	scratch string
-	left    int64 // of maxInflated
+	limit   int64 // of decompressed bytes
+	left    int64 // of limit
 	entries int   // in the open archives
 	window  *bufio.Reader
 
 	found     map[Package]string // the values are the paths
 	languages map[Ecosystem]bool
 	skipped   error // about the first file that could not be read
+}
+
+func newReader(ctx context.Context, scratch string, limit int64) *reader {
+	return &reader{ctx: ctx, scratch: scratch, limit: limit, left: limit, found: map[Package]string{}, languages: map[Ecosystem]bool{}}
 }
 
 // add records a package. Its texts end up on terminals, so they must be printable.
@@ -178,7 +188,7 @@ func (r *reader) archive(code io.ReaderAt, size int64, at string, depth int) err
 			continue
 		}
 		installed = installed || strings.HasPrefix(f.Name, "node_modules/")
-		if err := r.file(f, prefix+f.Name, r.parser(f, depth)); err != nil {
+		if err := r.file(f.Open, prefix+f.Name, r.parser(f.Name, f.UncompressedSize64, depth)); err != nil {
 			return err
 		}
 	}
@@ -187,7 +197,7 @@ func (r *reader) archive(code io.ReaderAt, size int64, at string, depth int) err
 	}
 	// A bundle has no node_modules, but its lock file says what went into it.
 	if i := slices.IndexFunc(zr.File, func(f *zip.File) bool { return f.Name == npmLock }); i >= 0 && !installed {
-		return r.file(zr.File[i], npmLock, r.lockFile)
+		return r.file(zr.File[i].Open, npmLock, r.lockFile)
 	}
 	return nil
 }
@@ -196,8 +206,8 @@ func (r *reader) archive(code io.ReaderAt, size int64, at string, depth int) err
 type parser func(content io.Reader, at string) error
 
 // parser returns the parser for a file, or nil. It also notes the file's language.
-func (r *reader) parser(f *zip.File, depth int) parser {
-	dir, base := path.Split(f.Name)
+func (r *reader) parser(name string, size uint64, depth int) parser {
+	dir, base := path.Split(name)
 	switch ext := path.Ext(base); {
 	case ext == ".py" || ext == ".pyc":
 		r.languages[PyPI] = true
@@ -214,18 +224,18 @@ func (r *reader) parser(f *zip.File, depth int) parser {
 		return r.pomProperties
 	case ext == ".jar" || ext == ".war" || ext == ".whl" || ext == ".egg":
 		return func(content io.Reader, at string) error { return r.nested(content, at, depth+1) }
-	case f.UncompressedSize64 >= minProgram && ext != ".so" && !strings.Contains(base, ".so."):
+	case size >= minProgram && ext != ".so" && !strings.Contains(base, ".so."):
 		return r.program
 	}
 	return nil
 }
 
 // file parses one entry. It returns only the errors that end the whole Read.
-func (r *reader) file(f *zip.File, at string, parse parser) error {
+func (r *reader) file(open func() (io.ReadCloser, error), at string, parse parser) error {
 	if parse == nil {
 		return r.ctx.Err()
 	}
-	content, err := f.Open()
+	content, err := open()
 	if err == nil {
 		defer content.Close()
 		r.left -= 4 << 10 // opening costs time too
@@ -240,7 +250,7 @@ func (r *reader) file(f *zip.File, at string, parse parser) error {
 	return r.ctx.Err()
 }
 
-// meter charges what it reads to maxInflated.
+// meter charges what it reads to the reader's limit.
 type meter struct {
 	r       *reader
 	content io.Reader
@@ -248,7 +258,7 @@ type meter struct {
 
 func (m meter) Read(p []byte) (int, error) {
 	if m.r.left <= 0 {
-		return 0, fmt.Errorf("%w: it unpacks to more than %d MiB", errLimit, maxInflated>>20)
+		return 0, fmt.Errorf("%w: it unpacks to more than %d MiB", errLimit, m.r.limit>>20)
 	}
 	n, err := m.content.Read(p)
 	m.r.left -= int64(n)

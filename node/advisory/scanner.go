@@ -32,6 +32,8 @@ const (
 	maxJobs = 2
 	// jobTimeout limits a job, including that wait.
 	jobTimeout = time.Minute
+	// imageTimeout replaces it for recording an image, which can have gigabytes.
+	imageTimeout = 5 * time.Minute
 )
 
 // Blobs is the part of the blob store that a Scanner needs.
@@ -61,7 +63,11 @@ func NewScanner(blobs Blobs, scratch string, clock clock.Clock, log zerolog.Logg
 // Record stores the inventory of some code and returns its digest. Call release once the
 // state refers to it. If that fails, the digest is empty, and each scan reads the code itself.
 func (s *Scanner) Record(ctx context.Context, code []*clusterpb.Artifact) (digest string, release func()) {
-	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+	timeout := jobTimeout
+	if len(code) > 0 && code[0].GetImage() != nil {
+		timeout = imageTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	inv, err := s.read(ctx, code)
 	if err == nil {
@@ -83,28 +89,38 @@ func (s *Scanner) read(ctx context.Context, code []*clusterpb.Artifact) (*sbom.I
 	defer s.reads.Release(1)
 	all := new(sbom.Inventory)
 	for _, a := range code {
-		err := s.open(ctx, a.GetDigest(), func(f *os.File, size int64) error {
-			inv, err := sbom.Read(ctx, f, size, s.scratch)
-			if err == nil {
-				all.Languages, all.Incomplete = inv.Languages, cmp.Or(all.Incomplete, inv.Incomplete)
-				all.Add(inv.Packages)
-			}
-			return err
-		})
+		inv, err := s.readOne(ctx, a)
 		if err != nil {
 			return nil, err
 		}
+		all.Languages, all.Incomplete = inv.Languages, cmp.Or(all.Incomplete, inv.Incomplete)
+		all.Add(inv.Packages)
 	}
 	return all, nil
 }
 
-// open calls use with a blob.
-func (s *Scanner) open(ctx context.Context, digest string, use func(f *os.File, size int64) error) error {
+func (s *Scanner) readOne(ctx context.Context, a *clusterpb.Artifact) (inv *sbom.Inventory, err error) {
+	if a.GetImage() != nil {
+		return sbom.ReadImage(ctx, state.LayerDigests(a), func(digest string) (io.ReadCloser, error) { return s.openFile(ctx, digest) }, s.scratch)
+	}
+	err = s.open(ctx, a.GetDigest(), func(f *os.File, size int64) (err error) {
+		inv, err = sbom.Read(ctx, f, size, s.scratch)
+		return err
+	})
+	return inv, err
+}
+
+func (s *Scanner) openFile(ctx context.Context, digest string) (*os.File, error) {
 	d, err := blob.ParseDigest(digest)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	f, err := s.blobs.Open(ctx, d)
+	return s.blobs.Open(ctx, d)
+}
+
+// open calls use with a blob.
+func (s *Scanner) open(ctx context.Context, digest string, use func(f *os.File, size int64) error) error {
+	f, err := s.openFile(ctx, digest)
 	if err != nil {
 		return err
 	}
@@ -142,7 +158,7 @@ func (s *Scanner) WithInventory(ctx context.Context, view *state.View, cfg *clus
 	if !known {
 		languages = inv.Languages
 	}
-	if sdk := view.AWSSDK(); sdk != nil && len(languages) > 0 {
+	if sdk := view.AWSSDK(); sdk != nil && len(languages) > 0 && !state.IsImage(cfg) {
 		provided, err := s.load(ctx, sdk.GetInventory(), []*clusterpb.Artifact{{Digest: sdk.GetDigest()}})
 		if err != nil {
 			return fmt.Errorf("read the packages of AWS's SDKs: %w", err)
