@@ -87,6 +87,11 @@ type Policy struct {
 	// queue, whose leases are renewed automatically, and 30 s for a queue requested by
 	// name.
 	Lease time.Duration
+	// Exclusive keeps two nodes from processing a message at the same time. A node that
+	// cannot renew its lease revokes the task before any leader redelivers the message.
+	Exclusive bool
+	// Slots, if set, returns how many of the queue's messages a node may hold. It must be fast.
+	Slots func(node string) int
 	// Attempts is how many consecutive leases on a message may expire before it is
 	// dead-lettered; 0 means 3. Consumers count other failures themselves.
 	Attempts int

@@ -96,7 +96,8 @@ func (p *pool) dropStaleLocked() {
 	least.replaced = true
 	p.detachLocked(least)
 	p.stopIfReplacedLocked(least)
-	timer := time.AfterFunc(maxRetirement, func() { least.stop(stopNow, reasonReplaced) }) // a web app's calls may never end
+	// A web app's calls may never end, but a job gets its whole timeout.
+	timer := time.AfterFunc(max(maxRetirement, least.spec.Timeout), func() { least.stop(stopNow, reasonReplaced) })
 	context.AfterFunc(least.ctx, func() { timer.Stop() })
 }
 

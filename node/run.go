@@ -126,6 +126,9 @@ func (n *Node) drain() error {
 	n.dispatch.Drain()
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.DrainTimeout)
 	defer cancel()
+	if jobs := n.dispatch.Jobs(); len(jobs) > 0 {
+		n.log.Info().Strs("jobs", jobs).Stringer("timeout", n.cfg.DrainTimeout).Msg("waiting for jobs; those that outlast --drain-timeout are stopped and retried elsewhere")
+	}
 	if err := n.exec.Drain(ctx); err != nil {
 		// Continue the shutdown. The remaining calls die with their instances.
 		n.log.Warn().Err(err).Msg("calls were still running at the end of the drain timeout")

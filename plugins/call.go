@@ -45,6 +45,8 @@ type Call struct {
 	Caller string
 	// Queue is the queue that delivered the event. It is empty for a synchronous call.
 	Queue string
+	// Exclusive means that this node holds an exclusive lease on the event, which a job requires.
+	Exclusive bool
 	// Earlier is the number of attempts in previous deliveries. Attempt continues from it.
 	Earlier uint32
 	// Deadline is when the caller gives up. If it is zero, only the version's timeout applies.

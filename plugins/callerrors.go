@@ -18,6 +18,8 @@ var (
 	ErrDraining = errors.New("node is draining")
 	// ErrTooDeep means that the call exceeds MaxDepth, most likely because of a loop.
 	ErrTooDeep = errors.New("invocation depth limit reached")
+	// ErrJob means that the function is a job, and the call was synchronous.
+	ErrJob = errors.New("a job can only be called asynchronously")
 	// ErrCanceled means that the caller left before the result arrived.
 	ErrCanceled = errors.New("caller is gone")
 )

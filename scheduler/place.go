@@ -57,13 +57,16 @@ const (
 	// ReasonWait means that no node had enough memory, so the call waits here. The
 	// invocation path sets it; Place never returns it.
 	ReasonWait
+	// ReasonJob means that the call is a job, which runs on the node that leased it. The
+	// invocation path sets it too.
+	ReasonJob
 
 	reasonEnd
 )
 
 // String returns the reason as one word.
 func (r Reason) String() string {
-	names := [reasonEnd]string{"unknown", "warm", "idle", "choice", "widened", "kept", "last-hop", "only", "key", "wait"}
+	names := [reasonEnd]string{"unknown", "warm", "idle", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job"}
 	if r >= reasonEnd {
 		return fmt.Sprintf("reason(%d)", uint8(r))
 	}

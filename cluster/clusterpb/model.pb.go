@@ -753,7 +753,9 @@ type VersionConfig struct {
 	// updates it when the rules change.
 	NetworkRestricted bool `protobuf:"varint,62,opt,name=network_restricted,json=networkRestricted,proto3" json:"network_restricted,omitempty"`
 	// What the version may do. If it is absent, the version may use its own app.
-	Permissions   *Permissions `protobuf:"bytes,130,opt,name=permissions,proto3" json:"permissions,omitempty"`
+	Permissions *Permissions `protobuf:"bytes,130,opt,name=permissions,proto3" json:"permissions,omitempty"`
+	// The version runs only asynchronously, for up to a day, on the node that leased the call.
+	Job           bool `protobuf:"varint,180,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -989,6 +991,13 @@ func (x *VersionConfig) GetPermissions() *Permissions {
 		return x.Permissions
 	}
 	return nil
+}
+
+func (x *VersionConfig) GetJob() bool {
+	if x != nil {
+		return x.Job
+	}
+	return false
 }
 
 // Permissions holds rules in the notation of internal/permission.
@@ -2698,7 +2707,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
 	"\x05Layer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\xfa\t\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\x8d\n" +
+	"\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -2734,7 +2744,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\anetwork\x18< \x03(\tR\anetwork\x12*\n" +
 	"\x11deployed_by_admin\x18= \x01(\bR\x0fdeployedByAdmin\x12-\n" +
 	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x12@\n" +
-	"\vpermissions\x18\x82\x01 \x01(\v2\x1d.covey.cluster.v1.PermissionsR\vpermissions\x1a9\n" +
+	"\vpermissions\x18\x82\x01 \x01(\v2\x1d.covey.cluster.v1.PermissionsR\vpermissions\x12\x11\n" +
+	"\x03job\x18\xb4\x01 \x01(\bR\x03job\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +

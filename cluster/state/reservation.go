@@ -232,7 +232,7 @@ func (r *Reservation) toPB() *clusterpb.Reservation {
 func reservationFromPB(p *clusterpb.Reservation) *Reservation {
 	r := &Reservation{
 		Function: FunctionKey{App: AppName(p.GetApp()), Name: FunctionName(p.GetFunction())},
-		Longest:  time.Duration(min(p.GetLongestMs(), uint64(MaxTimeout.Milliseconds()))) * time.Millisecond,
+		Longest:  time.Duration(min(p.GetLongestMs(), uint64(MaxJobTimeout.Milliseconds()))) * time.Millisecond,
 	}
 	for _, pl := range p.GetPlaces() {
 		r.set(ReservedPlace{

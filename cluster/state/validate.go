@@ -36,7 +36,9 @@ const (
 	maxTokens    = 10_000
 	// MaxTimeout is the longest that a call may run, as on Lambda.
 	MaxTimeout = 900 * time.Second
-	maxMemory  = 1 << 40
+	// MaxJobTimeout is the longest that a job may run.
+	MaxJobTimeout = 24 * time.Hour
+	maxMemory     = 1 << 40
 	// MinMemory is the lowest memory limit, in bytes. No runtime can start with less.
 	MinMemory      = 16 << 20
 	maxInstances   = 100_000
@@ -48,10 +50,11 @@ const (
 
 // Defaults that WithDefaults fills in.
 const (
-	DefaultMemory  = 256 << 20
-	DefaultTimeout = 30 * time.Second
-	DefaultQueue   = 10_000 // limits on time and bytes usually apply first
-	DefaultIdleTTL = 600 * time.Second
+	DefaultMemory     = 256 << 20
+	DefaultTimeout    = 30 * time.Second
+	DefaultJobTimeout = time.Hour
+	DefaultQueue      = 10_000 // limits on time and bytes usually apply first
+	DefaultIdleTTL    = 600 * time.Second
 )
 
 // DefaultStartTimeout returns how long a runtime's instances may take to start. Web
@@ -83,6 +86,9 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 		c = new(clusterpb.VersionConfig)
 	}
 	c.MemoryBytes = orDefault(c.MemoryBytes, DefaultMemory)
+	if c.Job {
+		c.TimeoutMs, c.Concurrency = orDefault(c.TimeoutMs, uint64(DefaultJobTimeout.Milliseconds())), orDefault(c.Concurrency, 1)
+	}
 	c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultTimeout.Milliseconds()))
 	c.Concurrency = orDefault(c.Concurrency, DefaultConcurrency(c.Runtime))
 	c.IdleTtlMs = orDefault(c.IdleTtlMs, uint64(DefaultIdleTTL.Milliseconds()))
@@ -109,7 +115,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.text("description", cfg.GetDescription())
 	p.check(cfg.GetMemoryBytes() >= MinMemory && cfg.GetMemoryBytes() <= maxMemory,
 		"memory is %d bytes; --memory must be between %dMiB and %dGiB, with the unit", cfg.GetMemoryBytes(), MinMemory>>20, maxMemory>>30)
-	p.duration("timeout", cfg.GetTimeoutMs(), MaxTimeout)
+	p.job(cfg)
 	between(p, "concurrency", cfg.GetConcurrency(), min(DefaultConcurrency(cfg.GetRuntime()), 1), maxConcurrency)
 	p.check(cfg.MaxQueued != nil, "max_queued is missing")
 	between(p, "max_queued", cfg.GetMaxQueued(), 0, maxQueue)
@@ -128,6 +134,21 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.artifacts(cfg.GetArtifacts())
 	p.images(cfg)
 	return p.err()
+}
+
+// job validates the settings whose limits depend on whether the version is a job.
+func (p *problems) job(cfg *clusterpb.VersionConfig) {
+	switch ms := cfg.GetTimeoutMs(); {
+	case cfg.GetJob():
+		p.duration("timeout", ms, MaxJobTimeout)
+		p.check(cfg.GetConcurrency() == 1, "concurrency is %d, but each job has an instance to itself; set it to 1", cfg.GetConcurrency())
+		p.check(cfg.GetRuntime() != "http", "a web server cannot be a job; for a program that runs to completion, set runtime: exec")
+	case ms > uint64(MaxTimeout.Milliseconds()):
+		p.check(false, "--timeout is %v, but a call may take at most %v; to run for up to %v, set job: true or --job",
+			time.Duration(ms)*time.Millisecond, MaxTimeout, MaxJobTimeout)
+	default:
+		p.duration("timeout", ms, MaxTimeout)
+	}
 }
 
 // problems collects validation errors.

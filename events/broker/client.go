@@ -181,6 +181,7 @@ func (c *Client) renewLoop(ctx context.Context) {
 func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease) {
 	ctx, cancel := context.WithTimeout(ctx, servedLease)
 	defer cancel()
+	sent := time.Now()
 	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: leases})
 	if err != nil {
 		// Keep processing. The next leader will ask for this node's leases.
@@ -188,6 +189,7 @@ func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease) {
 		return
 	}
 	c.held.drop(events.ErrLeaseLost, res.GetLost()...)
+	c.held.confirm(sent, leases)
 	c.held.cancel(res.GetCancelled()...)
 }
 

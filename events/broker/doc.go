@@ -14,6 +14,9 @@
 // seconds pass, it delivers only new messages. Once a node has responded, it rejects
 // deliveries from earlier terms.
 //
+// An exclusive lease, which jobs use, also expires on its holder, and earlier than on the
+// leader. A new leader waits out such leases before it delivers older messages of their queues.
+//
 // # Policies
 //
 // The broker knows nothing about functions or triggers. An injected function supplies

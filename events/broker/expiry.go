@@ -31,6 +31,8 @@ type messageLease struct {
 	node    string
 	until   time.Time
 	index   int // the heap index, or -1
+	// exclusive means that the holder stops before until; see events.Policy.Exclusive.
+	exclusive bool
 	// cancelled means that the holder should stop processing.
 	cancelled bool
 	// settling means that the leader has proposed a settlement.
@@ -38,7 +40,7 @@ type messageLease struct {
 }
 
 func (c *messageLease) pb() *eventspb.Lease {
-	return &eventspb.Lease{Queue: c.queue.name, Seq: c.seq, Attempt: c.attempt}
+	return &eventspb.Lease{Queue: c.queue.name, Seq: c.seq, Attempt: c.attempt, Exclusive: c.exclusive}
 }
 
 // leaseHeap is a min-heap ordered by expiry.
@@ -130,6 +132,9 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 			res.Cancelled = append(res.Cancelled, pb)
 		}
 		c.until = l.now().Add(l.duration(c.queue.policy, time.Duration(req.GetLeaseMs())*time.Millisecond, c.queue.policy.Serve))
+		if pb.GetExclusive() {
+			c.node, c.until = node, l.now().Add(exclusiveLease) // a lease from the journal has no node yet
+		}
 		heap.Fix(&l.expiries, c.index)
 	}
 	return res
@@ -151,7 +156,10 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 	q.forget(pb.GetSeq())
 	c := &messageLease{
 		queue: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
-		until: l.now().Add(l.duration(q.policy, 0, q.policy.Serve)),
+		until: l.now().Add(l.duration(q.policy, 0, q.policy.Serve)), exclusive: pb.GetExclusive(),
+	}
+	if c.exclusive {
+		c.until = l.now().Add(exclusiveLease)
 	}
 	if ms := held.GetRemainingMs(); ms != 0 {
 		c.until = l.now().Add(time.Duration(ms) * time.Millisecond)

@@ -96,6 +96,7 @@ func (l *leaseManager) takeBack(a *leaseRequest) {
 // serve grants batches round-robin, which spreads even a few messages across all
 // waiting nodes. It reports whether it stopped early.
 func (l *leaseManager) serve(now time.Time) (early bool) {
+	l.refusedNode = false
 	if len(l.requests) == 0 {
 		return false
 	}
@@ -137,6 +138,12 @@ func (l *leaseManager) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Ba
 			return nil, early
 		}
 		q := l.active[name]
+		if !q.hasSlot(a.node) { // the queue stays active for other nodes
+			l.refusedNode = l.refusedNode || q.more || len(q.ready)+len(q.revisit) > 0
+			delete(l.active, name)
+			defer l.activate(q)
+			continue
+		}
 		b, more := l.batch(q, a, now)
 		if b != nil {
 			return b, early
@@ -234,10 +241,13 @@ func (l *leaseManager) followers(q *queueState, limit int) (found []follower) {
 
 // grant leases one message to a request.
 func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest, now time.Time) *eventspb.Delivery {
-	length := l.duration(q.policy, a.lease, a.queue == "")
+	length, exclusive := l.duration(q.policy, a.lease, a.queue == ""), q.policy.Exclusive && a.queue == ""
+	if exclusive {
+		length = exclusiveLease
+	}
 	c := &messageLease{
 		queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(),
-		node: a.node, until: now.Add(length),
+		node: a.node, until: now.Add(length), exclusive: exclusive,
 	}
 	l.add(c)
 	lease := c.pb()

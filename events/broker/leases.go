@@ -55,6 +55,10 @@ type leaseManager struct {
 	// recovered means that nodes have reported their leases, so messages from before
 	// this term may be delivered.
 	recovered bool
+	// quarantineEnd is when the exclusive leases of earlier terms expire, or zero after that.
+	quarantineEnd time.Time
+	// refusedNode means that Policy.Slots kept a queue from a waiting request.
+	refusedNode bool
 
 	journal *journal
 	// journaled holds the leases that this node granted in an earlier term.
@@ -123,6 +127,7 @@ func (l *leaseManager) run(ctx context.Context) {
 		}
 		now := l.now()
 		l.expire(now)
+		l.endQuarantine(now)
 		l.releaseDelayed(now)
 		l.closeWindows(now)
 		early := l.serve(now)
@@ -155,7 +160,7 @@ func (l *leaseManager) start() {
 	var err error
 	l.journal, l.journaled, err = openJournal(l.path)
 	l.report(err)
-	l.due.Ms = l.now().UnixMilli()
+	l.due.Ms, l.quarantineEnd = l.now().UnixMilli(), l.now().Add(exclusiveLease)
 	found, err := l.store.Queues()
 	l.report(err)
 	for _, f := range found {
@@ -173,8 +178,9 @@ func (l *leaseManager) finishRecovery() {
 	l.recovered = true
 	for _, pb := range l.journaled {
 		// The lease was granted but not reported, so its node, possibly this one, has
-		// crashed.
-		if c := l.adopt("", &eventspb.Held{Lease: pb}); c != nil {
+		// crashed. If it is only cut off, an exclusive lease must expire first.
+		pb.Exclusive = l.queue(pb.GetQueue()).policy.Exclusive
+		if c := l.adopt("", &eventspb.Held{Lease: pb}); c != nil && !c.exclusive {
 			l.settleLost(c)
 		}
 	}
@@ -244,6 +250,12 @@ func (l *leaseManager) nextWake(now time.Time) time.Duration {
 	d := time.Hour
 	if len(l.expiries) > 0 {
 		d = min(d, l.expiries[0].until.Sub(now))
+	}
+	if !l.quarantineEnd.IsZero() {
+		d = min(d, l.quarantineEnd.Sub(now))
+	}
+	if l.refusedNode {
+		d = min(d, slotsRetry)
 	}
 	if l.next != 0 {
 		d = min(d, time.UnixMilli(l.next).Sub(now))

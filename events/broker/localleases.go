@@ -33,6 +33,8 @@ type localLease struct {
 	// until is the expiry time, or zero if the lease is renewed automatically.
 	until  time.Time
 	revoke context.CancelCauseFunc // nil if until is set
+	// fence drops an exclusive lease that is not renewed in time. It is nil for others.
+	fence *time.Timer
 }
 
 func newLocalLeases() *localLeases {
@@ -58,6 +60,9 @@ func (h *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*event
 				task.Revoked, one.revoke = context.WithCancelCause(context.Background())
 			} else {
 				one.until = time.Now().Add(time.Duration(d.GetLeaseMs()) * time.Millisecond)
+			}
+			if d.GetLease().GetExclusive() {
+				one.fence = time.AfterFunc(exclusiveHold, func() { h.drop(events.ErrLeaseLost, one.lease) })
 			}
 			h.held[refOf(d.GetLease())] = one
 			w.Tasks = append(w.Tasks, task)
@@ -119,6 +124,17 @@ func (h *localLeases) extend(c *eventspb.Lease, until time.Time) {
 	}
 }
 
+// confirm postpones the fences of leases whose renewal, sent at the given time, has succeeded.
+func (h *localLeases) confirm(sent time.Time, leases []*eventspb.Lease) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range leases {
+		if one := h.held[refOf(c)]; one != nil && one.lease == c && one.fence != nil {
+			one.fence.Reset(exclusiveHold - time.Since(sent))
+		}
+	}
+}
+
 // drop removes leases and cancels their tasks with the given cause.
 func (h *localLeases) drop(cause error, leases ...*eventspb.Lease) {
 	h.mu.Lock()
@@ -129,6 +145,9 @@ func (h *localLeases) drop(cause error, leases ...*eventspb.Lease) {
 			continue
 		}
 		delete(h.held, refOf(c))
+		if one.fence != nil {
+			one.fence.Stop()
+		}
 		if one.revoke != nil {
 			one.revoke(cause)
 		}

@@ -42,6 +42,8 @@ type queueState struct {
 	since time.Time
 	// keyed means that the queue has had messages with a key.
 	keyed bool
+	// skipped means that a scan has passed over a quarantined message.
+	skipped bool
 	// paused counts the purges in progress, which suspend delivery.
 	paused int
 }
@@ -150,6 +152,10 @@ func (l *leaseManager) scan(q *queueState) []*eventspb.Stored {
 // rescanned by releaseDelayed, unblock and onApplied.
 func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.Time) bool {
 	if q.leases[s.GetSeq()] != nil || s.GetDueMs() > now.UnixMilli() {
+		return false
+	}
+	if l.quarantined(q, s.GetSeq()) {
+		q.skipped = true
 		return false
 	}
 	if slices.ContainsFunc(q.ready, func(r *eventspb.Stored) bool { return r.GetSeq() == s.GetSeq() }) {

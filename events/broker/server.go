@@ -55,6 +55,11 @@ func (s *server) Lease(ctx context.Context, req *eventspb.LeaseRequest) (*events
 // Renew implements eventspb.EventsServer.
 func (s *server) Renew(ctx context.Context, req *eventspb.RenewRequest) (*eventspb.RenewResponse, error) {
 	return onLeader(s, func(l *leader) (*eventspb.RenewResponse, error) {
+		if anyExclusive(req.GetLeases()) { // a deposed leader must not extend them
+			if err := l.proposer.readBarrier(ctx); err != nil {
+				return nil, err
+			}
+		}
 		var res *eventspb.RenewResponse
 		err := l.leases.do(ctx, func() { res = l.leases.renew(s.caller(ctx), req) })
 		if err != nil {

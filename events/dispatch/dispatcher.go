@@ -21,6 +21,8 @@ type Dispatcher struct {
 	log     zerolog.Logger
 	metrics *metrics
 	slots   *slots
+	// jobs maps the call of each running job to its description.
+	jobs sync.Map
 	// draining is done once this node stops accepting work.
 	draining context.Context
 	drain    context.CancelFunc

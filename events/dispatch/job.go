@@ -195,7 +195,10 @@ func (j *job) request(indexes ...int) (*plugins.Call, error) {
 		batch[i] = j.tasks[at].Delivery
 	}
 	req := callOf(j.rule, batch[0].GetMessage())
-	req.Queue = j.queue
+	req.Queue, req.Exclusive = j.queue, batch[0].GetLease().GetExclusive()
+	if j.rule.Job {
+		req.RequestID = CallID(j.queue, req.RequestID)
+	}
 	for _, b := range batch {
 		req.Depth = max(req.Depth, depthOf(b.GetMessage()))
 		req.Earlier = max(req.Earlier, b.GetLease().GetAttempt()-1)
@@ -221,7 +224,7 @@ const (
 )
 
 // invoke notifies the endpoint or calls the function. It retries a busy function for up
-// to busyTimeout.
+// to busyTimeout, but releases a job, because another node may have room for it.
 func (j *job) invoke(ctx context.Context, req *plugins.Call, indexes []int) outcome {
 	batchCtx, cancel := j.batchContext(ctx, indexes)
 	defer cancel()
@@ -230,10 +233,13 @@ func (j *job) invoke(ctx context.Context, req *plugins.Call, indexes []int) outc
 		e.ContentType, e.Body = req.ContentType, req.Body
 		return j.d.notify(batchCtx, j.rule.App, j.rule.Endpoint, e)
 	}
+	if j.rule.Job {
+		defer j.d.trackJob(req)()
+	}
 	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
 	for start, n := time.Now(), uint32(1); ; n++ {
 		o := j.invokeOnce(batchCtx, req)
-		if o.kind != notStarted || o.after == 0 || time.Since(start) > busyTimeout {
+		if o.kind != notStarted || o.after == 0 || j.rule.Job || time.Since(start) > busyTimeout {
 			if ctx.Err() != nil && o.kind == failed {
 				return outcome{kind: interrupted, reason: "its node stopped while it ran"}
 			}

@@ -36,6 +36,9 @@ type Result struct {
 	// Node and Took are the node and duration of the last attempt.
 	Node string        `json:"node,omitempty"`
 	Took time.Duration `json:"took_ns,omitempty"`
+	// Job marks the call of a job. ExitCode is 0 if it succeeded, and nil unless it exited.
+	Job      bool `json:"job,omitempty"`
+	ExitCode *int `json:"exit_code,omitempty"`
 	// HTTPStatus is the status that the function set, if any.
 	HTTPStatus  int    `json:"http_status,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
@@ -71,6 +74,9 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 		Function: r.Function, Status: StatusFailed, Attempts: o.attempts(t), Reason: o.reason,
 		Accepted: time.UnixMilli(m.GetTimeUnixMs()).UTC(), Finished: now.UTC(),
 	}
+	if r.Job {
+		res.Job, res.ExitCode = true, o.exitCode()
+	}
 	switch o.kind {
 	case succeeded:
 		res.Status = StatusSucceeded
@@ -89,16 +95,19 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 // CancelledRetention is how long the result of a call cancelled in the queue is kept.
 const CancelledRetention = 24 * time.Hour
 
-// Cancelled returns the write that records a call as cancelled while it was queued.
-func Cancelled(app, function string, m *eventspb.Stored, now time.Time) (*eventspb.Put, error) {
+// Cancelled returns the write that records a call as cancelled by a node that does not hold it.
+func Cancelled(r *Rule, m *eventspb.Stored, now time.Time) (*eventspb.Put, error) {
 	d := &eventspb.Delivery{Message: m.GetMessage(), Lease: &eventspb.Lease{Attempt: m.GetAttempt() - 1}}
-	res := resultOf(&Rule{Function: function}, d, &outcome{kind: cancelled, reason: "it was cancelled"}, now)
+	res := resultOf(r, d, &outcome{kind: cancelled, reason: "it was cancelled"}, now)
+	if m.GetState() == eventspb.State_STATE_LEASED {
+		res.Attempts, res.Node = m.GetAttempt(), m.GetNode()
+	}
 	value, err := json.Marshal(res)
 	if err != nil {
 		return nil, fmt.Errorf("encode result: %w", err)
 	}
 	return &eventspb.Put{
-		Keyspace: ResultKeyspace(app), Key: m.GetMessage().GetId(), Value: value, TtlMs: CancelledRetention.Milliseconds(),
+		Keyspace: ResultKeyspace(r.App), Key: CallID(m.GetQueue(), m.GetMessage().GetId()), Value: value, TtlMs: CancelledRetention.Milliseconds(),
 	}, nil
 }
 

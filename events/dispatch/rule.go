@@ -24,6 +24,8 @@ type Rule struct {
 	// Check, if set, validates each message. Invalid ones are dead-lettered with the
 	// error as the reason.
 	Check func(*eventspb.Message) error
+	// Job means that the function is a job. Each message is then a call with a status.
+	Job bool
 	// Partial enables partial batch responses.
 	Partial bool
 	// Identify returns a message's identifier in a partial batch response. The default

@@ -175,7 +175,7 @@ func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery,
 // result returns the write that stores a message's result under its ID.
 func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
 	res := resultOf(j.rule, t, o, now)
-	put := &eventspb.Put{Keyspace: ResultKeyspace(j.rule.App), Key: t.GetMessage().GetId(), TtlMs: j.rule.ResultRetention.Milliseconds()}
+	put := &eventspb.Put{Keyspace: ResultKeyspace(j.rule.App), Key: CallID(j.queue, t.GetMessage().GetId()), TtlMs: j.rule.ResultRetention.Milliseconds()}
 	if o.response != nil {
 		res.Body, res.Bytes = o.response.body, int64(len(o.response.body))
 		if len(res.Body) > maxInlineResult {

@@ -105,9 +105,9 @@ func (b *Bindings) Rule(queue string) *dispatch.Rule {
 		return nil
 	}
 	if kind == events.KindAsync && t.GetName() == "" {
-		return newBinding(t, "raw").rule // the default trigger is a new value each time, so do not cache it
+		return jobRule(view, t, newBinding(t, "raw").rule) // the default trigger is a new value each time, so do not cache it
 	}
-	return b.bind(view, t).rule
+	return jobRule(view, t, b.bind(view, t).rule)
 }
 
 // Exists reports whether a destination exists in an app. It implements

@@ -72,6 +72,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	if t.GetSchedule().GetNoOverlap() {
 		p.MaxInFlight = 1
 	}
+	b.jobPolicy(view, t, &p)
 	return p
 }
 

@@ -605,6 +605,8 @@ paths:
         - $ref: "#/components/parameters/QueryFunction"
         - $ref: "#/components/parameters/QuerySince"
         - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/QueryJobs"
+        - $ref: "#/components/parameters/QueryRunning"
       responses:
         "200":
           description: The calls
@@ -2951,6 +2953,16 @@ components:
       in: query
       description: Only this function.
       schema: {type: string}
+    QueryJobs:
+      name: jobs
+      in: query
+      description: List only jobs.
+      schema: {type: boolean}
+    QueryRunning:
+      name: running
+      in: query
+      description: List only calls that are running.
+      schema: {type: boolean}
     QuerySince:
       name: since
       in: query
@@ -3203,6 +3215,8 @@ components:
         content_type: {type: string}
         bytes: {type: integer, description: The size of the result.}
         error: {description: The function's own failure.}
+        job: {type: boolean}
+        exit_code: {type: integer, description: "Of a finished job: 0 if it succeeded, or the code with which its process exited."}
     Invocations:
       type: object
       required: [items]
@@ -3437,6 +3451,7 @@ components:
         secrets: {type: array, maxItems: 64, items: {type: string}, description: "Each is NAME or VARIABLE=NAME."}
         secret_files: {type: array, maxItems: 64, items: {type: string}, description: "Like secrets, but the variable holds the path of a file."}
         idempotent: {type: boolean}
+        job: {type: boolean, description: "Run only asynchronously, with a timeout of up to 24 hours."}
         network: {type: array, maxItems: 64, items: {type: string}}
         permissions: {type: array, items: {type: string}, description: "Such as \"queue/orders: send\". Without it, the function may use its own app."}
         min_sandbox: {type: integer, minimum: 0}
@@ -3494,6 +3509,7 @@ components:
         secrets: {type: array, maxItems: 64, items: {type: string}, description: "Each is NAME or VARIABLE=NAME."}
         secret_files: {type: array, maxItems: 64, items: {type: string}, description: "Like secrets, but the variable holds the path of a file."}
         idempotent: {type: boolean}
+        job: {type: boolean, description: "Run only asynchronously, with a timeout of up to 24 hours."}
         network: {type: array, maxItems: 64, items: {type: string}}
         permissions: {type: array, items: {type: string}, description: "Such as \"queue/orders: send\". Without it, the function may use its own app."}
         min_sandbox: {type: integer, minimum: 0}

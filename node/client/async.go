@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -64,11 +65,12 @@ const (
 	maxPollInterval = 2 * time.Second
 )
 
-// WaitInvocation polls until an asynchronous invocation finishes or ctx is done.
+// WaitInvocation polls until an asynchronous invocation finishes or ctx is done. After its
+// first answer it outlasts outages, as a job does.
 func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invocation, error) {
 	for pause := minPollInterval; ; pause = min(pause*3/2, maxPollInterval) {
 		in, err := c.Invocation(ctx, app, id)
-		if err != nil || in.Done() {
+		if outage := pause > minPollInterval && errors.Is(err, ErrUnavailable); !outage && (err != nil || in.Done()) {
 			return in, err
 		}
 		select {
@@ -99,19 +101,24 @@ func (c *Client) CancelInvocation(ctx context.Context, app, id string) error {
 	return c.fetch(ctx, http.MethodDelete, invocationPath(app, id), nil, nil, true)
 }
 
-// Invocations lists asynchronous calls of an app; an empty function means all, and a zero
-// time the last day.
-func (c *Client) Invocations(ctx context.Context, app, function string, since time.Time, limit int) (*wire.Invocations, error) {
+// Invocations lists asynchronous calls.
+func (c *Client) Invocations(ctx context.Context, q wire.InvocationQuery) (*wire.Invocations, error) {
 	query := url.Values{}
-	if function != "" {
-		query.Set("function", function)
+	if q.Function != "" {
+		query.Set("function", q.Function)
 	}
-	if !since.IsZero() {
-		query.Set("since", since.UTC().Format(time.RFC3339))
+	if !q.Since.IsZero() {
+		query.Set("since", q.Since.UTC().Format(time.RFC3339))
 	}
-	if limit > 0 {
-		query.Set("limit", strconv.Itoa(limit))
+	if q.Limit > 0 {
+		query.Set("limit", strconv.Itoa(q.Limit))
+	}
+	if q.Jobs {
+		query.Set("jobs", "true")
+	}
+	if q.Running {
+		query.Set("running", "true")
 	}
 	var out wire.Invocations
-	return &out, c.fetch(ctx, http.MethodGet, strings.TrimSuffix(invocationPath(app, ""), "/")+"?"+query.Encode(), nil, &out, true)
+	return &out, c.fetch(ctx, http.MethodGet, strings.TrimSuffix(invocationPath(q.App, ""), "/")+"?"+query.Encode(), nil, &out, true)
 }

@@ -57,7 +57,7 @@ func (e *Error) Is(target error) bool { return target == sentinel(e.Code) }
 // sentinel returns the sentinel for code, or nil if it has none.
 func sentinel(code wire.Code) error {
 	switch code {
-	case wire.CodeBadRequest, wire.CodeMethod, wire.CodeTooLarge, wire.CodeTooDeep, wire.CodeNotImplemented, wire.CodeNoNode, wire.CodeCheckFailed, wire.CodeVulnerable:
+	case wire.CodeBadRequest, wire.CodeMethod, wire.CodeTooLarge, wire.CodeTooDeep, wire.CodeAsyncOnly, wire.CodeNotImplemented, wire.CodeNoNode, wire.CodeCheckFailed, wire.CodeVulnerable:
 		return ErrInvalid
 	case wire.CodeNotFound:
 		return ErrNotFound

@@ -50,12 +50,18 @@ func function(r *request) (*page, error) {
 		Triggers part[[]wire.Trigger]
 		Scan     part[wire.Scan]
 		Logs     part[[]wire.LogLine]
+		Jobs     part[wire.Invocations]
 		Versions []versionRow
 	}
 	d.Traffic.load(r, app, name)
 	load(r, &d.All, func(ctx context.Context) ([]wire.Version, error) { return r.api.Versions(ctx, app, name) })
 	load(r, &d.Triggers, func(ctx context.Context) ([]wire.Trigger, error) { return r.api.Triggers(ctx, app, name) })
 	load(r, &d.Scan, func(ctx context.Context) (wire.Scan, error) { return value(r.api.Scan(ctx, app, name, f.Live)) })
+	if f.Current != nil && f.Current.Spec.Job {
+		load(r, &d.Jobs, func(ctx context.Context) (wire.Invocations, error) {
+			return value(r.api.Invocations(ctx, wire.InvocationQuery{App: app, Function: name, Running: true}))
+		})
+	}
 	r.logs(&d.Logs, wire.LogQuery{App: app, Function: name, Tail: 40, Since: r.now.Add(-24 * time.Hour)})
 	r.loading.Wait()
 

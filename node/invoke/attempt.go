@@ -71,7 +71,28 @@ func (r *run) wait(ctx context.Context, last error, number uint32) (*plugins.Res
 		return nil, r.noNodeError(last)
 	}
 	r.call.Wait = true
-	resp, err := r.send(ctx, scheduler.Decision{Node: r.path.cfg.Self, Local: true, Reason: scheduler.ReasonWait}, number)
+	return r.sendHere(ctx, scheduler.ReasonWait, number)
+}
+
+// job runs a job. It stays on the node that holds its lease, so that it depends on no other
+// node and stops when the lease is lost.
+func (r *run) job(ctx context.Context, view *state.View) (*plugins.Result, error) {
+	switch self := view.Member(r.path.cfg.Self); {
+	case !r.call.Exclusive:
+		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the events leader does not know yet that the function is a job")
+	case self == nil || self.Draining:
+		return nil, plugins.ErrDraining
+	}
+	if r.target.version.Config.GetRuntime() == "exec" {
+		r.call.Attributes = slices.Clip(r.call.Attributes) // the caller owns the array
+		r.call.AddAttribute(frame.AttributeJob, "true")
+	}
+	return r.sendHere(ctx, scheduler.ReasonJob, 1)
+}
+
+// sendHere makes a last attempt on this node, without asking the placer.
+func (r *run) sendHere(ctx context.Context, why scheduler.Reason, number uint32) (*plugins.Result, error) {
+	resp, err := r.send(ctx, scheduler.Decision{Node: r.path.cfg.Self, Local: true, Reason: why}, number)
 	switch r.retryVerdict(ctx, err) {
 	case answered:
 		return resp, nil
@@ -154,7 +175,8 @@ type history struct {
 // send makes one attempt and records it.
 func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*plugins.Result, error) {
 	p, begun := r.path, time.Now()
-	if !r.call.Wait { // a waiting call bypassed the placer
+	placed := d.Reason != scheduler.ReasonWait && d.Reason != scheduler.ReasonJob
+	if placed {
 		p.cfg.Placer.Sent(d)
 	}
 	r.call.Version, r.call.Attempt, r.call.Force = uint64(r.target.version.Key.Number), r.call.Earlier+number, d.Force
@@ -194,7 +216,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 		// Copy the steps, because the record outlives the result.
 		rec.Cold, rec.Steps = resp.Cold, append(h.steps[:0], resp.Steps...)
 	}
-	if !r.call.Wait {
+	if placed {
 		p.cfg.Placer.Done(d, out, begun.Add(took))
 	}
 	if r.attempts == nil {

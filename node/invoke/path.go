@@ -178,6 +178,9 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	if ver.Config.GetJob() && r.call.Queue == "" {
+		return nil, fmt.Errorf("%w: start %s with `covey invoke --async` or a trigger", plugins.ErrJob, ver.Key)
+	}
 	r.target = p.tables.find(view, ver)
 	r.span = p.cfg.Tracer.Start(&r.call, uint64(ver.Key.Number), r.start)
 	if err := p.limits.allow(r.target); err != nil {
@@ -196,9 +199,12 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	}
 	r.call.Deadline = r.finalDeadline()
 	var resp *plugins.Result
-	if r.call.Proxied {
+	switch {
+	case r.call.Proxied:
 		resp, err = r.proxy(ctx)
-	} else {
+	case ver.Config.GetJob():
+		resp, err = r.job(ctx, view)
+	default:
 		resp, err = r.attempt(ctx)
 	}
 	if err != nil {

@@ -69,7 +69,7 @@ func (ts *tables) find(view *state.View, ver *state.Version) *target {
 func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target {
 	t := &target{
 		version: ver, name: ver.Key.String(), assignment: assignmentOf(view, ver),
-		timeout: ver.Timeout(), idempotent: ver.Config.GetIdempotent(),
+		timeout: ver.Timeout(), idempotent: ver.Config.GetIdempotent() && !ver.Config.GetJob(),
 	}
 	if f := view.Function(ver.Key.App, ver.Key.Function); f != nil {
 		t.rate = f.Rate()
@@ -99,6 +99,9 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 		share = capped(share, entered, ver.Config)
 	}
 	spec.Queue, spec.Max, spec.Min, spec.Reserved = share.Queue, share.Max, share.Provisioned, reserved
+	if ver.Config.GetJob() {
+		spec.Queue = 0 // jobs wait in the broker, where any node can take them
+	}
 	return spec, true
 }
 

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// AttributeJob tells the exec runtime that a call is a job.
+const AttributeJob = "covey-job"
+
 // Invoke is the head of an INVOKE frame. It holds a call's metadata.
 type Invoke struct {
 	RequestID string

@@ -96,7 +96,7 @@ func (c *cluster) busy(ctx context.Context, cl *client.Client) *node {
 	c.t.Helper()
 	var found *node
 	await(c.t, 30*time.Second, "a call runs", func() error {
-		list, err := cl.Invocations(ctx, "default", "work", time.Time{}, 100)
+		list, err := cl.Invocations(ctx, wire.InvocationQuery{Function: "work"})
 		if err != nil {
 			return err
 		}

@@ -223,6 +223,7 @@ func reasonText(reason string) string {
 		"last-hop": "the call could not be forwarded again",
 		"only":     "no other eligible node remained",
 		"key":      "the call's key maps to this node",
+		"job":      "a job runs on the node that took it from the queue",
 		"wait":     "no node had free memory, so the call waited on the receiving node",
 	}[reason]
 	if text == "" {

@@ -122,6 +122,9 @@ func specRows(t *table, s *wire.FunctionSpec) {
 	}
 	t.row("memory", size(s.MemoryBytes))
 	t.row("timeout", time.Duration(s.TimeoutMS)*time.Millisecond)
+	if s.Job {
+		t.row("job", true)
+	}
 	if s.Concurrency == 0 {
 		t.row("concurrency", "automatic")
 	} else {

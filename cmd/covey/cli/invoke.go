@@ -47,7 +47,7 @@ If the function fails, its error goes to standard error and the exit code is 8.
 
 With --async, Covey stores the call on a majority of the voters, prints its ID, runs it
 in the background and retries it on failure. Add --wait to print the result, or look
-it up later with "covey invocation show".`,
+it up later with "covey invocation show". A call of a job is always asynchronous.`,
 		Example: `  covey invoke hello -d '{"name":"you"}'
   covey invoke thumbnail -f photo.jpg --attribute width=200 > thumb.jpg
   covey invoke shop/checkout -d '{}' --key customer-17
@@ -104,9 +104,16 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 		return g.invokeAsync(ctx, c, call, in)
 	}
 	if in.wait || in.callback != "" || in.idempotencyKey != "" {
+		if f, err := c.Function(ctx, app, name); err == nil && f.Current != nil && f.Current.Spec.Job {
+			return g.invokeAsync(ctx, c, call, in)
+		}
 		return usagef("--wait, --callback and --idempotency-key require --async")
 	}
 	reply, err := c.InvokeTo(ctx, call, g.env.Stdout)
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == wire.CodeAsyncOnly {
+		g.say("%s/%s is a job, which runs in the background; see `covey invocation show` and `covey logs --follow`", app, name)
+		return g.invokeAsync(ctx, c, call, in)
+	}
 	if err != nil {
 		return fmt.Errorf("invoke %s/%s: %w", app, name, err)
 	}
@@ -180,7 +187,7 @@ func (g invocationCommands) showResult(ctx context.Context, c *client.Client, in
 func (g invocationCommands) invocationCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "invocation",
-		Short: "Inspect and cancel asynchronous calls",
+		Short: "Inspect and cancel asynchronous calls and jobs",
 		Long: `Inspect and cancel asynchronous calls, including those made through the AWS Lambda and
 OpenFaaS APIs. Covey keeps each result for a day.`,
 		Example: `  covey invocation list report
@@ -232,6 +239,9 @@ func (g invocationCommands) showInvocation(in *wire.Invocation) error {
 	}
 	t.row("function", function)
 	t.row("status", in.Status)
+	if in.ExitCode != nil {
+		t.row("exit code", fmt.Sprint(*in.ExitCode))
+	}
 	t.row("attempts", fmt.Sprint(in.Attempts))
 	t.row("accepted", in.Accepted)
 	if !in.Next.IsZero() {
@@ -255,7 +265,7 @@ func (g invocationCommands) showInvocation(in *wire.Invocation) error {
 func (g invocationCommands) invocationListCommand() *cobra.Command {
 	var from time.Time
 	var limit int
-	var failed, slow bool
+	var failed, slow, jobs, running bool
 	cmd := &cobra.Command{
 		Use:   "list [[APP/]NAME]",
 		Short: "List asynchronous, failed or slow calls",
@@ -264,6 +274,7 @@ func (g invocationCommands) invocationListCommand() *cobra.Command {
 With --failed or --slow, list calls of any kind from the last hour, or --since up to a day ago.
 Similar calls share a row, which shows the latest. Its ID works with covey explain and covey logs.`,
 		Example: `  covey invocation list
+  covey invocation list --jobs --running
   covey invocation list shop/report --failed --since 6h`,
 		Args: between(0, 1, "NAME"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -277,7 +288,7 @@ Similar calls share a row, which shows the latest. Its ID works with covey expla
 			if failed || slow {
 				return g.listGroups(cmd.Context(), c, wire.HistoryQuery{App: app, Function: function, Since: from}, failed, slow, limit)
 			}
-			found, err := c.Invocations(cmd.Context(), app, function, from, limit)
+			found, err := c.Invocations(cmd.Context(), wire.InvocationQuery{App: app, Function: function, Since: from, Limit: limit, Jobs: jobs, Running: running})
 			if err != nil {
 				return fmt.Errorf("list calls of %s: %w", app, err)
 			}
@@ -298,6 +309,12 @@ Similar calls share a row, which shows the latest. Its ID works with covey expla
 	limitFlag(cmd, &limit, 100)
 	cmd.Flags().BoolVar(&failed, "failed", false, "list failed calls, grouped by their error")
 	cmd.Flags().BoolVar(&slow, "slow", false, "list calls that succeeded after a second or more")
+	cmd.Flags().BoolVar(&jobs, "jobs", false, "list only jobs")
+	cmd.Flags().BoolVar(&running, "running", false, "list only calls that are running")
+	for _, history := range []string{"failed", "slow"} {
+		cmd.MarkFlagsMutuallyExclusive(history, "jobs")
+		cmd.MarkFlagsMutuallyExclusive(history, "running")
+	}
 	return cmd
 }
 

@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -171,7 +174,8 @@ func (g nodeCommands) drainCommand(drain bool) *cobra.Command {
 	if drain {
 		verb, short, result = "drain", "Move work off a node", "draining"
 	}
-	return &cobra.Command{
+	var deadline time.Duration
+	cmd := &cobra.Command{
 		Use: verb + " NODE", Short: short,
 		Example: "  covey node " + verb + " rack-2",
 		Args:    exactly(1, "a node's name or ID"),
@@ -180,9 +184,79 @@ func (g nodeCommands) drainCommand(drain bool) *cobra.Command {
 				return fmt.Errorf("%s node %s: %w", verb, args[0], err)
 			}
 			g.say("node %s is %s", args[0], result)
-			return nil
+			if deadline <= 0 {
+				return nil
+			}
+			return g.awaitJobs(cmd.Context(), c, args[0], deadline)
 		}),
 	}
+	if drain {
+		cmd.Long = `Move work off a node. Its running calls finish, and it gets no new ones.
+
+The command lists the node's running jobs and waits for them. If any outlast --deadline, the
+exit code is 1, and they keep running.`
+		cmd.Example += "\n  covey node drain rack-2 --deadline 6h"
+		cmd.Flags().DurationVar(&deadline, "deadline", 15*time.Minute, "how long to wait for the node's running jobs; 0 does not wait")
+	}
+	return cmd
+}
+
+// awaitJobs waits until a draining node runs no jobs, and says which it is waiting for.
+func (g nodeCommands) awaitJobs(ctx context.Context, c *client.Client, node string, deadline time.Duration) error {
+	end := time.Now().Add(deadline)
+	jobs, err := jobsOn(ctx, c, node)
+	if err != nil {
+		return fmt.Errorf("list the jobs on node %s: %w", node, err)
+	}
+	for _, job := range jobs {
+		g.say("waiting up to %v for job %s of %s/%s", deadline, job.ID, job.App, job.Function)
+	}
+	for len(jobs) > 0 && time.Now().Before(end) {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(min(time.Second, time.Until(end))):
+		}
+		jobs = slices.DeleteFunc(jobs, func(job wire.Invocation) bool {
+			// A new events leader reports a job as waiting until it has heard from its node.
+			now, err := c.Invocation(ctx, job.App, job.ID)
+			ended := err == nil && (now.Done() || !now.Next.IsZero() || now.Attempts > job.Attempts || now.Node != "" && now.Node != job.Node)
+			if ended = ended || errors.Is(err, client.ErrNotFound); ended {
+				g.say("job %s has ended on this node", job.ID)
+			}
+			return ended
+		})
+	}
+	if len(jobs) == 0 {
+		return nil
+	}
+	var names []string
+	for _, job := range jobs {
+		names = append(names, fmt.Sprintf("%s of %s/%s", job.ID, job.App, job.Function))
+	}
+	return fmt.Errorf("after %v, node %s still runs %s; drain it again to keep waiting, or stop it to have them retried elsewhere",
+		deadline, node, strings.Join(names, ", "))
+}
+
+// jobsOn returns the running jobs of a node, given by its name or ID.
+func jobsOn(ctx context.Context, c *client.Client, node string) (jobs []wire.Invocation, err error) {
+	nodes, err := c.Nodes(ctx)
+	at := slices.IndexFunc(nodes, func(n wire.NodeStatus) bool { return n.ID == node || n.Name == node })
+	if err != nil || at < 0 || nodes[at].Error == "" && nodes[at].Instances+nodes[at].InFlight+nodes[at].Queued == 0 {
+		return nil, err
+	}
+	apps, err := c.Apps(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, app := range apps {
+		found, err := c.Invocations(ctx, wire.InvocationQuery{App: app.Name, Jobs: true, Running: true, Limit: 1000})
+		if err != nil {
+			return nil, err
+		}
+		jobs = append(jobs, slices.DeleteFunc(found.Items, func(job wire.Invocation) bool { return job.Node != nodes[at].ID })...)
+	}
+	return jobs, nil
 }
 
 func (g nodeCommands) deleteCommand() *cobra.Command {

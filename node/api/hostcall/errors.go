@@ -38,6 +38,7 @@ var failures = []struct {
 	{bucket.ErrBadKey, frame.ErrorInvalid},
 	{bucket.ErrText, frame.ErrorInvalid},
 	{bucket.ErrMetadata, frame.ErrorInvalid},
+	{plugins.ErrJob, frame.ErrorInvalid},
 	{publish.ErrKind, frame.ErrorInvalid},
 	{events.ErrInvalid, frame.ErrorInvalid},
 	{events.ErrOutcomeUnknown, frame.ErrorOutcomeUnknown},

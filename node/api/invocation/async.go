@@ -136,6 +136,7 @@ func (s *Handler) cancelOpenFaaS(c *rest.Request) error {
 func (s *Handler) listInvocations(c *rest.Request) error {
 	query := c.R.URL.Query()
 	q := async.Query{Function: query.Get("function"), Since: s.Clock.Now().Add(-24 * time.Hour), Limit: 100}
+	q.Jobs, q.Running = query.Get("jobs") == "true", query.Get("running") == "true"
 	if text := query.Get("limit"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > async.MaxList {
@@ -166,6 +167,6 @@ func invocationToWire(app state.AppName, s *async.Status) wire.Invocation {
 	return wire.Invocation{
 		ID: s.ID, App: string(app), Function: s.Function, Version: s.Version, Status: s.Status, Attempts: s.Attempts, Reason: s.Reason,
 		Accepted: s.Accepted, Next: s.Next, Finished: s.Finished, Node: s.Node, Took: s.Took,
-		HTTPStatus: s.HTTPStatus, ContentType: s.ContentType, Bytes: s.Bytes, Error: s.Error,
+		HTTPStatus: s.HTTPStatus, ContentType: s.ContentType, Bytes: s.Bytes, Error: s.Error, Job: s.Job, ExitCode: s.ExitCode,
 	}
 }

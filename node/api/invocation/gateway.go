@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/events/webhook"
@@ -189,7 +190,7 @@ func redact(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 }
 
 // callRoute authorizes and validates the request, then invokes the function. It returns
-// no result if a web app has already responded.
+// no result if it has already responded, for a web app or a job.
 func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plugins.Result, error) {
 	web := !lambda && in.isWebApp(in.s.Control.View(), to.Trigger.GetQualifier())
 	// A signature or a schema needs the whole body.
@@ -230,13 +231,29 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plu
 		if err != nil {
 			return nil, err
 		}
-		return in.invoke(req)
+		return in.invokeRoute(req)
 	}
 	req.SetAttributes(q.Attributes())
 	for name, value := range to.Parameters {
 		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
 	}
-	return in.invoke(req)
+	return in.invokeRoute(req)
+}
+
+// invokeRoute runs a route's call. For a job, it stores the call, responds with 202 and
+// returns no result.
+func (in *exchange) invokeRoute(req *plugins.Call) (*plugins.Result, error) {
+	resp, err := in.invoke(req)
+	if !errors.Is(err, plugins.ErrJob) {
+		return resp, err
+	}
+	// The caller may be anonymous, so it chooses neither the ID nor a callback.
+	req.RequestID = plugins.NewCall("", "", "", "", nil).RequestID
+	id, err := in.s.Async.Accept(in.r.Context(), &dispatch.Submission{Call: *req})
+	if err == nil {
+		in.accepted(id)
+	}
+	return nil, err
 }
 
 // admitRoute applies the route's authentication and reads the body.

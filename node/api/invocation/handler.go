@@ -159,7 +159,7 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 		if err != nil || n <= 0 {
 			return nil, rest.BadRequest(wire.HeaderTimeout + " must be a positive number of milliseconds")
 		}
-		// The cap prevents overflow. No function runs longer than 15 minutes anyway.
+		// The cap prevents overflow. No function runs longer anyway.
 		req.Deadline = in.begin.Add(time.Duration(min(n, int64(24*time.Hour/time.Millisecond))) * time.Millisecond)
 	}
 	req.WantLogs = rest.Header(r, wire.HeaderLog) == "tail"

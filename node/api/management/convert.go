@@ -19,7 +19,7 @@ import (
 // state.WithDefaults does that once, before the proposal. The caller seals the variables.
 func configOf(spec *wire.FunctionSpec) *clusterpb.VersionConfig {
 	cfg := &clusterpb.VersionConfig{
-		Runtime: spec.Runtime, Handler: spec.Handler, MemoryBytes: spec.MemoryBytes, TimeoutMs: spec.TimeoutMS,
+		Runtime: spec.Runtime, Handler: spec.Handler, MemoryBytes: spec.MemoryBytes, TimeoutMs: spec.TimeoutMS, Job: spec.Job,
 		StartTimeoutMs: spec.StartTimeoutMS, Concurrency: spec.Concurrency, MaxQueued: spec.MaxQueued, Min: spec.Min, Max: spec.Max,
 		IdleTtlMs: spec.IdleTTLMS, Secrets: spec.Secrets, SecretFiles: spec.SecretFiles, Idempotent: spec.Idempotent, MinSandbox: spec.MinSandbox, Network: spec.Network,
 		NodeSelector: spec.NodeSelector, Affinity: spec.Affinity, Labels: spec.Labels, Description: spec.Description, Reserved: spec.Reserved,
@@ -46,7 +46,7 @@ func configOf(spec *wire.FunctionSpec) *clusterpb.VersionConfig {
 // variables.
 func specOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 	spec := wire.FunctionSpec{
-		Runtime: cfg.GetRuntime(), Handler: cfg.GetHandler(), MemoryBytes: cfg.GetMemoryBytes(), TimeoutMS: cfg.GetTimeoutMs(),
+		Runtime: cfg.GetRuntime(), Handler: cfg.GetHandler(), MemoryBytes: cfg.GetMemoryBytes(), TimeoutMS: cfg.GetTimeoutMs(), Job: cfg.GetJob(),
 		StartTimeoutMS: cfg.GetStartTimeoutMs(), Concurrency: cfg.GetConcurrency(), Min: cfg.GetMin(), Max: cfg.GetMax(),
 		IdleTTLMS: cfg.GetIdleTtlMs(), Idempotent: cfg.GetIdempotent(), MinSandbox: cfg.GetMinSandbox(), Network: slices.Clone(cfg.GetNetwork()),
 		NodeSelector: maps.Clone(cfg.GetNodeSelector()), Affinity: cfg.GetAffinity(), Labels: maps.Clone(cfg.GetLabels()),

@@ -102,6 +102,7 @@ func FailureOf(err error) Failure {
 		{state.ErrNoFunction, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
 		{state.ErrNoVersion, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
 		{state.ErrNoAlias, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
+		{plugins.ErrJob, Failure{Status: http.StatusBadRequest, Code: wire.CodeAsyncOnly, Resend: wire.ResendNo}},
 		{plugins.ErrTooDeep, Failure{Status: http.StatusBadRequest, Code: wire.CodeTooDeep, Resend: wire.ResendNo}},
 		{plugins.ErrDraining, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeDraining, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		// No leader accepted the command, so nothing changed.

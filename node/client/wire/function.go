@@ -65,8 +65,11 @@ type FunctionSpec struct {
 	Handler string `json:"handler,omitempty"`
 	// MemoryBytes limits one instance; default 256 MiB.
 	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
-	// TimeoutMS limits one invocation; default 30,000, at most 900,000.
+	// TimeoutMS limits one invocation; default 30,000, at most 900,000. For a job,
+	// the default is an hour and the limit a day.
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
+	// Job makes the version run only asynchronously, one call per instance.
+	Job bool `json:"job,omitempty"`
 	// StartTimeoutMS limits the start of an instance.
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
 	// Concurrency is the number of concurrent calls per instance. By default it is

@@ -47,6 +47,22 @@ type Invocation struct {
 	Bytes       int64  `json:"bytes,omitempty"`
 	// Error is the function's own failure.
 	Error json.RawMessage `json:"error,omitempty"`
+	// Job marks the call of a job. Once that has finished, ExitCode is 0 if it succeeded, or
+	// else the code with which its process exited, if it did.
+	Job      bool `json:"job,omitempty"`
+	ExitCode *int `json:"exit_code,omitempty"`
+}
+
+// InvocationQuery selects asynchronous calls of an app.
+type InvocationQuery struct {
+	App string
+	// Function is empty for all functions.
+	Function string
+	// Since omits older finished calls; zero means the last day.
+	Since time.Time
+	Limit int
+	// Jobs selects only jobs, and Running only running calls.
+	Jobs, Running bool
 }
 
 // Done reports whether the call has reached a terminal state.

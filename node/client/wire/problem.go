@@ -17,6 +17,7 @@ const (
 	CodeRequestTimeout  Code = "request_timeout"
 	CodeNotIdempotent   Code = "not_idempotent"
 	CodeBusy            Code = "busy"
+	CodeAsyncOnly       Code = "async_only"
 	CodeTooDeep         Code = "too_deep"
 	CodeStartFailed     Code = "start_failed"
 	CodeCheckFailed     Code = "check_failed"

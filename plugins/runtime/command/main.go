@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -92,9 +93,30 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 	if h.setup.Env.Get(envStream) != "" {
 		r.output = w
 	}
+	if i.Attributes[frame.AttributeJob] != "" {
+		stdout := h.log.Stderr(i.RequestID)
+		defer stdout.Flush()
+		r.stderr.Live, stdout.Live, r.output = true, true, jobOutput{stdout, out}
+	}
 	usage, err := h.execute(ctx, r)
 	if usage != nil {
 		covey.AddUsage(ctx, time.Duration(usage.Utime.Nano()+usage.Stime.Nano()), peakMemory(usage))
 	}
 	return out.b, err
+}
+
+// jobOutput logs a job's standard output, and keeps as much as fits as its result.
+type jobOutput struct {
+	log    *stdio.Stderr
+	result *collector
+}
+
+// Write never fails, because hours of progress reports must not end the job.
+func (o jobOutput) Write(p []byte) (int, error) {
+	room := int64(len(p))
+	if o.result.limit > 0 {
+		room = min(room, o.result.limit-int64(len(o.result.b)))
+	}
+	o.result.b = append(o.result.b, p[:room]...)
+	return o.log.Write(p)
 }

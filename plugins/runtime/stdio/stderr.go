@@ -35,6 +35,9 @@ func NewLog(w io.Writer) *Log { return &Log{w: w} }
 // is held back until the call finishes, because it may be a typed error. See
 // [Stderr.Failure].
 type Stderr struct {
+	// Live logs each line at once, which rules out a typed error.
+	Live bool
+
 	log       *Log
 	requestID string
 	line      []byte // the current, unterminated line
@@ -61,7 +64,9 @@ func (s *Stderr) Write(p []byte) (int, error) {
 		s.flush()
 		s.last = append(s.last[:0], s.line...)
 		s.line = s.line[:0]
-		p = rest
+		if p = rest; s.Live {
+			s.flush()
+		}
 	}
 }
 
@@ -105,7 +110,7 @@ func (s *Stderr) Failure(typ, what string) *covey.Error {
 		s.flush()
 		s.last, s.line = s.line, nil
 	}
-	if e := parseTyped(s.last); e != nil {
+	if e := parseTyped(s.last); e != nil && !s.Live {
 		s.last = nil
 		return e
 	}

@@ -69,7 +69,8 @@ func (m *Manifest) Settings() setting.List {
 		m.permissions(),
 
 		{Name: "memory", Value: (*setting.Bytes)(&m.MemoryBytes), Min: state.MinMemory, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
-		{Name: "timeout", Value: (*setting.Millis)(&m.TimeoutMS), Max: uint64(state.MaxTimeout.Milliseconds()), Default: millis(state.DefaultTimeout), Help: "maximum run time of a call"},
+		{Name: "timeout", Value: (*setting.Millis)(&m.TimeoutMS), Max: uint64(state.MaxJobTimeout.Milliseconds()), Help: "maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h)"},
+		{Name: "job", Value: &m.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
 		{Name: "startTimeout", Value: (*setting.Millis)(&m.StartTimeoutMS), Help: "maximum time for an instance to start (default 10s, or 30s for http and lambda)"},
 		{Name: "idleTTL", Value: (*setting.Millis)(&m.IdleTTLMS), Default: millis(state.DefaultIdleTTL), Help: "how long an idle instance is kept"},
 		{Name: "idempotent", Value: &m.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},

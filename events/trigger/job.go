@@ -1,0 +1,68 @@
+package trigger
+
+import (
+	"slices"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+)
+
+// jobOf returns the version that a trigger calls, or nil unless that is a job.
+func jobOf(view *state.View, t *clusterpb.Trigger) *state.Version {
+	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
+	if err != nil || !v.Config.GetJob() {
+		return nil
+	}
+	return v
+}
+
+// jobPolicy adapts the policy of a trigger's queue if its messages may start jobs.
+func (b *Bindings) jobPolicy(view *state.View, t *clusterpb.Trigger, p *events.Policy) {
+	// A message may name any version.
+	f := view.Function(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()))
+	p.Exclusive = f != nil && slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return v.Config.GetJob() })
+	v := jobOf(view, t)
+	if v == nil {
+		return
+	}
+	p.Batch, p.Window = 1, 0
+	p.Slots = func(node string) int { return jobSlots(b.view(), v, state.NodeID(node)) }
+	if limit := int(v.Config.GetMax()); limit > 0 { // it also counts the jobs of older versions
+		p.MaxInFlight = min(p.MaxInFlight, limit)
+	}
+}
+
+// jobSlots returns how many jobs of a version fit on a node. A job runs on the node that
+// leases it, so this decides its placement.
+func jobSlots(view *state.View, v *state.Version, node state.NodeID) int {
+	m := view.Member(node)
+	share, assigned := view.Share(v.Key, node)
+	if m == nil || m.Draining || !assigned || !m.Eligible(v.Config) {
+		return 0
+	}
+	slots := int(min(max(m.MemoryBytes/v.Config.GetMemoryBytes(), 1), maxPerNode))
+	if share.Max > 0 {
+		slots = min(slots, share.Max)
+	}
+	if v.Config.GetReserved() > 0 {
+		slots = min(slots, view.Reservation(v.Key.FunctionKey()).Place(node).Share)
+	}
+	return slots
+}
+
+// jobRule returns r, or an adapted copy if the trigger calls a job.
+func jobRule(view *state.View, t *clusterpb.Trigger, r *dispatch.Rule) *dispatch.Rule {
+	v := jobOf(view, t)
+	if v == nil || r == nil {
+		return r
+	}
+	own := *r
+	own.Job, own.ResultRetention = true, ResultRetention
+	if r.Retry.MaxAge > 0 { // or a job that fails after hours would be too old for a retry
+		own.Retry.MaxAge += time.Duration(r.Retry.Attempts) * v.Timeout()
+	}
+	return &own
+}
