@@ -21,9 +21,9 @@ func TestVersionsOfAnImageStartOnOneNodeThatRunsImages(t *testing.T) {
 		v := version("web", 0)
 		v.Key.Number = number + 2
 		v.Hash, v.Config.Artifacts[0].Image = v.Key.Hash(), new(clusterpb.Image)
-		got, runners := mustPlace(t, s, Query{Version: v, Now: start}).Node, s.Runners(v, nil)
-		if homes[got] = true; !able[got] || len(runners) != len(able) || got != runners[0] {
-			t.Fatalf("version %d went to %s; its runners are %v", v.Key.Number, got, runners)
+		d, runners := mustPlace(t, s, Query{Version: v, Now: start}), s.Runners(v, nil)
+		if homes[d.Node] = true; !able[d.Node] || !d.Force || len(runners) != len(able) || d.Node != runners[0] {
+			t.Fatalf("version %d went to %s (forced: %v); its runners are %v", v.Key.Number, d.Node, d.Force, runners)
 		}
 	}
 	if len(homes) != 1 || len(plain) != len(nodes) {

@@ -170,7 +170,8 @@ func (p *placement) decide() (Decision, error) {
 	}
 	if index, reason, ok := p.choose(here); ok {
 		d := p.to(index, reason)
-		d.Force = !p.allowRefusal(here)
+		// The first instance of an image starts sooner on a busy node that has its layers.
+		d.Force = !p.allowRefusal(here) || len(p.f.warm) == 0 && p.q.Local.Instances == 0 && state.IsImage(p.q.Version.Config)
 		return d, nil
 	}
 	index, full, ok := p.any()

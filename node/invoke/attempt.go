@@ -237,9 +237,12 @@ var errOverloaded = fmt.Errorf("%w: %w", scheduler.ErrOverloaded, plugins.ErrNot
 // Even with an error there is a result, which carries this node's load for the version.
 func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 	view := p.cfg.View()
-	ver := view.Version(state.VersionKey{
-		App: state.AppName(call.App), Function: state.FunctionName(call.Function), Number: state.VersionNumber(call.Version),
-	})
+	key := state.VersionKey{App: state.AppName(call.App), Function: state.FunctionName(call.Function), Number: state.VersionNumber(call.Version)}
+	ver := view.Version(key)
+	if ver == nil && call.Force {
+		view = p.awaitImage(ctx, view, key)
+		ver = view.Version(key)
+	}
 	if ver == nil {
 		return &plugins.Result{Load: new(capacity.Load)}, errNotHere
 	}
@@ -255,6 +258,23 @@ func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*
 	load = p.load(t)
 	resp.Load = &load
 	return resp, err
+}
+
+// imageCatchUp limits how long a forwarded call waits for this node to apply a deploy.
+const imageCatchUp = 250 * time.Millisecond
+
+// awaitImage returns a newer view if the version may be an image that was just deployed.
+// Refusing its first call would send that call to a node without the layers.
+func (p *Path) awaitImage(ctx context.Context, view *state.View, key state.VersionKey) *state.View {
+	if f := view.Function(key.App, key.Function); f != nil && (f.LastVersion >= key.Number || !state.IsImage(f.Newest().Config)) {
+		return view
+	}
+	ctx, cancel := context.WithTimeout(ctx, imageCatchUp)
+	defer cancel()
+	if fresh, err := p.cfg.Consistent(ctx); err == nil {
+		return fresh
+	}
+	return view
 }
 
 // load returns this node's load for a version.

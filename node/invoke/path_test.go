@@ -450,6 +450,19 @@ func TestServeRefusesWhatThisNodeDoesNotKnow(t *testing.T) {
 	}
 }
 
+func TestServeCatchesUpWithANewFunction(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, nil)
+	stale := w.store.View()
+	w.path.cfg.View = func() *state.View { return stale }
+	w.store.Deploy("default", "new", nil)
+	result, err := w.path.Serve(t.Context(), "node-b", &plugins.Call{Invoke: frame.Invoke{App: "default", Function: "new", Version: 1}, Force: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	result.Release()
+}
+
 func TestAppLimitsBound(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, nil)

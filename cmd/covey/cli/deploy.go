@@ -112,6 +112,9 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		return err
 	}
 	if cmd.Flags().Changed("image") && len(args) == 1 && !strings.HasPrefix(args[0], ".") && !filepath.IsAbs(args[0]) {
+		if _, err := os.Stat(manifest.FileName); err == nil {
+			sess.say("note: ./%s is not read; add . after the name to use it", manifest.FileName)
+		}
 		args = []string{args[0], ""}
 	}
 	src, err := d.function.load(args[len(args)-1])

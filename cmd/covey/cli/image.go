@@ -45,9 +45,14 @@ func uploadImage(ctx context.Context, sess *session, c *client.Client, app strin
 	}
 	spec.Artifacts = image.Artifacts
 	if spec.Runtime == "" {
-		why := "the image is expected to serve HTTP"
-		if spec.Runtime = manifest.HTTP; image.Lambda != "" {
+		var why string
+		switch {
+		case image.Lambda != "":
 			spec.Runtime, why = manifest.Lambda, "the image has "+image.Lambda
+		case spec.Job:
+			spec.Runtime, why = manifest.Exec, "a job runs to completion"
+		default:
+			spec.Runtime, why = manifest.HTTP, "the image is expected to serve HTTP"
 		}
 		sess.say("runtime %s, because %s; --runtime overrides that", spec.Runtime, why)
 	}

@@ -158,6 +158,7 @@ func TestDeployImage(t *testing.T) {
 	c.expect("function show shop/web", c.repo+":2@sha256:", second[1])
 	c.expect("sbom shop/web", "pkg:pypi/base@1", "pkg:pypi/new@1")
 	c.expect("function download shop/web -", "is a container image")
+	c.expect(deploy+":1 --job", "runtime exec, because a job")
 	c.expect(deploy+":1 --runtime python", "use http, lambda or exec")
 
 	admin := c.Client(c.Nodes[0])
