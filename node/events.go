@@ -156,10 +156,13 @@ func (n *Node) openDispatch(context.Context) error {
 		return err
 	}
 	n.onClose("outbound requests", func() error { sender.Close(); return nil })
+	if err := n.openConnections(sender); err != nil {
+		return err
+	}
 	cfg := dispatch.DefaultConfig()
 	n.notifier = n.newNotifier(sender)
 	cfg.Budget, cfg.Notify, cfg.Permit = n.budget, n.notifier.Send, n.permitDestination
-	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.events, n.path, contentStore{n.quotas}, sender
+	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.connected, n.path, contentStore{n.quotas}, sender
 	cfg.Rules, cfg.Exists, cfg.Ordered, cfg.MaxBody = n.triggers.Rule, n.triggers.Exists, n.triggers.Ordered, n.cfg.MaxBody
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	if n.dispatch, err = dispatch.New(cfg); err != nil {

@@ -30,6 +30,7 @@ func (n *Node) lead(ctx context.Context) {
 	wg.Go(func() { n.fireSchedules(ctx) })
 	wg.Go(func() { n.followTriggers(ctx) })
 	wg.Go(func() { n.scanner.Watch(ctx, n.cluster, n.services.publisher) })
+	wg.Go(func() { n.connected.Manager.Lead(ctx) })
 	wg.Go(func() { n.watchBudgets(ctx) })
 	n.planner.Run(ctx)
 }

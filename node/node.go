@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor"
@@ -78,16 +79,18 @@ type Node struct {
 	cluster  *cluster.Cluster
 	sandbox  *sandbox.Sandbox
 	runtimes runtimes.Detected
-	blobs    *blob.Store
-	quotas   *quota.Quotas
-	scanner  *advisory.Scanner
-	events   *broker.Broker
-	triggers *trigger.Bindings
-	dispatch *dispatch.Dispatcher
-	notifier notifier
-	async    *async.Calls
-	services services
-	domains  domains
+	// connected is events, together with the queues and streams that connections back.
+	connected connector.Broker
+	blobs     *blob.Store
+	quotas    *quota.Quotas
+	scanner   *advisory.Scanner
+	events    *broker.Broker
+	triggers  *trigger.Bindings
+	dispatch  *dispatch.Dispatcher
+	notifier  notifier
+	async     *async.Calls
+	services  services
+	domains   domains
 	// hostCalls serves requests from functions.
 	hostCalls   *hostcall.Server
 	sched       *scheduler.Scheduler
@@ -469,7 +472,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Listener, cfg.Console = n.listener, n.console
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.quotas, codeStore{n.blobs}}, n.path, operations{n}
 	cfg.AccessKeys, cfg.Async, cfg.Secrets = accessKeys{n}, n.async, n.secrets
-	cfg.Events, cfg.Publisher, cfg.Notifier = n.events, n.services.publisher, n.notifier
+	cfg.Events, cfg.Publisher, cfg.Notifier, cfg.Connector = n.connected, n.services.publisher, n.notifier, n.connected.Manager
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables, cfg.Storage, cfg.Audit = n.services.tables, n.quotas, n.audit

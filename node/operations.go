@@ -122,16 +122,17 @@ func (o operations) Status(ctx context.Context) wire.Status {
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	var replicas []string
+	var replicas, connections []string
 	var failing []wire.Alert
 	var asking sync.WaitGroup
 	asking.Go(func() { s.Groups, s.FaultTolerance = n.quorums(ctx) })
 	asking.Go(func() { replicas = n.clusterProblems(ctx) })
+	asking.Go(func() { connections = n.connectionProblems(ctx) })
 	asking.Go(func() { failing = n.failingVersions(ctx) })
 	_, err := n.cluster.Consistent(ctx)
 	asking.Wait()
 	s.Quorum = err == nil
-	s.Problems = n.problems(&s, replicas, failing)
+	s.Problems = n.problems(&s, replicas, connections, failing)
 	for _, p := range s.Problems {
 		s.Warnings = append(s.Warnings, p.String())
 	}

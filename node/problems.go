@@ -10,8 +10,8 @@ import (
 )
 
 // problems ranks what is wrong with the cluster, the most urgent first. s must be complete
-// otherwise. replicas and failing come from the other nodes.
-func (n *Node) problems(s *wire.Status, replicas []string, failing []wire.Alert) (all []wire.Alert) {
+// otherwise. The other arguments come from other nodes and servers.
+func (n *Node) problems(s *wire.Status, replicas, connections []string, failing []wire.Alert) (all []wire.Alert) {
 	// A text has the form "PROBLEM; REMEDY". remedy serves those without one.
 	add := func(severity, remedy string, texts ...string) {
 		for _, text := range texts {
@@ -47,6 +47,7 @@ func (n *Node) problems(s *wire.Status, replicas []string, failing []wire.Alert)
 	}
 	all = append(all, failing...)
 	add(wire.Critical, "run `covey doctor`", replicas...)
+	add(wire.Critical, "see `covey connection list`", connections...)
 	for _, g := range s.Groups {
 		if g.Healthy < g.Voters && (g.Leader != "" || g.Name != eventsGroup) {
 			add(wire.Warning, "see `covey nodes`", fmt.Sprintf("only %d of the %s group's %d voters are healthy", g.Healthy, g.Name, g.Voters))

@@ -87,6 +87,7 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("certificates", n.domains.certificates.Run)
 	front := newLayer(fail)
 	front.run("dispatch", n.whenReady(n.dispatch.Run))
+	front.run("connections", n.whenReady(n.connected.Manager.Run))
 	front.run("api", n.whenReady(n.api.Run))
 	n.log.Info().Str("api", n.listener.Addr().String()).Str("sandbox", n.sandbox.Level().String()).Msg("node is up")
 
@@ -124,6 +125,7 @@ func (n *Node) drain() error {
 	n.api.Drain()
 	n.link.Drain(true)
 	n.dispatch.Drain()
+	n.connected.Manager.Drain()
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.DrainTimeout)
 	defer cancel()
 	if jobs := n.dispatch.Jobs(); len(jobs) > 0 {

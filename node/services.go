@@ -73,7 +73,7 @@ func (c *Config) publicHost() string {
 
 func (n *Node) openServices(context.Context) (err error) {
 	s := &n.services
-	s.publisher = publish.New(n.events, contentStore{n.quotas}, control{n.cluster}, n.cfg.Clock)
+	s.publisher = publish.New(n.connected, contentStore{n.quotas}, control{n.cluster}, n.cfg.Clock)
 	s.buckets = bucket.New(n.events, n.quotas, n.cfg.Clock)
 	s.tables = table.New(n.events)
 	requests := &auth.Verifier{
@@ -94,7 +94,7 @@ func (n *Node) openServices(context.Context) (err error) {
 		kinesis.New(s.publisher),
 		secretsmanager.New(n.secrets),
 		sns.New(s.publisher),
-		sqs.New(n.events, s.publisher, control{n.cluster}),
+		sqs.New(n.connected, s.publisher, control{n.cluster}),
 		ssm.New(n.secrets),
 		sts.New(),
 	)

@@ -160,6 +160,8 @@ type Command struct {
 	//	*Command_DeleteSource
 	//	*Command_PutEndpoint
 	//	*Command_DeleteEndpoint
+	//	*Command_PutConnection
+	//	*Command_DeleteConnection
 	//	*Command_PutTrigger
 	//	*Command_DeleteTrigger
 	//	*Command_BootstrapEvents
@@ -540,6 +542,24 @@ func (x *Command) GetDeleteEndpoint() *DeleteEndpoint {
 	return nil
 }
 
+func (x *Command) GetPutConnection() *PutConnection {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutConnection); ok {
+			return x.PutConnection
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteConnection() *DeleteConnection {
+	if x != nil {
+		if x, ok := x.Op.(*Command_DeleteConnection); ok {
+			return x.DeleteConnection
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutTrigger() *PutTrigger {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutTrigger); ok {
@@ -734,6 +754,14 @@ type Command_DeleteEndpoint struct {
 	DeleteEndpoint *DeleteEndpoint `protobuf:"bytes,91,opt,name=delete_endpoint,json=deleteEndpoint,proto3,oneof"`
 }
 
+type Command_PutConnection struct {
+	PutConnection *PutConnection `protobuf:"bytes,200,opt,name=put_connection,json=putConnection,proto3,oneof"`
+}
+
+type Command_DeleteConnection struct {
+	DeleteConnection *DeleteConnection `protobuf:"bytes,201,opt,name=delete_connection,json=deleteConnection,proto3,oneof"`
+}
+
 type Command_PutTrigger struct {
 	PutTrigger *PutTrigger `protobuf:"bytes,42,opt,name=put_trigger,json=putTrigger,proto3,oneof"`
 }
@@ -823,6 +851,10 @@ func (*Command_DeleteSource) isCommand_Op() {}
 func (*Command_PutEndpoint) isCommand_Op() {}
 
 func (*Command_DeleteEndpoint) isCommand_Op() {}
+
+func (*Command_PutConnection) isCommand_Op() {}
+
+func (*Command_DeleteConnection) isCommand_Op() {}
 
 func (*Command_PutTrigger) isCommand_Op() {}
 
@@ -2246,6 +2278,104 @@ func (x *DeleteSource) GetWithTriggers() bool {
 	return false
 }
 
+// PutConnection creates or replaces a connection.
+type PutConnection struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Connection    *Connection            `protobuf:"bytes,1,opt,name=connection,proto3" json:"connection,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutConnection) Reset() {
+	*x = PutConnection{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutConnection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutConnection) ProtoMessage() {}
+
+func (x *PutConnection) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutConnection.ProtoReflect.Descriptor instead.
+func (*PutConnection) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *PutConnection) GetConnection() *Connection {
+	if x != nil {
+		return x.Connection
+	}
+	return nil
+}
+
+// DeleteConnection removes a connection, unless a trigger or a source uses it.
+type DeleteConnection struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteConnection) Reset() {
+	*x = DeleteConnection{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteConnection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteConnection) ProtoMessage() {}
+
+func (x *DeleteConnection) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteConnection.ProtoReflect.Descriptor instead.
+func (*DeleteConnection) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *DeleteConnection) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *DeleteConnection) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // PutEndpoint creates or replaces an endpoint.
 type PutEndpoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2256,7 +2386,7 @@ type PutEndpoint struct {
 
 func (x *PutEndpoint) Reset() {
 	*x = PutEndpoint{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2398,7 @@ func (x *PutEndpoint) String() string {
 func (*PutEndpoint) ProtoMessage() {}
 
 func (x *PutEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2411,7 @@ func (x *PutEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutEndpoint.ProtoReflect.Descriptor instead.
 func (*PutEndpoint) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PutEndpoint) GetEndpoint() *Endpoint {
@@ -2302,7 +2432,7 @@ type DeleteEndpoint struct {
 
 func (x *DeleteEndpoint) Reset() {
 	*x = DeleteEndpoint{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2314,7 +2444,7 @@ func (x *DeleteEndpoint) String() string {
 func (*DeleteEndpoint) ProtoMessage() {}
 
 func (x *DeleteEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2327,7 +2457,7 @@ func (x *DeleteEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEndpoint.ProtoReflect.Descriptor instead.
 func (*DeleteEndpoint) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeleteEndpoint) GetApp() string {
@@ -2359,7 +2489,7 @@ type PutTrigger struct {
 
 func (x *PutTrigger) Reset() {
 	*x = PutTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2501,7 @@ func (x *PutTrigger) String() string {
 func (*PutTrigger) ProtoMessage() {}
 
 func (x *PutTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2514,7 @@ func (x *PutTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrigger.ProtoReflect.Descriptor instead.
 func (*PutTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PutTrigger) GetTrigger() *Trigger {
@@ -2420,7 +2550,7 @@ type DeleteTrigger struct {
 
 func (x *DeleteTrigger) Reset() {
 	*x = DeleteTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2432,7 +2562,7 @@ func (x *DeleteTrigger) String() string {
 func (*DeleteTrigger) ProtoMessage() {}
 
 func (x *DeleteTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2445,7 +2575,7 @@ func (x *DeleteTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTrigger.ProtoReflect.Descriptor instead.
 func (*DeleteTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteTrigger) GetApp() string {
@@ -2483,7 +2613,7 @@ type PutDomain struct {
 
 func (x *PutDomain) Reset() {
 	*x = PutDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2625,7 @@ func (x *PutDomain) String() string {
 func (*PutDomain) ProtoMessage() {}
 
 func (x *PutDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2638,7 @@ func (x *PutDomain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutDomain.ProtoReflect.Descriptor instead.
 func (*PutDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PutDomain) GetDomain() *Domain {
@@ -2542,7 +2672,7 @@ type DeleteDomain struct {
 
 func (x *DeleteDomain) Reset() {
 	*x = DeleteDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2554,7 +2684,7 @@ func (x *DeleteDomain) String() string {
 func (*DeleteDomain) ProtoMessage() {}
 
 func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2567,7 +2697,7 @@ func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDomain.ProtoReflect.Descriptor instead.
 func (*DeleteDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeleteDomain) GetName() string {
@@ -2589,7 +2719,7 @@ type Sealed struct {
 
 func (x *Sealed) Reset() {
 	*x = Sealed{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2731,7 @@ func (x *Sealed) String() string {
 func (*Sealed) ProtoMessage() {}
 
 func (x *Sealed) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2744,7 @@ func (x *Sealed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sealed.ProtoReflect.Descriptor instead.
 func (*Sealed) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Sealed) GetName() string {
@@ -2641,7 +2771,7 @@ type UseSealingKey struct {
 
 func (x *UseSealingKey) Reset() {
 	*x = UseSealingKey{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2653,7 +2783,7 @@ func (x *UseSealingKey) String() string {
 func (*UseSealingKey) ProtoMessage() {}
 
 func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2666,7 +2796,7 @@ func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSealingKey.ProtoReflect.Descriptor instead.
 func (*UseSealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UseSealingKey) GetFingerprint() []byte {
@@ -2689,7 +2819,7 @@ type Reseal struct {
 
 func (x *Reseal) Reset() {
 	*x = Reseal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +2831,7 @@ func (x *Reseal) String() string {
 func (*Reseal) ProtoMessage() {}
 
 func (x *Reseal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +2844,7 @@ func (x *Reseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reseal.ProtoReflect.Descriptor instead.
 func (*Reseal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Reseal) GetOld() [][]byte {
@@ -2741,7 +2871,7 @@ type RetireSealingKeys struct {
 
 func (x *RetireSealingKeys) Reset() {
 	*x = RetireSealingKeys{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2753,7 +2883,7 @@ func (x *RetireSealingKeys) String() string {
 func (*RetireSealingKeys) ProtoMessage() {}
 
 func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2766,7 +2896,7 @@ func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireSealingKeys.ProtoReflect.Descriptor instead.
 func (*RetireSealingKeys) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RetireSealingKeys) GetFingerprints() [][]byte {
@@ -2787,7 +2917,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +2929,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +2942,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2832,7 +2962,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2844,7 +2974,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2857,7 +2987,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2879,7 +3009,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +3021,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3034,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{37}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2942,7 +3072,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3084,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3097,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{38}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -3016,7 +3146,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xb3\x16\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xd2\x17\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -3060,7 +3190,9 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"put_source\x18( \x01(\v2\x1b.covey.cluster.v1.PutSourceH\x00R\tputSource\x12E\n" +
 	"\rdelete_source\x18) \x01(\v2\x1e.covey.cluster.v1.DeleteSourceH\x00R\fdeleteSource\x12B\n" +
 	"\fput_endpoint\x18Z \x01(\v2\x1d.covey.cluster.v1.PutEndpointH\x00R\vputEndpoint\x12K\n" +
-	"\x0fdelete_endpoint\x18[ \x01(\v2 .covey.cluster.v1.DeleteEndpointH\x00R\x0edeleteEndpoint\x12?\n" +
+	"\x0fdelete_endpoint\x18[ \x01(\v2 .covey.cluster.v1.DeleteEndpointH\x00R\x0edeleteEndpoint\x12I\n" +
+	"\x0eput_connection\x18\xc8\x01 \x01(\v2\x1f.covey.cluster.v1.PutConnectionH\x00R\rputConnection\x12R\n" +
+	"\x11delete_connection\x18\xc9\x01 \x01(\v2\".covey.cluster.v1.DeleteConnectionH\x00R\x10deleteConnection\x12?\n" +
 	"\vput_trigger\x18* \x01(\v2\x1c.covey.cluster.v1.PutTriggerH\x00R\n" +
 	"putTrigger\x12H\n" +
 	"\x0edelete_trigger\x18+ \x01(\v2\x1f.covey.cluster.v1.DeleteTriggerH\x00R\rdeleteTrigger\x12N\n" +
@@ -3160,7 +3292,14 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12#\n" +
-	"\rwith_triggers\x18\x04 \x01(\bR\fwithTriggers\"E\n" +
+	"\rwith_triggers\x18\x04 \x01(\bR\fwithTriggers\"M\n" +
+	"\rPutConnection\x12<\n" +
+	"\n" +
+	"connection\x18\x01 \x01(\v2\x1c.covey.cluster.v1.ConnectionR\n" +
+	"connection\"8\n" +
+	"\x10DeleteConnection\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"E\n" +
 	"\vPutEndpoint\x126\n" +
 	"\bendpoint\x18\x01 \x01(\v2\x1a.covey.cluster.v1.EndpointR\bendpoint\"6\n" +
 	"\x0eDeleteEndpoint\x12\x10\n" +
@@ -3235,7 +3374,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -3263,44 +3402,47 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*RecordUsage)(nil),       // 23: covey.cluster.v1.RecordUsage
 	(*PutSource)(nil),         // 24: covey.cluster.v1.PutSource
 	(*DeleteSource)(nil),      // 25: covey.cluster.v1.DeleteSource
-	(*PutEndpoint)(nil),       // 26: covey.cluster.v1.PutEndpoint
-	(*DeleteEndpoint)(nil),    // 27: covey.cluster.v1.DeleteEndpoint
-	(*PutTrigger)(nil),        // 28: covey.cluster.v1.PutTrigger
-	(*DeleteTrigger)(nil),     // 29: covey.cluster.v1.DeleteTrigger
-	(*PutDomain)(nil),         // 30: covey.cluster.v1.PutDomain
-	(*DeleteDomain)(nil),      // 31: covey.cluster.v1.DeleteDomain
-	(*Sealed)(nil),            // 32: covey.cluster.v1.Sealed
-	(*UseSealingKey)(nil),     // 33: covey.cluster.v1.UseSealingKey
-	(*Reseal)(nil),            // 34: covey.cluster.v1.Reseal
-	(*RetireSealingKeys)(nil), // 35: covey.cluster.v1.RetireSealingKeys
-	(*BootstrapEvents)(nil),   // 36: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 37: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 38: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 39: covey.cluster.v1.Result
-	(*Actor)(nil),             // 40: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 41: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 42: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 43: covey.cluster.v1.AwsSdk
-	(*Advisories)(nil),        // 44: covey.cluster.v1.Advisories
-	(*Grant)(nil),             // 45: covey.cluster.v1.Grant
-	(*Secret)(nil),            // 46: covey.cluster.v1.Secret
-	(*Member)(nil),            // 47: covey.cluster.v1.Member
-	(Role)(0),                 // 48: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 49: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 50: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 51: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 52: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 53: covey.cluster.v1.Token
-	(*Limits)(nil),            // 54: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 55: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 56: covey.cluster.v1.Usage
-	(*Source)(nil),            // 57: covey.cluster.v1.Source
-	(*Endpoint)(nil),          // 58: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 59: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 60: covey.cluster.v1.Domain
+	(*PutConnection)(nil),     // 26: covey.cluster.v1.PutConnection
+	(*DeleteConnection)(nil),  // 27: covey.cluster.v1.DeleteConnection
+	(*PutEndpoint)(nil),       // 28: covey.cluster.v1.PutEndpoint
+	(*DeleteEndpoint)(nil),    // 29: covey.cluster.v1.DeleteEndpoint
+	(*PutTrigger)(nil),        // 30: covey.cluster.v1.PutTrigger
+	(*DeleteTrigger)(nil),     // 31: covey.cluster.v1.DeleteTrigger
+	(*PutDomain)(nil),         // 32: covey.cluster.v1.PutDomain
+	(*DeleteDomain)(nil),      // 33: covey.cluster.v1.DeleteDomain
+	(*Sealed)(nil),            // 34: covey.cluster.v1.Sealed
+	(*UseSealingKey)(nil),     // 35: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 36: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 37: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 38: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 39: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 40: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 41: covey.cluster.v1.Result
+	(*Actor)(nil),             // 42: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 43: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 44: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 45: covey.cluster.v1.AwsSdk
+	(*Advisories)(nil),        // 46: covey.cluster.v1.Advisories
+	(*Grant)(nil),             // 47: covey.cluster.v1.Grant
+	(*Secret)(nil),            // 48: covey.cluster.v1.Secret
+	(*Member)(nil),            // 49: covey.cluster.v1.Member
+	(Role)(0),                 // 50: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 51: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 52: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 53: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 54: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 55: covey.cluster.v1.Token
+	(*Limits)(nil),            // 56: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 57: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 58: covey.cluster.v1.Usage
+	(*Source)(nil),            // 59: covey.cluster.v1.Source
+	(*Connection)(nil),        // 60: covey.cluster.v1.Connection
+	(*Endpoint)(nil),          // 61: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 62: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 63: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	40, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	42, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
@@ -3319,52 +3461,55 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	21, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
 	22, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
 	23, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	41, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	37, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	43, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	39, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
 	13, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	42, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	43, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	44, // 24: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	45, // 25: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
-	46, // 26: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
-	33, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	34, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	35, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	44, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	45, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	46, // 24: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	47, // 25: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
+	48, // 26: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
+	35, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	36, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	37, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
 	24, // 30: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
 	25, // 31: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	26, // 32: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	27, // 33: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	28, // 34: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	29, // 35: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	36, // 36: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	30, // 37: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	31, // 38: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	32, // 39: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	47, // 40: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	48, // 41: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	49, // 42: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	50, // 43: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	51, // 44: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	52, // 45: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	50, // 46: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 47: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 48: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	53, // 49: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	19, // 50: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	54, // 51: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	55, // 52: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	56, // 53: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	57, // 54: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	58, // 55: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	59, // 56: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	60, // 57: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 58: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	38, // 59: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	28, // 32: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	29, // 33: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	26, // 34: covey.cluster.v1.Command.put_connection:type_name -> covey.cluster.v1.PutConnection
+	27, // 35: covey.cluster.v1.Command.delete_connection:type_name -> covey.cluster.v1.DeleteConnection
+	30, // 36: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	31, // 37: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	38, // 38: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	32, // 39: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	33, // 40: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	34, // 41: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	49, // 42: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	50, // 43: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	51, // 44: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	52, // 45: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	53, // 46: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	54, // 47: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	52, // 48: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 49: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 50: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	55, // 51: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	19, // 52: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	56, // 53: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	57, // 54: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	58, // 55: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	59, // 56: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	60, // 57: covey.cluster.v1.PutConnection.connection:type_name -> covey.cluster.v1.Connection
+	61, // 58: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	62, // 59: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	63, // 60: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 61: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	40, // 62: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3410,6 +3555,8 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_DeleteSource)(nil),
 		(*Command_PutEndpoint)(nil),
 		(*Command_DeleteEndpoint)(nil),
+		(*Command_PutConnection)(nil),
+		(*Command_DeleteConnection)(nil),
 		(*Command_PutTrigger)(nil),
 		(*Command_DeleteTrigger)(nil),
 		(*Command_BootstrapEvents)(nil),
@@ -3423,7 +3570,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -55,6 +55,10 @@ type Source struct {
 	MaxReceives         uint32 `protobuf:"varint,10,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"`
 	// Buckets: S3's CORSConfiguration document, if one was set.
 	CorsXml string `protobuf:"bytes,110,opt,name=cors_xml,json=corsXml,proto3" json:"cors_xml,omitempty"`
+	// The connection to the server that holds the source's data, or that it comes from, and
+	// the server's name for it. Neither can change.
+	Connection string `protobuf:"bytes,200,opt,name=connection,proto3" json:"connection,omitempty"`
+	Remote     string `protobuf:"bytes,201,opt,name=remote,proto3" json:"remote,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,15,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
@@ -191,6 +195,20 @@ func (x *Source) GetCorsXml() string {
 	return ""
 }
 
+func (x *Source) GetConnection() string {
+	if x != nil {
+		return x.Connection
+	}
+	return ""
+}
+
+func (x *Source) GetRemote() string {
+	if x != nil {
+		return x.Remote
+	}
+	return ""
+}
+
 func (x *Source) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
@@ -234,6 +252,8 @@ type Trigger struct {
 	//	*Trigger_Schedule
 	//	*Trigger_Route
 	//	*Trigger_Async
+	//	*Trigger_Kafka
+	//	*Trigger_Jetstream
 	From isTrigger_From `protobuf_oneof:"from"`
 	// EventBridge-style filter pattern in JSON. Empty matches all events.
 	Pattern string `protobuf:"bytes,20,opt,name=pattern,proto3" json:"pattern,omitempty"`
@@ -390,6 +410,24 @@ func (x *Trigger) GetAsync() *AsyncCalls {
 	return nil
 }
 
+func (x *Trigger) GetKafka() *Remote {
+	if x != nil {
+		if x, ok := x.From.(*Trigger_Kafka); ok {
+			return x.Kafka
+		}
+	}
+	return nil
+}
+
+func (x *Trigger) GetJetstream() *Remote {
+	if x != nil {
+		if x, ok := x.From.(*Trigger_Jetstream); ok {
+			return x.Jetstream
+		}
+	}
+	return nil
+}
+
 func (x *Trigger) GetPattern() string {
 	if x != nil {
 		return x.Pattern
@@ -531,6 +569,14 @@ type Trigger_Async struct {
 	Async *AsyncCalls `protobuf:"bytes,13,opt,name=async,proto3,oneof"`
 }
 
+type Trigger_Kafka struct {
+	Kafka *Remote `protobuf:"bytes,200,opt,name=kafka,proto3,oneof"`
+}
+
+type Trigger_Jetstream struct {
+	Jetstream *Remote `protobuf:"bytes,201,opt,name=jetstream,proto3,oneof"`
+}
+
 func (*Trigger_Source) isTrigger_From() {}
 
 func (*Trigger_Schedule) isTrigger_From() {}
@@ -538,6 +584,10 @@ func (*Trigger_Schedule) isTrigger_From() {}
 func (*Trigger_Route) isTrigger_From() {}
 
 func (*Trigger_Async) isTrigger_From() {}
+
+func (*Trigger_Kafka) isTrigger_From() {}
+
+func (*Trigger_Jetstream) isTrigger_From() {}
 
 // SourceRef refers to a source in the same app. A queue has at most one trigger. Other
 // sources deliver every event to each of their triggers.
@@ -1586,11 +1636,186 @@ func (x *Endpoint) GetUpdatedUnixMs() int64 {
 	return 0
 }
 
+// Remote is a topic or a stream on the server of a connection.
+type Remote struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Connection    string                 `protobuf:"bytes,1,opt,name=connection,proto3" json:"connection,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Remote) Reset() {
+	*x = Remote{}
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Remote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Remote) ProtoMessage() {}
+
+func (x *Remote) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Remote.ProtoReflect.Descriptor instead.
+func (*Remote) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Remote) GetConnection() string {
+	if x != nil {
+		return x.Connection
+	}
+	return ""
+}
+
+func (x *Remote) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// Connection says how to reach a server outside the cluster. Package events/connector has the
+// format of the URL.
+type Connection struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Url   string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
+	// Names of the app's secrets.
+	PasswordSecret string `protobuf:"bytes,4,opt,name=password_secret,json=passwordSecret,proto3" json:"password_secret,omitempty"`
+	KeySecret      string `protobuf:"bytes,5,opt,name=key_secret,json=keySecret,proto3" json:"key_secret,omitempty"`
+	// PEM.
+	Ca          string `protobuf:"bytes,6,opt,name=ca,proto3" json:"ca,omitempty"`
+	Certificate string `protobuf:"bytes,7,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// An admin created the connection, so the server may have a private address.
+	AllowPrivate bool `protobuf:"varint,8,opt,name=allow_private,json=allowPrivate,proto3" json:"allow_private,omitempty"`
+	// Set by the state machine. Revision is the log index of the last change.
+	Revision      uint64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
+	UpdatedUnixMs int64  `protobuf:"varint,15,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Connection) Reset() {
+	*x = Connection{}
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Connection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Connection) ProtoMessage() {}
+
+func (x *Connection) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Connection.ProtoReflect.Descriptor instead.
+func (*Connection) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Connection) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Connection) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Connection) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *Connection) GetPasswordSecret() string {
+	if x != nil {
+		return x.PasswordSecret
+	}
+	return ""
+}
+
+func (x *Connection) GetKeySecret() string {
+	if x != nil {
+		return x.KeySecret
+	}
+	return ""
+}
+
+func (x *Connection) GetCa() string {
+	if x != nil {
+		return x.Ca
+	}
+	return ""
+}
+
+func (x *Connection) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
+func (x *Connection) GetAllowPrivate() bool {
+	if x != nil {
+		return x.AllowPrivate
+	}
+	return false
+}
+
+func (x *Connection) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Connection) GetUpdatedUnixMs() int64 {
+	if x != nil {
+		return x.UpdatedUnixMs
+	}
+	return 0
+}
+
 var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xe8\x05\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xa2\x06\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -1606,7 +1831,11 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x15visibility_timeout_ms\x18\t \x01(\x04R\x13visibilityTimeoutMs\x12!\n" +
 	"\fmax_receives\x18\n" +
 	" \x01(\rR\vmaxReceives\x12\x19\n" +
-	"\bcors_xml\x18n \x01(\tR\acorsXml\x12\x1a\n" +
+	"\bcors_xml\x18n \x01(\tR\acorsXml\x12\x1f\n" +
+	"\n" +
+	"connection\x18\xc8\x01 \x01(\tR\n" +
+	"connection\x12\x17\n" +
+	"\x06remote\x18\xc9\x01 \x01(\tR\x06remote\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x0f \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\x1a7\n" +
@@ -1615,7 +1844,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
 	"\x12SqsAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf2\a\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe0\b\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -1628,7 +1857,9 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	" \x01(\v2\x1b.covey.cluster.v1.SourceRefH\x00R\x06source\x128\n" +
 	"\bschedule\x18\v \x01(\v2\x1a.covey.cluster.v1.ScheduleH\x00R\bschedule\x12/\n" +
 	"\x05route\x18\f \x01(\v2\x17.covey.cluster.v1.RouteH\x00R\x05route\x124\n" +
-	"\x05async\x18\r \x01(\v2\x1c.covey.cluster.v1.AsyncCallsH\x00R\x05async\x12\x18\n" +
+	"\x05async\x18\r \x01(\v2\x1c.covey.cluster.v1.AsyncCallsH\x00R\x05async\x121\n" +
+	"\x05kafka\x18\xc8\x01 \x01(\v2\x18.covey.cluster.v1.RemoteH\x00R\x05kafka\x129\n" +
+	"\tjetstream\x18\xc9\x01 \x01(\v2\x18.covey.cluster.v1.RemoteH\x00R\tjetstream\x12\x18\n" +
 	"\apattern\x18\x14 \x01(\tR\apattern\x12\x16\n" +
 	"\x06prefix\x18\x15 \x01(\tR\x06prefix\x12\x16\n" +
 	"\x06suffix\x18\x16 \x01(\tR\x06suffix\x12\x18\n" +
@@ -1739,7 +1970,25 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	" \x03(\tR\x02to\x12\x18\n" +
 	"\asubject\x18\v \x01(\tR\asubject\x12#\n" +
 	"\rallow_private\x18\f \x01(\bR\fallowPrivate\x12&\n" +
-	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMsB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
+	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\"<\n" +
+	"\x06Remote\x12\x1e\n" +
+	"\n" +
+	"connection\x18\x01 \x01(\tR\n" +
+	"connection\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xa7\x02\n" +
+	"\n" +
+	"Connection\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
+	"\x03url\x18\x03 \x01(\tR\x03url\x12'\n" +
+	"\x0fpassword_secret\x18\x04 \x01(\tR\x0epasswordSecret\x12\x1d\n" +
+	"\n" +
+	"key_secret\x18\x05 \x01(\tR\tkeySecret\x12\x0e\n" +
+	"\x02ca\x18\x06 \x01(\tR\x02ca\x12 \n" +
+	"\vcertificate\x18\a \x01(\tR\vcertificate\x12#\n" +
+	"\rallow_private\x18\b \x01(\bR\fallowPrivate\x12\x1a\n" +
+	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
+	"\x0fupdated_unix_ms\x18\x0f \x01(\x03R\rupdatedUnixMsB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
 var (
 	file_cluster_clusterpb_events_proto_rawDescOnce sync.Once
@@ -1753,7 +2002,7 @@ func file_cluster_clusterpb_events_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_events_proto_rawDescData
 }
 
-var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Source)(nil),         // 0: covey.cluster.v1.Source
 	(*Trigger)(nil),        // 1: covey.cluster.v1.Trigger
@@ -1770,31 +2019,35 @@ var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Retry)(nil),          // 12: covey.cluster.v1.Retry
 	(*Destination)(nil),    // 13: covey.cluster.v1.Destination
 	(*Endpoint)(nil),       // 14: covey.cluster.v1.Endpoint
-	nil,                    // 15: covey.cluster.v1.Source.TagsEntry
-	nil,                    // 16: covey.cluster.v1.Source.SqsAttributesEntry
-	nil,                    // 17: covey.cluster.v1.StaticResponse.HeadersEntry
+	(*Remote)(nil),         // 15: covey.cluster.v1.Remote
+	(*Connection)(nil),     // 16: covey.cluster.v1.Connection
+	nil,                    // 17: covey.cluster.v1.Source.TagsEntry
+	nil,                    // 18: covey.cluster.v1.Source.SqsAttributesEntry
+	nil,                    // 19: covey.cluster.v1.StaticResponse.HeadersEntry
 }
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
-	15, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
-	16, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
+	17, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
+	18, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
 	2,  // 2: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
 	3,  // 3: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
 	4,  // 4: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
 	11, // 5: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
-	12, // 6: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
-	13, // 7: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
-	13, // 8: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
-	8,  // 9: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
-	9,  // 10: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
-	10, // 11: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
-	5,  // 12: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
-	7,  // 13: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
-	17, // 14: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	15, // 6: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
+	15, // 7: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
+	12, // 8: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
+	13, // 9: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
+	13, // 10: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
+	8,  // 11: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
+	9,  // 12: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
+	10, // 13: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
+	5,  // 14: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
+	7,  // 15: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
+	19, // 16: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_events_proto_init() }
@@ -1807,6 +2060,8 @@ func file_cluster_clusterpb_events_proto_init() {
 		(*Trigger_Schedule)(nil),
 		(*Trigger_Route)(nil),
 		(*Trigger_Async)(nil),
+		(*Trigger_Kafka)(nil),
+		(*Trigger_Jetstream)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1814,7 +2069,7 @@ func file_cluster_clusterpb_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_events_proto_rawDesc), len(file_cluster_clusterpb_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -43,6 +43,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Audit
 	//	*SnapshotRecord_Reservation
 	//	*SnapshotRecord_Endpoint
+	//	*SnapshotRecord_Connection
 	//	*SnapshotRecord_Source
 	//	*SnapshotRecord_Trigger
 	//	*SnapshotRecord_Trailer
@@ -218,6 +219,15 @@ func (x *SnapshotRecord) GetEndpoint() *Endpoint {
 	return nil
 }
 
+func (x *SnapshotRecord) GetConnection() *Connection {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Connection); ok {
+			return x.Connection
+		}
+	}
+	return nil
+}
+
 func (x *SnapshotRecord) GetSource() *Source {
 	if x != nil {
 		if x, ok := x.Record.(*SnapshotRecord_Source); ok {
@@ -341,6 +351,10 @@ type SnapshotRecord_Endpoint struct {
 	Endpoint *Endpoint `protobuf:"bytes,90,opt,name=endpoint,proto3,oneof"`
 }
 
+type SnapshotRecord_Connection struct {
+	Connection *Connection `protobuf:"bytes,200,opt,name=connection,proto3,oneof"`
+}
+
 type SnapshotRecord_Source struct {
 	Source *Source `protobuf:"bytes,13,opt,name=source,proto3,oneof"`
 }
@@ -396,6 +410,8 @@ func (*SnapshotRecord_Audit) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Reservation) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Endpoint) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Connection) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Source) isSnapshotRecord_Record() {}
 
@@ -897,7 +913,7 @@ var File_cluster_clusterpb_snapshot_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xb4\t\n" +
+	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xf5\t\n" +
 	"\x0eSnapshotRecord\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .covey.cluster.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.covey.cluster.v1.MemberH\x00R\x06member\x12;\n" +
@@ -916,7 +932,10 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\v \x01(\v2\x19.covey.cluster.v1.OutcomeH\x00R\aoutcome\x126\n" +
 	"\x05audit\x18\xaa\x01 \x01(\v2\x1d.covey.cluster.v1.AuditRecordH\x00R\x05audit\x12A\n" +
 	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x128\n" +
-	"\bendpoint\x18Z \x01(\v2\x1a.covey.cluster.v1.EndpointH\x00R\bendpoint\x122\n" +
+	"\bendpoint\x18Z \x01(\v2\x1a.covey.cluster.v1.EndpointH\x00R\bendpoint\x12?\n" +
+	"\n" +
+	"connection\x18\xc8\x01 \x01(\v2\x1c.covey.cluster.v1.ConnectionH\x00R\n" +
+	"connection\x122\n" +
 	"\x06source\x18\r \x01(\v2\x18.covey.cluster.v1.SourceH\x00R\x06source\x125\n" +
 	"\atrigger\x18\x0e \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailer\x122\n" +
@@ -996,18 +1015,19 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*AuditRecord)(nil),     // 13: covey.cluster.v1.AuditRecord
 	(*Reservation)(nil),     // 14: covey.cluster.v1.Reservation
 	(*Endpoint)(nil),        // 15: covey.cluster.v1.Endpoint
-	(*Source)(nil),          // 16: covey.cluster.v1.Source
-	(*Trigger)(nil),         // 17: covey.cluster.v1.Trigger
-	(*Domain)(nil),          // 18: covey.cluster.v1.Domain
-	(*Sealed)(nil),          // 19: covey.cluster.v1.Sealed
-	(*Secret)(nil),          // 20: covey.cluster.v1.Secret
-	(*Grant)(nil),           // 21: covey.cluster.v1.Grant
-	(*NetworkRules)(nil),    // 22: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),          // 23: covey.cluster.v1.AwsSdk
-	(*Advisories)(nil),      // 24: covey.cluster.v1.Advisories
-	(*SealingKey)(nil),      // 25: covey.cluster.v1.SealingKey
-	(*Usage)(nil),           // 26: covey.cluster.v1.Usage
-	(*Result)(nil),          // 27: covey.cluster.v1.Result
+	(*Connection)(nil),      // 16: covey.cluster.v1.Connection
+	(*Source)(nil),          // 17: covey.cluster.v1.Source
+	(*Trigger)(nil),         // 18: covey.cluster.v1.Trigger
+	(*Domain)(nil),          // 19: covey.cluster.v1.Domain
+	(*Sealed)(nil),          // 20: covey.cluster.v1.Sealed
+	(*Secret)(nil),          // 21: covey.cluster.v1.Secret
+	(*Grant)(nil),           // 22: covey.cluster.v1.Grant
+	(*NetworkRules)(nil),    // 23: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),          // 24: covey.cluster.v1.AwsSdk
+	(*Advisories)(nil),      // 25: covey.cluster.v1.Advisories
+	(*SealingKey)(nil),      // 26: covey.cluster.v1.SealingKey
+	(*Usage)(nil),           // 27: covey.cluster.v1.Usage
+	(*Result)(nil),          // 28: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -1024,24 +1044,25 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	13, // 11: covey.cluster.v1.SnapshotRecord.audit:type_name -> covey.cluster.v1.AuditRecord
 	14, // 12: covey.cluster.v1.SnapshotRecord.reservation:type_name -> covey.cluster.v1.Reservation
 	15, // 13: covey.cluster.v1.SnapshotRecord.endpoint:type_name -> covey.cluster.v1.Endpoint
-	16, // 14: covey.cluster.v1.SnapshotRecord.source:type_name -> covey.cluster.v1.Source
-	17, // 15: covey.cluster.v1.SnapshotRecord.trigger:type_name -> covey.cluster.v1.Trigger
-	2,  // 16: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
-	18, // 17: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
-	19, // 18: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
-	20, // 19: covey.cluster.v1.SnapshotRecord.secret:type_name -> covey.cluster.v1.Secret
-	21, // 20: covey.cluster.v1.SnapshotRecord.grant:type_name -> covey.cluster.v1.Grant
-	22, // 21: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
-	23, // 22: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	24, // 23: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
-	25, // 24: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
-	26, // 25: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	27, // 26: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	16, // 14: covey.cluster.v1.SnapshotRecord.connection:type_name -> covey.cluster.v1.Connection
+	17, // 15: covey.cluster.v1.SnapshotRecord.source:type_name -> covey.cluster.v1.Source
+	18, // 16: covey.cluster.v1.SnapshotRecord.trigger:type_name -> covey.cluster.v1.Trigger
+	2,  // 17: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
+	19, // 18: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
+	20, // 19: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
+	21, // 20: covey.cluster.v1.SnapshotRecord.secret:type_name -> covey.cluster.v1.Secret
+	22, // 21: covey.cluster.v1.SnapshotRecord.grant:type_name -> covey.cluster.v1.Grant
+	23, // 22: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
+	24, // 23: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	25, // 24: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
+	26, // 25: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
+	27, // 26: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	28, // 27: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }
@@ -1069,6 +1090,7 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 		(*SnapshotRecord_Audit)(nil),
 		(*SnapshotRecord_Reservation)(nil),
 		(*SnapshotRecord_Endpoint)(nil),
+		(*SnapshotRecord_Connection)(nil),
 		(*SnapshotRecord_Source)(nil),
 		(*SnapshotRecord_Trigger)(nil),
 		(*SnapshotRecord_Trailer)(nil),

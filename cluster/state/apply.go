@@ -102,6 +102,10 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putReservations(op.PutReservations, res)
 	case *clusterpb.Command_PutSource:
 		return d.putSource(op.PutSource, res)
+	case *clusterpb.Command_PutConnection:
+		return d.putConnection(op.PutConnection.GetConnection())
+	case *clusterpb.Command_DeleteConnection:
+		return d.deleteConnection(op.DeleteConnection)
 	case *clusterpb.Command_PutEndpoint:
 		return d.putEndpoint(op.PutEndpoint.GetEndpoint())
 	case *clusterpb.Command_DeleteEndpoint:

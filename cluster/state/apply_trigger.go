@@ -21,6 +21,12 @@ func (d txn) putSource(op *clusterpb.PutSource, res *clusterpb.Result) *clusterp
 	if refusal := checkPut(key.String(), old != nil, old.GetRevision(), op); refusal != nil {
 		return refusal
 	}
+	if old != nil && (old.GetConnection() != s.GetConnection() || old.GetRemote() != s.GetRemote()) {
+		return invalid("%s cannot move to or from a connection, because its events would stay behind; create another source", key)
+	}
+	if refusal := d.checkConnection(key.App, s.GetConnection(), s.GetKind()+"/"+s.GetName()); refusal != nil {
+		return refusal
+	}
 	s.CreatedUnixMs = old.GetCreatedUnixMs()
 	if old == nil {
 		if d.sources.Len() >= maxSources {
@@ -106,13 +112,14 @@ func (d txn) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *cluste
 	if refusal := checkPut("trigger "+t.GetApp()+"/"+t.GetName(), old != nil, old.GetRevision(), op); refusal != nil {
 		return refusal
 	}
-	if refusal := cmp.Or(d.checkBinding(t), d.checkDomains(t)); refusal != nil {
+	_, from := RemoteOf(t)
+	if refusal := cmp.Or(d.checkBinding(t), d.checkDomains(t), d.checkConnection(app, from.GetConnection(), "trigger/"+t.GetName())); refusal != nil {
 		return refusal
 	}
 	t.CreatedUnixMs, t.BoundUnixMs = d.timeMs, d.timeMs
 	if old != nil {
 		t.CreatedUnixMs = old.GetCreatedUnixMs()
-		if proto.Equal(old.GetSource(), t.GetSource()) {
+		if _, was := RemoteOf(old); proto.Equal(old.GetSource(), t.GetSource()) && proto.Equal(was, from) {
 			t.BoundUnixMs = old.GetBoundUnixMs()
 		}
 		d.dropTrigger(old)

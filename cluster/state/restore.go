@@ -51,7 +51,7 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 	next.endpoints = v.endpoints // their templates survive, but their credentials must be set again
 	next.apps, next.functions, next.retired, next.usage, next.grants = v.apps, v.functions, v.retired, v.usage, v.grants
 	next.sources, next.triggers, next.bound, next.awsSDK = v.sources, v.triggers, v.bound, v.awsSDK
-	next.advisories = v.advisories
+	next.advisories, next.connections = v.advisories, v.connections
 	for d := range v.Domains() {
 		txn{next}.setDomain(&clusterpb.Domain{Name: d.GetName(), App: d.GetApp(), Manual: d.GetManual(), Revision: d.GetRevision()})
 	}
@@ -210,6 +210,8 @@ func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 		d.setAssignment(assignmentFromPB(r.Assignment))
 	case *clusterpb.SnapshotRecord_Reservation:
 		d.setReservation(reservationFromPB(r.Reservation))
+	case *clusterpb.SnapshotRecord_Connection:
+		d.setConnection(r.Connection)
 	case *clusterpb.SnapshotRecord_Endpoint:
 		d.setEndpoint(r.Endpoint)
 	case *clusterpb.SnapshotRecord_Source:

@@ -151,6 +151,11 @@ func (d txn) putSecret(s *clusterpb.Secret) *clusterpb.Refusal {
 		if users := d.SecretUsers(app)[s.GetName()]; len(users) > 0 {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "secret %s is used by functions; deploy them without it first: %.500s", key, strings.Join(users, ", "))
 		}
+		for _, c := range d.Connections(app) {
+			if c.GetPasswordSecret() == s.GetName() || c.GetKeySecret() == s.GetName() {
+				return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "secret %s is used by connection %s", key, c.GetName())
+			}
+		}
 		d.secrets, _, _ = d.secrets.Delete([]byte(key))
 	case old == nil && (d.secrets.Len() >= maxSecrets || len(d.Secrets(app)) >= maxAppSecrets):
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d secrets per app and %d per cluster", maxAppSecrets, maxSecrets)

@@ -123,6 +123,11 @@ func (v *View) smallRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 			return
 		}
 	}
+	for c := range all(v.connections, "") {
+		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Connection{Connection: c}}) {
+			return
+		}
+	}
 	for s := range all(v.sources, "") {
 		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Source{Source: s}}) {
 			return

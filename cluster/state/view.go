@@ -40,6 +40,8 @@ type View struct {
 	reservations *iradix.Tree[*Reservation]
 	// endpoints is keyed by app and name.
 	endpoints *iradix.Tree[*clusterpb.Endpoint]
+	// connections is keyed by app and name.
+	connections *iradix.Tree[*clusterpb.Connection]
 	// sources is keyed by app, kind and name. bound indexes triggers by source and by
 	// function; see bindings.
 	sources  *iradix.Tree[*clusterpb.Source]
@@ -80,6 +82,7 @@ func newView() *View {
 		retired:      iradix.New[*deletedFunction](),
 		assignments:  iradix.New[*Assignment](),
 		reservations: iradix.New[*Reservation](),
+		connections:  iradix.New[*clusterpb.Connection](),
 		endpoints:    iradix.New[*clusterpb.Endpoint](),
 		sources:      iradix.New[*clusterpb.Source](),
 		triggers:     iradix.New[*clusterpb.Trigger](),

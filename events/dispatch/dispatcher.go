@@ -123,14 +123,19 @@ func brokerBackoff(n uint32) time.Duration {
 
 // work runs one batch and settles it.
 func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
-	kind, app, _, err := events.Split(w.Queue)
-	if err != nil {
-		kind = ""
-	}
-	if kind == events.KindSend {
+	if kind, app, _, _ := events.Split(w.Queue); kind == events.KindSend {
 		d.sendAll(ctx, app, w)
 		return
 	}
+	j := d.runJob(ctx, w)
+	ctx, write := events.BeginWrite(ctx, j.rule.App)
+	defer write.End()
+	d.settle(ctx, j.queue, j.settlements(ctx))
+}
+
+// runJob determines the outcome of each task of a batch.
+func (d *Dispatcher) runJob(ctx context.Context, w *events.Work) *job {
+	kind, app, _, _ := events.Split(w.Queue) // a bad name has no rule
 	j := &job{d: d, queue: w.Queue, kind: kind, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
 	if j.rule = d.cfg.Rules(w.Queue); j.rule == nil {
 		j.rule = &Rule{App: app, Retry: DefaultRetry()}
@@ -138,9 +143,7 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 	} else {
 		j.run(ctx)
 	}
-	ctx, write := events.BeginWrite(ctx, j.rule.App)
-	defer write.End()
-	d.settle(ctx, j.queue, j.settlements(ctx))
+	return j
 }
 
 // slots counts how many more messages this node can lease. It is safe for concurrent

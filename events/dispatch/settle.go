@@ -60,7 +60,9 @@ func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, cancel) })()
 	txn := &eventspb.Txn{}
 	for _, c := range all {
-		txn.Settles = append(txn.Settles, c.settle)
+		if c.settle != nil { // see Process
+			txn.Settles = append(txn.Settles, c.settle)
+		}
 		txn.Appends = append(txn.Appends, c.appends...)
 		txn.Puts = append(txn.Puts, c.puts...)
 	}

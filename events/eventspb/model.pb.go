@@ -263,7 +263,10 @@ type Append struct {
 	DelayMs int64 `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// A deduplication key. Within events.DedupWindow, another append with this key to the
 	// same queue or stream adds nothing and returns the original receipt.
-	Dedup         string `protobuf:"bytes,5,opt,name=dedup,proto3" json:"dedup,omitempty"`
+	Dedup string `protobuf:"bytes,5,opt,name=dedup,proto3" json:"dedup,omitempty"`
+	// If set, the message goes straight to the queue's dead letters, after this many attempts.
+	DeadReason    string `protobuf:"bytes,200,opt,name=dead_reason,json=deadReason,proto3" json:"dead_reason,omitempty"`
+	Attempt       uint32 `protobuf:"varint,201,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -331,6 +334,20 @@ func (x *Append) GetDedup() string {
 		return x.Dedup
 	}
 	return ""
+}
+
+func (x *Append) GetDeadReason() string {
+	if x != nil {
+		return x.DeadReason
+	}
+	return ""
+}
+
+func (x *Append) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
 }
 
 // Receipt identifies a stored message.
@@ -2377,13 +2394,16 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"timeUnixMs\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbe\x01\n" +
 	"\x06Append\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\fR\amessage\x12\x19\n" +
 	"\bdelay_ms\x18\x04 \x01(\x03R\adelayMs\x12\x14\n" +
-	"\x05dedup\x18\x05 \x01(\tR\x05dedup\"I\n" +
+	"\x05dedup\x18\x05 \x01(\tR\x05dedup\x12 \n" +
+	"\vdead_reason\x18\xc8\x01 \x01(\tR\n" +
+	"deadReason\x12\x19\n" +
+	"\aattempt\x18\xc9\x01 \x01(\rR\aattempt\"I\n" +
 	"\aReceipt\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +

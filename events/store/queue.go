@@ -19,10 +19,14 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 		Attempt: 1, DueMs: w.after(a.GetDelayMs()),
 	}
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
+	list := q.GetWaiting()
+	if a.GetDeadReason() != "" {
+		list, h.Reason, h.Attempt, h.DueMs = q.GetDead(), a.GetDeadReason(), max(a.GetAttempt(), 1), 0
+	}
 	value := w.pack(h, a.GetMessage())
 	w.retainBlobs(h.GetBlob())
 	q.Last++
-	w.addMessage(q.GetWaiting(), q.GetLast(), h, value)
+	w.addMessage(list, q.GetLast(), h, value)
 	return w.remember(q.GetId(), a.GetDedup(), &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()})
 }
 

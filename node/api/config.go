@@ -53,6 +53,8 @@ type Config struct {
 	Secrets *secrets.Store
 	// Notifier is required to create and test endpoints.
 	Notifier management.Notifier
+	// Connector is required to use connections.
+	Connector management.Connector
 	// Audit may be nil. Records then name no caller, and only control commands have one.
 	Audit *audit.Recorder
 	// Tokens defaults to the tokens in Control's state.

@@ -1690,6 +1690,58 @@ paths:
         "409": {$ref: "#/components/responses/Conflict"}
         "412": {$ref: "#/components/responses/Precondition"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/apps/{app}/connections:
+    get:
+      operationId: listConnections
+      summary: List an app's connections, with their lag and errors
+      tags: [events]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Consistent"
+      responses:
+        "200":
+          description: The connections
+          content:
+            application/json:
+              schema: {type: object, required: [items], properties: {items: {type: array, items: {$ref: "#/components/schemas/Connection"}}}}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+  /v1/apps/{app}/connections/{connection}:
+    put:
+      operationId: putConnection
+      summary: Test a server, and create or replace the connection to it
+      tags: [events]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/ConnectionName"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/ConnectionSpec"}
+      responses:
+        "204":
+          description: Stored
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    delete:
+      operationId: deleteConnection
+      summary: Delete a connection that nothing uses
+      tags: [events]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/ConnectionName"
+      responses:
+        "204":
+          description: Deleted
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/apps/{app}/endpoints:
     get:
       operationId: listEndpoints
@@ -3013,6 +3065,12 @@ components:
       required: true
       description: The kind of source.
       schema: {type: string, enum: [queue, topic, bus, stream, bucket, table]}
+    ConnectionName:
+      name: connection
+      in: path
+      required: true
+      description: The connection.
+      schema: {type: string}
     EndpointName:
       name: endpoint
       in: path
@@ -4038,6 +4096,40 @@ components:
         created: {type: string, format: date-time}
         updated: {type: string, format: date-time}
         triggers: {type: array, items: {type: string}}
+    ConnectionSpec:
+      type: object
+      required: [url]
+      properties:
+        url: {type: string, description: "kafka, nats or postgres, then [+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS]."}
+        password_secret: {type: string, description: "The secret that holds the password, or a NATS token or credentials file."}
+        ca: {type: string, description: The server's CA in PEM.}
+        certificate: {type: string, description: A client certificate in PEM.}
+        key_secret: {type: string, description: The secret that holds the certificate's key.}
+    Connection:
+      type: object
+      required: [app, name, url, checked, updated]
+      properties:
+        app: {type: string}
+        name: {type: string}
+        url: {type: string, description: "kafka, nats or postgres, then [+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS]."}
+        password_secret: {type: string, description: "The secret that holds the password, or a NATS token or credentials file."}
+        ca: {type: string, description: The server's CA in PEM.}
+        certificate: {type: string, description: A client certificate in PEM.}
+        key_secret: {type: string, description: The secret that holds the certificate's key.}
+        checked: {type: boolean, description: The server has answered or failed.}
+        error: {type: string}
+        feeds: {type: array, items: {$ref: "#/components/schemas/Feed"}}
+        updated: {type: string, format: date-time}
+    Feed:
+      type: object
+      description: A trigger or a source that uses a connection.
+      required: [name, group, lag]
+      properties:
+        name: {type: string}
+        group: {type: string, description: "Its consumer group, durable consumer or replication slot."}
+        lag: {type: integer, description: Events that are not acknowledged.}
+        retained_bytes: {type: integer, description: Write-ahead log that a replication slot holds back.}
+        error: {type: string}
     EndpointSpec:
       type: object
       properties:

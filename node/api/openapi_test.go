@@ -145,6 +145,9 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 	types := []any{
 		wire.Problem{},
 		wire.FunctionError{},
+		wire.Connection{},
+		wire.ConnectionSpec{},
+		wire.Feed{},
 		wire.Endpoint{},
 		wire.EndpointSpec{},
 		wire.EndpointTest{},

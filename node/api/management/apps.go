@@ -179,9 +179,6 @@ func deletions(view *state.View, name state.AppName) (all []*clusterpb.Command) 
 	for _, f := range view.Functions(name) {
 		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{App: app, Name: string(f.Name)}}})
 	}
-	for _, s := range view.Secrets(name) {
-		all = append(all, putSecret(&clusterpb.Secret{App: app, Name: s.GetName()}))
-	}
 	for _, e := range view.Endpoints(name) {
 		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteEndpoint{DeleteEndpoint: &clusterpb.DeleteEndpoint{App: app, Name: e.GetName()}}})
 	}
@@ -189,6 +186,12 @@ func deletions(view *state.View, name state.AppName) (all []*clusterpb.Command) 
 		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
 			Kind: s.GetKind(), App: app, Name: s.GetName(),
 		}}})
+	}
+	for _, c := range view.Connections(name) {
+		all = append(all, deleteConnection(app, c.GetName()))
+	}
+	for _, s := range view.Secrets(name) {
+		all = append(all, putSecret(&clusterpb.Secret{App: app, Name: s.GetName()}))
 	}
 	if view.App(name) != nil {
 		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: app}}})

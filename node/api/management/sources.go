@@ -77,6 +77,9 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	if err != nil {
 		return rest.BadRequest(err.Error())
 	}
+	if err := s.checkFeed(c, nil, source); err != nil {
+		return err
+	}
 	if old := s.Control.View().Source(key); old != nil { // only AWS's APIs set these
 		source.Tags, source.SqsAttributes, source.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml()
 	}

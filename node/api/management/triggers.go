@@ -29,12 +29,13 @@ type Broker interface {
 // Triggers serves the definitions of event sources and triggers.
 // It is safe for concurrent use. api.Config documents its fields.
 type Triggers struct {
-	Control rest.Control
-	Events  Broker
-	Storage Storage
-	Domains *Domains
-	Clock   clock.Clock
-	Logger  zerolog.Logger
+	Control   rest.Control
+	Events    Broker
+	Storage   Storage
+	Domains   *Domains
+	Connector Connector
+	Clock     clock.Clock
+	Logger    zerolog.Logger
 }
 
 // Routes lists the endpoints that s serves.
@@ -134,6 +135,9 @@ func (s *Triggers) putTrigger(c *rest.Request) error {
 	when, old := t.GetSchedule().GetExpression(), s.Control.View().Trigger(rest.AppOf(c.R), t.GetName())
 	if when != "" && when != old.GetSchedule().GetExpression() && !t.GetDisabled() && trigger.NextRun(t, s.Clock.Now()).IsZero() {
 		return rest.BadRequest("schedule: " + when + " would never run; it is now " + s.Clock.Now().UTC().Format(time.RFC3339))
+	}
+	if err := s.checkFeed(c, t, nil); err != nil {
+		return err
 	}
 	return s.saveTrigger(c, t, expected)
 }

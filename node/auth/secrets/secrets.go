@@ -104,6 +104,12 @@ func (s *Store) Read(ctx context.Context, p auth.Principal, name string) (*clust
 	return s.value(ctx, s.View(), p.App, name)
 }
 
+// Value returns the value of an app's secret, for the node's own use.
+func (s *Store) Value(ctx context.Context, app, name string) ([]byte, error) {
+	_, value, err := s.value(ctx, s.View(), state.AppName(app), name)
+	return value, err
+}
+
 func (s *Store) value(ctx context.Context, view *state.View, app state.AppName, name string) (*clusterpb.Secret, []byte, error) {
 	secret := view.Secret(app, name)
 	if secret == nil {

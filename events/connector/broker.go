@@ -1,0 +1,255 @@
+package connector
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// Producer is a Client whose server can back a queue or a stream.
+type Producer interface {
+	// Append returns once the server has stored the messages, which hold their payloads. After
+	// an error, it may have stored some. appends and messages are parallel.
+	Append(ctx context.Context, f *Feed, appends []*eventspb.Append, messages []*eventspb.Message) ([]*eventspb.Receipt, error)
+}
+
+// Reader is a Producer whose streams clients can read.
+type Reader interface {
+	Read(ctx context.Context, f *Feed, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error)
+}
+
+// Receiver is a Producer whose queues clients can poll. Any node must be able to settle a lease.
+type Receiver interface {
+	Lease(ctx context.Context, f *Feed, req *eventspb.LeaseRequest, sink Sink) ([]*events.Work, error)
+	Extend(ctx context.Context, f *Feed, lease *eventspb.Lease, timeout time.Duration) error
+	Settle(ctx context.Context, f *Feed, s *eventspb.Settle, sink Sink) error
+}
+
+// Builtin is the event system within the cluster.
+type Builtin interface {
+	events.Log
+	events.Store
+	events.Inspector
+}
+
+// Broker is a Builtin that sends the operations on backed queues and streams to their
+// engines. A transaction's messages go there first, so it may publish them and still fail.
+type Broker struct {
+	Builtin
+	Manager *Manager
+}
+
+// backing returns the feed of a backed queue or stream, or nil.
+func (b Broker) backing(name string) *Feed {
+	if !strings.HasPrefix(name, "queue/") && !strings.HasPrefix(name, "stream/") {
+		return nil
+	}
+	view := b.Manager.cfg.View()
+	kind, app, rest, _ := events.Split(name) // the broker refuses a bad name
+	if s := view.Source(state.SourceKey{Kind: state.SourceKind(kind), App: state.AppName(app), Name: rest}); s.GetConnection() != "" {
+		return sourceFeed(view, s)
+	}
+	return nil
+}
+
+// with calls do with a feed's client, if its engine is a T.
+func with[T any](ctx context.Context, b Broker, f *Feed, operation string, do func(T) error) error {
+	return b.Manager.use(ctx, f.App, f.Connection, func(c Client) error {
+		if able, ok := c.(T); ok {
+			return do(able)
+		}
+		return fmt.Errorf("%w: %s is backed by connection %s, which cannot %s", ErrRefused, f.Name, f.Connection, operation)
+	})
+}
+
+// Append implements [events.Log].
+func (b Broker) Append(ctx context.Context, appends ...*eventspb.Append) ([]*eventspb.Receipt, error) {
+	if !slices.ContainsFunc(appends, b.backed) {
+		return b.Builtin.Append(ctx, appends...)
+	}
+	outcome, err := b.Commit(ctx, &eventspb.Txn{Appends: appends})
+	return outcome.GetReceipts(), err
+}
+
+func (b Broker) backed(a *eventspb.Append) bool {
+	return a.GetDeadReason() == "" && b.backing(a.GetQueue()+a.GetStream()) != nil
+}
+
+// Commit implements [events.Store].
+func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+	if !slices.ContainsFunc(txn.GetAppends(), b.backed) {
+		return b.Builtin.Commit(ctx, txn)
+	}
+	appends, rest := txn.GetAppends(), proto.CloneOf(txn)
+	rest.Appends = nil
+	receipts, byName := make([]*eventspb.Receipt, len(appends)), map[string][]int{}
+	var local []int
+	for i, a := range appends {
+		if name := a.GetQueue() + a.GetStream(); b.backed(a) {
+			byName[name] = append(byName[name], i)
+		} else {
+			local, rest.Appends = append(local, i), append(rest.Appends, a)
+		}
+	}
+	for name, indexes := range byName {
+		some := new(eventspb.Txn)
+		for _, i := range indexes {
+			some.Appends = append(some.Appends, proto.CloneOf(appends[i]))
+		}
+		events.AddCause(ctx, some)
+		stored, err := b.publish(ctx, b.backing(name), some.GetAppends())
+		if err != nil {
+			return nil, err
+		}
+		for k, i := range indexes {
+			receipts[i] = stored[k]
+		}
+	}
+	outcome := new(eventspb.Outcome)
+	if proto.Size(rest) > 0 {
+		var err error
+		if outcome, err = b.Builtin.Commit(ctx, rest); err != nil {
+			return nil, err
+		}
+		for k, i := range local {
+			receipts[i] = outcome.GetReceipts()[k]
+		}
+	}
+	outcome.Receipts = receipts
+	return outcome, nil
+}
+
+// publish sends messages to an engine, with the payloads that are in the blob store.
+func (b Broker) publish(ctx context.Context, f *Feed, appends []*eventspb.Append) (receipts []*eventspb.Receipt, err error) {
+	if f == nil {
+		return nil, fmt.Errorf("%w: the source has just changed", events.ErrOverloaded)
+	}
+	messages := make([]*eventspb.Message, len(appends))
+	for i, a := range appends {
+		m := new(eventspb.Message)
+		if err := proto.Unmarshal(a.GetMessage(), m); err != nil {
+			return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
+		}
+		if messages[i] = m; m.GetBlob() != "" {
+			r, err := b.Manager.cfg.Blobs.Open(ctx, m.GetBlob())
+			if err != nil {
+				return nil, err
+			}
+			m.Body, err = io.ReadAll(r)
+			if err := errors.Join(err, r.Close()); err != nil {
+				return nil, fmt.Errorf("read the payload of %s: %w", m.GetId(), err)
+			}
+			m.Blob, m.BlobBytes = "", 0
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	err = with(ctx, b, f, "store messages", func(p Producer) (err error) {
+		receipts, err = p.Append(ctx, f, appends, messages)
+		return err
+	})
+	if err != nil && !errors.Is(err, events.ErrInvalid) {
+		err = fmt.Errorf("publish to connection %s: %w: %w", f.Connection, events.ErrOutcomeUnknown, err)
+	}
+	return receipts, err
+}
+
+// Read implements [events.Log].
+func (b Broker) Read(ctx context.Context, req *eventspb.ReadRequest) (out *eventspb.ReadResponse, err error) {
+	f := b.backing(req.GetStream())
+	if f == nil {
+		return b.Builtin.Read(ctx, req)
+	}
+	err = with(ctx, b, f, "be read by position; use a trigger, or the engine's own client", func(r Reader) (err error) {
+		out, err = r.Read(ctx, f, req)
+		return err
+	})
+	return out, err
+}
+
+// RemoteSeq is set in the Seq of a Receiver's leases. A backed queue's other messages are
+// redriven dead letters, which are in the built-in queue.
+const RemoteSeq = 1 << 62
+
+// Lease implements [events.Log].
+func (b Broker) Lease(ctx context.Context, req *eventspb.LeaseRequest) (works []*events.Work, err error) {
+	f := b.backing(req.GetQueue())
+	if f == nil {
+		return b.Builtin.Lease(ctx, req)
+	}
+	now := proto.CloneOf(req)
+	now.WaitMs = 0
+	if works, err = b.Builtin.Lease(ctx, now); len(works) > 0 {
+		return works, err
+	}
+	err = with(ctx, b, f, "be polled", func(r Receiver) (err error) {
+		works, err = r.Lease(ctx, f, req, b.Manager.sink(ctx, f))
+		return err
+	})
+	return works, err
+}
+
+// remote returns the feed whose engine has granted a lease, or nil.
+func (b Broker) remote(lease *eventspb.Lease) *Feed {
+	if lease.GetSeq()&RemoteSeq == 0 {
+		return nil
+	}
+	return b.backing(lease.GetQueue())
+}
+
+// Extend implements [events.Log].
+func (b Broker) Extend(ctx context.Context, lease *eventspb.Lease, timeout time.Duration) error {
+	if f := b.remote(lease); f != nil {
+		return with(ctx, b, f, "be polled", func(r Receiver) error { return r.Extend(ctx, f, lease, timeout) })
+	}
+	return b.Builtin.Extend(ctx, lease, timeout)
+}
+
+// Settle implements [events.Log], except that it may settle only some leases of a backed queue.
+func (b Broker) Settle(ctx context.Context, settles ...*eventspb.Settle) error {
+	var local []*eventspb.Settle
+	for _, s := range settles {
+		f := b.remote(s.GetLease())
+		if f == nil {
+			local = append(local, s)
+		} else if err := with(ctx, b, f, "be polled", func(r Receiver) error { return r.Settle(ctx, f, s, b.Manager.sink(ctx, f)) }); err != nil {
+			return err
+		}
+	}
+	if len(local) == 0 {
+		return nil
+	}
+	return b.Builtin.Settle(ctx, local...)
+}
+
+// Inspect implements [events.Inspector]. It counts a feed's lag among its queue's ready messages.
+func (b Broker) Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error) {
+	found, err := b.Builtin.Inspect(ctx, prefix)
+	kind, app, _, _ := events.Split(prefix)
+	if err != nil || kind != events.KindQueue && kind != events.KindTrigger {
+		return found, err
+	}
+	for _, s := range b.Manager.Statuses(ctx, app) {
+		for _, f := range s.Feeds {
+			if !strings.HasPrefix(f.Name, prefix) {
+				continue
+			}
+			i, known := slices.BinarySearchFunc(found.Queues, f.Name, func(q *eventspb.QueueInfo, name string) int { return strings.Compare(q.GetQueue(), name) })
+			if !known {
+				found.Queues = slices.Insert(found.Queues, i, &eventspb.QueueInfo{Queue: f.Name})
+			}
+			found.Queues[i].Ready += f.Lag
+		}
+	}
+	return found, nil
+}

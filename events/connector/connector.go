@@ -1,0 +1,127 @@
+// Package connector joins the event system to engines outside the cluster, such as Kafka.
+//
+// A connection says how to reach a server. A [Feed] is one use of it: a trigger that consumes
+// from the server, or a source whose data lives there or comes from there. An [Engine] only
+// receives, acknowledges and publishes. Filters, formats, retries and dead letters stay in
+// package dispatch, which a consumer calls through its [Sink].
+//
+// The [Manager] runs the consumers. [Broker] sends the operations on a backed queue or
+// stream to its engine, so that producers need not know where it lives.
+package connector
+
+import (
+	"context"
+	"hash/crc32"
+	"strconv"
+	"strings"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// Engine is one kind of server.
+type Engine struct {
+	// Name is the scheme of its URLs, without "+tls".
+	Name string
+	// Port is its default port.
+	Port int
+	// Kinds lists the kinds of triggers and sources that can use it.
+	Kinds []string
+	// Copies means that the leader copies the server's events into the source's built-in
+	// stream. Otherwise every node consumes for the source's triggers.
+	Copies bool
+	// Open returns a client. It need not connect yet.
+	Open func(*Server) (Client, error)
+}
+
+// Client talks to the server of one connection. It is safe for concurrent use. Its errors
+// say how to fix the cause, and hold no credentials.
+type Client interface {
+	// Check connects and verifies that the server can serve f, or any feed if f is nil. It
+	// refuses settings of f that the engine cannot honor.
+	Check(ctx context.Context, f *Feed) error
+	// Consume passes the feed's events to sink until ctx is done. It then waits for those in
+	// process and acknowledges them. After an error, the Manager calls it again.
+	Consume(ctx context.Context, f *Feed, sink Sink) error
+	// Lag returns the number of events that the cluster has not acknowledged. For an engine
+	// that Copies, it counts the bytes that the server retains for the feed.
+	Lag(ctx context.Context, f *Feed) (uint64, error)
+	// Release deletes what the server keeps for a deleted feed's Group, but no events.
+	Release(ctx context.Context, f *Feed) error
+	Close()
+}
+
+// Sink takes the events of one feed.
+type Sink struct {
+	// Process is [dispatch.Dispatcher.Process]. The tasks' leases must name Feed.Name.
+	Process func(*events.Work) ([]*eventspb.Settle, error)
+	// Policy returns the trigger's current batch size, window and cluster-wide limit.
+	Policy func() events.Policy
+	// Nodes returns the number of nodes that share that limit.
+	Nodes func() int
+	// Store and Blobs are the built-in stores.
+	Store  events.Store
+	Blobs  dispatch.Blobs
+	Logger zerolog.Logger
+}
+
+// Feed is one use of a connection. It is immutable.
+type Feed struct {
+	// Name is the built-in queue that holds the feed's dead letters or, without a trigger,
+	// the source's name in the event system.
+	Name string
+	// Kind is the kind of the source, or else of the trigger.
+	Kind            string
+	App, Connection string
+	// Remote is the server's name for the topic or stream. It may be empty.
+	Remote string
+	// Group identifies the feed's position to the server. It has only lower-case letters,
+	// digits and underscores, and changes if the trigger or source is created again.
+	Group string
+	// One of Trigger and Source may be nil.
+	Trigger *clusterpb.Trigger
+	Source  *clusterpb.Source
+}
+
+// ErrRefused is wrapped by the error for an operation or setting that an engine cannot honor.
+var ErrRefused error = refusal{}
+
+type refusal struct{}
+
+func (refusal) Error() string { return "not supported" }
+func (refusal) Unwrap() error { return events.ErrInvalid }
+
+// FeedOf returns the feed of a trigger, a source or both. It returns nil if they use no connection.
+func FeedOf(t *clusterpb.Trigger, s *clusterpb.Source) *Feed {
+	f := &Feed{Trigger: t, Source: s}
+	if kind, from := state.RemoteOf(t); from != nil {
+		f.Kind, f.App, f.Connection, f.Remote = kind, t.GetApp(), from.GetConnection(), from.GetName()
+	} else if s.GetConnection() != "" {
+		f.Kind, f.App, f.Connection, f.Remote = s.GetKind(), s.GetApp(), s.GetConnection(), s.GetRemote()
+	} else {
+		return nil
+	}
+	kind, name, since := events.KindTrigger, t.GetName(), t.GetBoundUnixMs()
+	if t == nil || s.GetKind() == string(state.QueueSource) { // a queue's consumers share one position
+		kind, name, since = events.Kind(s.GetKind()), s.GetName(), s.GetCreatedUnixMs()
+	}
+	f.Name, f.Group = events.Name(kind, f.App, name), group(f.App+"_"+name, f.Kind, since)
+	return f
+}
+
+// group returns a name that fits PostgreSQL's limit of 63 bytes, the strictest of all engines.
+func group(name, kind string, unixMs int64) string {
+	plain := strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
+			return r
+		}
+		return '_'
+	}, strings.ToLower(name))
+	sum := crc32.ChecksumIEEE([]byte(kind + "/" + name)) // names that differ only in what plain has lost
+	return "covey_" + plain[:min(len(plain), 36)] + "_" + strconv.FormatInt(unixMs, 36) + strconv.FormatUint(uint64(sum), 36)
+}

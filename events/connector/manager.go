@@ -1,0 +1,361 @@
+package connector
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
+)
+
+const (
+	// checkTimeout bounds a test of a server, and each attempt to release a feed.
+	checkTimeout = 15 * time.Second
+	// These bound the delay before a failed consumer starts again.
+	minRestart, maxRestart = 200 * time.Millisecond, 10 * time.Second
+	// releaseAttempts lets the leader try for about ten minutes to release a deleted feed.
+	releaseAttempts = 60
+)
+
+// Config configures a Manager. All fields are required.
+type Config struct {
+	Engines []Engine
+	View    func() *state.View
+	// Changed returns a channel that is closed at the next change of the view.
+	Changed func() <-chan struct{}
+	// Consuming reports whether this node should consume. A drained node should not.
+	Consuming func(*state.View) bool
+	// Secret returns the value of an app's secret.
+	Secret func(ctx context.Context, app, name string) ([]byte, error)
+	// Dial connects to an address, if the connection's app may.
+	Dial func(ctx context.Context, c *clusterpb.Connection, address string) (net.Conn, error)
+	// Process is [dispatch.Dispatcher.Process].
+	Process func(context.Context, *events.Work) ([]*eventspb.Settle, error)
+	// Policy returns the policy of a queue.
+	Policy     func(name string) events.Policy
+	Store      events.Store
+	Blobs      dispatch.Blobs
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Manager keeps one client per connection, and runs consumers. It is safe for concurrent use.
+type Manager struct {
+	cfg      Config
+	log      zerolog.Logger
+	draining context.Context
+	drain    context.CancelFunc
+	monitor  monitor
+
+	mu      sync.Mutex
+	clients map[revision]*shared // guarded by mu
+}
+
+// revision identifies a connection with its settings and secrets, and its app's network rules.
+type revision struct {
+	app, name             string
+	own, password, key    uint64
+	ceiling, clusterRules string
+}
+
+func revisionOf(view *state.View, c *clusterpb.Connection) revision {
+	app := state.AppName(c.GetApp())
+	rules := view.NetworkPolicy(app, nil)
+	return revision{
+		c.GetApp(), c.GetName(), c.GetRevision(), view.Secret(app, c.GetPasswordSecret()).GetRevision(),
+		view.Secret(app, c.GetKeySecret()).GetRevision(), rules.AppCeiling.String(), rules.ClusterCeiling.String(),
+	}
+}
+
+// shared is a client, which closes when it is outdated and unused.
+type shared struct {
+	Client
+	users int // guarded by Manager.mu
+}
+
+// New returns a Manager and registers its metrics.
+func New(cfg Config) (*Manager, error) {
+	m := &Manager{cfg: cfg, log: cfg.Logger.With().Str("component", "connector").Logger(), clients: map[revision]*shared{}}
+	m.draining, m.drain = context.WithCancel(context.Background())
+	return m, m.monitor.register(cfg.Registerer)
+}
+
+// use calls do with the client of an app's connection.
+func (m *Manager) use(ctx context.Context, app, name string, do func(Client) error) error {
+	view := m.cfg.View()
+	c := view.Connection(state.AppName(app), name)
+	if c == nil {
+		return fmt.Errorf("no connection %s/%s; see `covey connection create --help`", app, name)
+	}
+	at := revisionOf(view, c)
+	s := m.retain(at, nil)
+	if s == nil {
+		_, client, err := m.open(ctx, c)
+		if err != nil {
+			return fmt.Errorf("connection %s: %w", name, err)
+		}
+		s = m.retain(at, &shared{Client: client})
+		if s.Client != client {
+			client.Close()
+		}
+	}
+	defer func() {
+		m.mu.Lock()
+		s.users--
+		m.mu.Unlock()
+	}()
+	return do(s.Client)
+}
+
+// retain returns the client of a revision, after storing fresh if there is none.
+func (m *Manager) retain(at revision, fresh *shared) *shared {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.clients[at] == nil && fresh != nil {
+		m.clients[at] = fresh
+	}
+	s := m.clients[at]
+	if s != nil {
+		s.users++
+	}
+	return s
+}
+
+// closeUnused closes the unused clients that view has outdated, or all of them if it is nil.
+func (m *Manager) closeUnused(view *state.View) {
+	var unused []Client
+	m.mu.Lock()
+	for at, s := range m.clients {
+		if s.users == 0 && (view == nil || revisionOf(view, view.Connection(state.AppName(at.app), at.name)) != at) {
+			delete(m.clients, at)
+			unused = append(unused, s.Client)
+		}
+	}
+	m.mu.Unlock()
+	for _, client := range unused {
+		client.Close()
+	}
+}
+
+// engineOf returns the engine of a feed's connection, or nil.
+func (m *Manager) engineOf(view *state.View, f *Feed) *Engine {
+	engine, _, _ := parseURL(m.cfg.Engines, view.Connection(state.AppName(f.App), f.Connection).GetUrl())
+	return engine
+}
+
+// Check tests a connection that is about to be stored.
+func (m *Manager) Check(ctx context.Context, c *clusterpb.Connection) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	engine, client, err := m.open(ctx, c)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for _, f := range m.feeds(m.cfg.View(), c.GetApp()) {
+		if f.Connection == c.GetName() && !slices.Contains(engine.Kinds, f.Kind) {
+			return fmt.Errorf("%s uses the connection, and cannot use %s", f.Name, engine.Name)
+		}
+	}
+	return client.Check(ctx, nil)
+}
+
+// CheckFeed tests a trigger or a source that is about to be stored. One of them may be nil.
+func (m *Manager) CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *clusterpb.Source) error {
+	view := m.cfg.View()
+	if ref := t.GetSource(); ref != nil {
+		s = view.Source(state.SourceKey{Kind: state.SourceKind(ref.GetKind()), App: state.AppName(t.GetApp()), Name: ref.GetName()})
+	}
+	f := FeedOf(t, s)
+	if f == nil {
+		return nil
+	}
+	if engine := m.engineOf(view, f); engine != nil && !slices.Contains(engine.Kinds, f.Kind) {
+		return fmt.Errorf("connection %s is to %s, which does not serve %s", f.Connection, engine.Name, f.Kind)
+	} else if engine != nil && engine.Copies && t != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	return m.use(ctx, f.App, f.Connection, func(c Client) error { return c.Check(ctx, f) })
+}
+
+// feeds returns the feeds of an app, or of all apps if it is empty.
+func (m *Manager) feeds(view *state.View, app string) (all []*Feed) {
+	connections := view.Connections(state.AppName(app))
+	for i, c := range connections {
+		if i > 0 && connections[i-1].GetApp() == c.GetApp() {
+			continue
+		}
+		for _, t := range view.Triggers(state.AppName(c.GetApp())) {
+			if f := FeedOf(t, nil); f != nil {
+				all = append(all, f)
+			}
+		}
+		for _, s := range view.Sources(state.AppName(c.GetApp()), "") {
+			f := sourceFeed(view, s)
+			if f == nil {
+				continue
+			}
+			all = append(all, f)
+			if engine := m.engineOf(view, f); engine != nil && !engine.Copies && s.GetKind() != string(state.QueueSource) {
+				for t := range view.SourceTriggers(state.SourceKeyOf(s)) {
+					all = append(all, FeedOf(t, s))
+				}
+			}
+		}
+	}
+	return all
+}
+
+// sourceFeed returns the feed of a source, which includes a queue's trigger, or nil.
+func sourceFeed(view *state.View, s *clusterpb.Source) *Feed {
+	if s.GetConnection() != "" && s.GetKind() == string(state.QueueSource) {
+		return FeedOf(view.QueueTrigger(state.AppName(s.GetApp()), s.GetName()), s)
+	}
+	return FeedOf(nil, s)
+}
+
+// Drain stops the consumers of triggers for good. They finish the events in process.
+func (m *Manager) Drain() { m.drain() }
+
+// Run consumes for triggers until ctx is done, which cancels the events in process.
+func (m *Manager) Run(ctx context.Context) error {
+	defer m.closeUnused(nil)
+	m.supervise(ctx, m.draining, func(view *state.View) []*Feed {
+		m.closeUnused(view)
+		return slices.DeleteFunc(m.feeds(view, ""), func(f *Feed) bool {
+			return f.Trigger == nil || f.Trigger.GetDisabled() || !m.cfg.Consuming(view)
+		})
+	})
+	return nil
+}
+
+// Lead does the leader's part until ctx is done. It runs the engines that copy, releases deleted
+// feeds, and keeps the metrics current.
+func (m *Manager) Lead(ctx context.Context) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	work.Go(func() { m.exportMetrics(ctx) })
+	var before []*Feed
+	var earlier *state.View
+	m.supervise(ctx, ctx, func(view *state.View) []*Feed {
+		feeds := m.feeds(view, "")
+		for _, old := range before {
+			if !slices.ContainsFunc(feeds, func(f *Feed) bool { return f.Group == old.Group }) {
+				c := earlier.Connection(state.AppName(old.App), old.Connection)
+				work.Go(func() { m.release(ctx, c, old) })
+			}
+		}
+		before, earlier = feeds, view
+		return slices.DeleteFunc(slices.Clone(feeds), func(f *Feed) bool {
+			engine := m.engineOf(view, f)
+			return engine == nil || !engine.Copies
+		})
+	})
+}
+
+// release deletes a feed's position on its server. Its consumers may take a moment to leave.
+func (m *Manager) release(ctx context.Context, c *clusterpb.Connection, f *Feed) {
+	_, client, err := m.open(ctx, c)
+	if err == nil {
+		defer client.Close()
+		for n := range releaseAttempts {
+			attempt, cancel := context.WithTimeout(ctx, checkTimeout)
+			err = client.Release(attempt, f)
+			if cancel(); err == nil || !backoff.Sleep(ctx, backoff.Exponential(minRestart, maxRestart, n)) {
+				break
+			}
+		}
+	}
+	if err != nil {
+		m.log.Warn().Err(err).Str("feed", f.Name).Str("group", f.Group).Msg("cannot delete the position of a deleted feed; delete it on the server")
+	}
+}
+
+// consumer is one run of a feed, which restarts if anything that it depends on changes.
+type consumer struct {
+	group           string
+	trigger, source uint64
+	connection      revision
+}
+
+// supervise runs the consumers of the wanted feeds until stop is done.
+func (m *Manager) supervise(ctx, stop context.Context, wanted func(*state.View) []*Feed) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	taking, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(stop, cancel)()
+	running := map[consumer]context.CancelFunc{}
+	ended := map[string]chan struct{}{} // by group; closed when its latest consumer has returned
+	for {
+		changed, view := m.cfg.Changed(), m.cfg.View()
+		next, nextEnded := map[consumer]context.CancelFunc{}, map[string]chan struct{}{}
+		for _, f := range wanted(view) {
+			c := consumer{f.Group, f.Trigger.GetRevision(), f.Source.GetRevision(), revisionOf(view, view.Connection(state.AppName(f.App), f.Connection))}
+			if next[c], nextEnded[f.Group] = running[c], ended[f.Group]; next[c] != nil {
+				continue
+			}
+			own, cancel := context.WithCancel(taking)
+			previous, done := ended[f.Group], make(chan struct{})
+			next[c], nextEnded[f.Group] = cancel, done
+			work.Go(func() {
+				defer close(done)
+				if previous != nil {
+					<-previous
+				}
+				m.consume(ctx, own, f)
+			})
+		}
+		for c, cancel := range running {
+			if next[c] == nil {
+				cancel()
+			}
+		}
+		running, ended = next, nextEnded
+		select {
+		case <-changed:
+		case <-taking.Done():
+			return
+		}
+	}
+}
+
+// sink returns the Sink of a feed. ctx bounds the events in process.
+func (m *Manager) sink(ctx context.Context, f *Feed) Sink {
+	return Sink{
+		Process: func(w *events.Work) ([]*eventspb.Settle, error) { return m.cfg.Process(ctx, w) },
+		Policy:  func() events.Policy { return m.cfg.Policy(f.Name) },
+		Nodes:   func() int { return max(m.cfg.View().MemberCount(), 1) },
+		Store:   m.cfg.Store, Blobs: m.cfg.Blobs, Logger: m.log.With().Str("feed", f.Name).Str("connection", f.Connection).Logger(),
+	}
+}
+
+// consume runs a feed's consumer until taking is done.
+func (m *Manager) consume(ctx, taking context.Context, f *Feed) {
+	sink := m.sink(ctx, f)
+	for failures := 0; taking.Err() == nil; failures++ {
+		began := time.Now()
+		err := m.use(taking, f.App, f.Connection, func(c Client) error { return c.Consume(taking, f, sink) })
+		if time.Since(began) > maxRestart {
+			failures = 0
+		}
+		if err != nil && failures == 0 && !errors.Is(err, context.Canceled) {
+			sink.Logger.Warn().Err(err).Msg("consumer failed; retrying")
+		}
+		backoff.Sleep(taking, backoff.Jitter(backoff.Exponential(minRestart, maxRestart, failures)))
+	}
+}

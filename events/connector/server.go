@@ -1,0 +1,103 @@
+package connector
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+)
+
+// Server is a connection with its secrets opened.
+type Server struct {
+	// Addresses holds at least one HOST:PORT.
+	Addresses []string
+	// User and Password may be empty.
+	User, Password string
+	// Path and Query are those of the URL. Path has no leading slash.
+	Path  string
+	Query url.Values
+	// TLS has the connection's CA and client certificate, and no server name. It is never nil.
+	TLS *tls.Config
+	// Secure means that the URL's scheme ends in +tls.
+	Secure bool
+	// Dial obeys the app's network ceiling. An engine must make every connection with it,
+	// including those to addresses that the server names.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// parseURL accepts ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/PATH][?QUERY]. Its errors do not
+// quote the URL, which may hold a password.
+func parseURL(engines []Engine, text string) (*Engine, *Server, error) {
+	var schemes []string
+	for _, e := range engines {
+		schemes = append(schemes, e.Name+"://")
+	}
+	scheme, rest, _ := strings.Cut(text, "://")
+	name, secure := strings.CutSuffix(strings.Replace(scheme, "postgresql", "postgres", 1), "+tls")
+	i := slices.IndexFunc(engines, func(e Engine) bool { return e.Name == name })
+	if i < 0 {
+		return nil, nil, fmt.Errorf("the URL must start with one of %s", strings.Join(schemes, ", "))
+	}
+	end := strings.IndexAny(rest+"/", "/?")
+	start := strings.LastIndexByte(rest[:end], '@') + 1
+	u, err := url.Parse("x://" + rest[:start] + "host" + rest[end:]) // net/url refuses a list of hosts
+	if err != nil || strings.Contains(rest[end:], "@") {
+		return nil, nil, errors.New("the URL is malformed; percent-encode its special characters")
+	}
+	s := &Server{User: u.User.Username(), Path: strings.TrimPrefix(u.Path, "/"), Query: u.Query(), Secure: secure}
+	if _, has := u.User.Password(); has || s.Query.Has("password") {
+		return nil, nil, errors.New("the URL must not hold a password; store it with `covey secret set NAME`, and pass --password-secret NAME")
+	}
+	for address := range strings.SplitSeq(rest[start:end], ",") {
+		host, port, err := net.SplitHostPort(address)
+		if err != nil {
+			host = strings.Trim(address, "[]")
+		}
+		if host == "" {
+			return nil, nil, errors.New("the URL has no host")
+		}
+		s.Addresses = append(s.Addresses, net.JoinHostPort(host, cmp.Or(port, strconv.Itoa(engines[i].Port))))
+	}
+	return &engines[i], s, nil
+}
+
+// open returns a client for c, which need not be stored yet.
+func (m *Manager) open(ctx context.Context, c *clusterpb.Connection) (*Engine, Client, error) {
+	engine, s, err := parseURL(m.cfg.Engines, c.GetUrl())
+	if err != nil {
+		return nil, nil, err
+	}
+	var password, key []byte
+	for name, value := range map[*string]*[]byte{&c.PasswordSecret: &password, &c.KeySecret: &key} {
+		if *name != "" {
+			if *value, err = m.cfg.Secret(ctx, c.GetApp(), *name); err != nil {
+				return nil, nil, err
+			}
+		}
+	}
+	s.Password, s.TLS = strings.TrimRight(string(password), "\r\n"), &tls.Config{MinVersion: tls.VersionTLS12}
+	if c.GetCa() != "" {
+		if s.TLS.RootCAs = x509.NewCertPool(); !s.TLS.RootCAs.AppendCertsFromPEM([]byte(c.GetCa())) {
+			return nil, nil, errors.New("the CA is not a PEM certificate")
+		}
+	}
+	if c.GetCertificate() != "" || key != nil {
+		pair, err := tls.X509KeyPair([]byte(c.GetCertificate()), key)
+		if err != nil {
+			return nil, nil, fmt.Errorf("a client certificate needs --client-cert and --key-secret, both in PEM: %w", err)
+		}
+		s.TLS.Certificates = []tls.Certificate{pair}
+	}
+	s.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.cfg.Dial(ctx, c, address) }
+	client, err := engine.Open(s)
+	return engine, client, err
+}

@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"net"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/egress"
+)
+
+// engines lists the kinds of servers that connections can name.
+func engines() []connector.Engine {
+	return []connector.Engine{}
+}
+
+// openConnections creates the clients and consumers of connections, and the broker that uses them.
+func (n *Node) openConnections(out *egress.Client) (err error) {
+	n.connected.Builtin = n.events
+	n.connected.Manager, err = connector.New(connector.Config{
+		Engines: engines(), View: n.cluster.View, Changed: n.cluster.Changed, Secret: n.secrets.Value,
+		Consuming: func(view *state.View) bool {
+			self := view.Member(n.cluster.ID())
+			return self != nil && !self.Draining
+		},
+		Dial: func(ctx context.Context, c *clusterpb.Connection, address string) (net.Conn, error) {
+			rules := n.cluster.View().NetworkPolicy(state.AppName(c.GetApp()), nil)
+			rules.Trusted = c.GetAllowPrivate()
+			return out.Dial(ctx, address, rules)
+		},
+		Process: func(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
+			return n.dispatch.Process(ctx, w)
+		},
+		Policy: n.eventPolicy, Store: n.events, Blobs: contentStore{n.quotas}, Logger: n.cfg.Logger, Registerer: n.registry,
+	})
+	return err
+}
+
+// connectionProblems describes the connections and feeds that do not work.
+func (n *Node) connectionProblems(ctx context.Context) (all []string) {
+	for _, s := range n.connected.Manager.Statuses(ctx, "") {
+		all = append(all, s.Problems()...)
+	}
+	return all
+}
