@@ -50,6 +50,8 @@ func Kinds() []Kind {
 		streamKind(),
 		bucketKind(),
 		tableKind(),
+		kafkaKind(),
+		jetstreamKind(),
 		scheduleKind(),
 		routeKind(),
 		asyncKind(),

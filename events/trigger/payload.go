@@ -30,8 +30,11 @@ type resolved struct {
 
 func resolve(t *clusterpb.Trigger) resolved { return resolved{t, new(kindOf(t))} }
 
-// sourceName returns the name of the source, or of the trigger if it has no source.
-func (t resolved) sourceName() string { return cmp.Or(t.GetSource().GetName(), t.GetName()) }
+// sourceName returns the name of the source, here or on a server, or else of the trigger.
+func (t resolved) sourceName() string {
+	_, from := state.RemoteOf(t.Trigger)
+	return cmp.Or(t.GetSource().GetName(), from.GetName(), t.GetName())
+}
 
 // Format returns the format of the events that t delivers. The format auto follows the
 // function's current runtime, so it survives a redeploy with another one.

@@ -26,7 +26,7 @@ func queueKind() Kind {
 }
 
 func queueSettings(s *clusterpb.Source) setting.List {
-	return setting.List{
+	return append(setting.List{
 		{Name: "ordered", Value: &s.Ordered, Help: "deliver messages in order even if they have no key"},
 		{Name: "delay", Value: duration(&s.DelayMs), Max: uint64(events.MaxDelay.Milliseconds()), Help: "how long to delay the delivery of a new message"},
 		{
@@ -37,5 +37,5 @@ func queueSettings(s *clusterpb.Source) setting.List {
 			Name: "maxReceives", Value: &s.MaxReceives, Default: "5", Min: 1, Max: MaxReceives,
 			Help: "number of times a client can receive a message before it is dead-lettered",
 		},
-	}
+	}, backingSettings(s)...)
 }

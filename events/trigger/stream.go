@@ -3,8 +3,10 @@ package trigger
 import (
 	"strconv"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/internal/setting"
 )
 
 // streamKind corresponds to Amazon Kinesis.
@@ -14,11 +16,19 @@ func streamKind() Kind {
 		Summary:    "ordered records, retained for replay",
 		Example:    "clicks",
 		Subscribes: true,
-		source:     retention("24h"),
+		source:     streamSettings,
 		trigger:    consumerSettings,
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 			return format.Kinesis(each(t, batch, message))
 		},
 		lambdaID: func(d *eventspb.Delivery) string { return strconv.FormatUint(format.MessageOf(d).Position, 10) },
 	}
+}
+
+func streamSettings(s *clusterpb.Source) setting.List {
+	byDefault := "24h"
+	if s.GetConnection() != "" {
+		byDefault = "" // the server decides
+	}
+	return append(retention(byDefault)(s), backingSettings(s)...)
 }

@@ -4072,6 +4072,8 @@ components:
         delay_ms: {"description":"How long to delay the delivery of a new message (at most 168h).","maximum":604800000,"minimum":0,"type":"integer"}
         visibility_timeout_ms: {"description":"How long a received message stays hidden from other consumers (default 30s; at most 12h).","maximum":43200000,"minimum":0,"type":"integer"}
         max_receives: {"description":"Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
+        connection: {"description":"Connection to the server that holds the events.","type":"string"}
+        remote: {"description":"Name of the topic or stream on the connection's server (default the source's name).","type":"string"}
         description: {"description":"Free-form description.","type":"string"}
         retention_ms: {"description":"How long events are retained for reading and replay (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
         item_ttl_ms: {"description":"Lifetime of items that are written without a TTL (at most 87600h).","maximum":315360000000,"minimum":0,"type":"integer"}
@@ -4088,6 +4090,8 @@ components:
         delay_ms: {"description":"How long to delay the delivery of a new message (at most 168h).","maximum":604800000,"minimum":0,"type":"integer"}
         visibility_timeout_ms: {"description":"How long a received message stays hidden from other consumers (default 30s; at most 12h).","maximum":43200000,"minimum":0,"type":"integer"}
         max_receives: {"description":"Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
+        connection: {"description":"Connection to the server that holds the events.","type":"string"}
+        remote: {"description":"Name of the topic or stream on the connection's server (default the source's name).","type":"string"}
         description: {"description":"Free-form description.","type":"string"}
         retention_ms: {"description":"How long events are retained for reading and replay (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
         item_ttl_ms: {"description":"Lifetime of items that are written without a TTL (at most 87600h).","maximum":315360000000,"minimum":0,"type":"integer"}
@@ -4202,6 +4206,8 @@ components:
         suffix: {"description":"Match only keys with this suffix.","type":"string"}
         changes: {"description":"Match only these types of change (created, removed).","items":{"enum":["created","removed"],"type":"string"},"type":"array"}
         table: {"description":"Name of the table that supplies the events.","type":"string"}
+        kafka: {"description":"Topic that supplies the events, as CONNECTION/TOPIC.","type":"string"}
+        jetstream: {"description":"Stream that supplies the events, as CONNECTION/STREAM.","type":"string"}
         schedule: {"description":"When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).","type":"string"}
         zone: {"description":"Time zone of the schedule, such as Europe/Berlin (default UTC).","type":"string"}
         jitter_ms: {"description":"Maximum random delay added to each run (at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
@@ -4263,6 +4269,8 @@ components:
         suffix: {"description":"Match only keys with this suffix.","type":"string"}
         changes: {"description":"Match only these types of change (created, removed).","items":{"enum":["created","removed"],"type":"string"},"type":"array"}
         table: {"description":"Name of the table that supplies the events.","type":"string"}
+        kafka: {"description":"Topic that supplies the events, as CONNECTION/TOPIC.","type":"string"}
+        jetstream: {"description":"Stream that supplies the events, as CONNECTION/STREAM.","type":"string"}
         schedule: {"description":"When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).","type":"string"}
         zone: {"description":"Time zone of the schedule, such as Europe/Berlin (default UTC).","type":"string"}
         jitter_ms: {"description":"Maximum random delay added to each run (at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}

@@ -57,6 +57,10 @@ type TriggerSpec struct {
 	Changes []string `json:"changes,omitempty"`
 	// Name of the table that supplies the events.
 	Table string `json:"table,omitempty"`
+	// Topic that supplies the events, as CONNECTION/TOPIC.
+	Kafka string `json:"kafka,omitempty"`
+	// Stream that supplies the events, as CONNECTION/STREAM.
+	Jetstream string `json:"jetstream,omitempty"`
 	// When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).
 	Schedule string `json:"schedule,omitempty"`
 	// Time zone of the schedule, such as Europe/Berlin (default UTC).
@@ -125,6 +129,10 @@ type SourceSpec struct {
 	VisibilityTimeoutMS uint64 `json:"visibility_timeout_ms,omitempty"`
 	// Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).
 	MaxReceives uint32 `json:"max_receives,omitempty"`
+	// Connection to the server that holds the events.
+	Connection string `json:"connection,omitempty"`
+	// Name of the topic or stream on the connection's server (default the source's name).
+	Remote string `json:"remote,omitempty"`
 	// Free-form description.
 	Description string `json:"description,omitempty"`
 	// How long events are retained for reading and replay (at least 1s; at most 8760h).
