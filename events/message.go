@@ -1,10 +1,15 @@
 package events
 
 import (
+	"cmp"
 	"context"
+	"encoding/base64"
+	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -85,4 +90,22 @@ func AddCause(ctx context.Context, txn *eventspb.Txn) {
 		// Concatenated protobuf messages decode as one, and the later attributes win.
 		a.Message = slices.Concat(before, a.GetMessage())
 	}
+}
+
+// FormatLease returns a lease as text for clients. It omits the queue, which their requests name.
+func FormatLease(l *eventspb.Lease) string {
+	text := fmt.Sprintf("%d.%d.%s", l.GetSeq(), l.GetAttempt(), base64.RawURLEncoding.EncodeToString([]byte(l.GetToken())))
+	return strings.TrimSuffix(text, ".")
+}
+
+// ParseLease is the inverse of FormatLease. It returns nil for any other text.
+func ParseLease(queue, text string) *eventspb.Lease {
+	fields := append(strings.SplitN(text, ".", 3), "", "")
+	seq, err1 := strconv.ParseUint(fields[0], 10, 64)
+	attempt, err2 := strconv.ParseUint(fields[1], 10, 32)
+	token, err3 := base64.RawURLEncoding.DecodeString(fields[2])
+	if cmp.Or(err1, err2, err3) != nil || !utf8.Valid(token) {
+		return nil
+	}
+	return &eventspb.Lease{Queue: queue, Seq: seq, Attempt: uint32(attempt), Token: string(token)}
 }

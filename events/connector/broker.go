@@ -28,7 +28,8 @@ type Reader interface {
 	Read(ctx context.Context, f *Feed, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error)
 }
 
-// Receiver is a Producer whose queues clients can poll. Any node must be able to settle a lease.
+// Receiver is a Producer whose queues clients can poll. Its leases have a Token, with which
+// any node can settle them.
 type Receiver interface {
 	Lease(ctx context.Context, f *Feed, req *eventspb.LeaseRequest, sink Sink) ([]*events.Work, error)
 	Extend(ctx context.Context, f *Feed, lease *eventspb.Lease, timeout time.Duration) error
@@ -87,11 +88,16 @@ func (b Broker) backed(a *eventspb.Append) bool {
 
 // Commit implements [events.Store].
 func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+	for _, p := range txn.GetPurges() {
+		if !p.GetDead() && b.backing(p.GetQueue()) != nil {
+			return nil, fmt.Errorf("%w: purge %s on the server of its connection", ErrRefused, p.GetQueue())
+		}
+	}
 	if !slices.ContainsFunc(txn.GetAppends(), b.backed) {
 		return b.Builtin.Commit(ctx, txn)
 	}
 	appends, rest := txn.GetAppends(), proto.CloneOf(txn)
-	rest.Appends = nil
+	rest.Appends, rest.Dedup = nil, "" // a repeated request publishes again
 	receipts, byName := make([]*eventspb.Receipt, len(appends)), map[string][]int{}
 	var local []int
 	for i, a := range appends {
@@ -177,11 +183,8 @@ func (b Broker) Read(ctx context.Context, req *eventspb.ReadRequest) (out *event
 	return out, err
 }
 
-// RemoteSeq is set in the Seq of a Receiver's leases. A backed queue's other messages are
-// redriven dead letters, which are in the built-in queue.
-const RemoteSeq = 1 << 62
-
-// Lease implements [events.Log].
+// Lease implements [events.Log]. A backed queue's redriven dead letters come first, from the
+// built-in queue.
 func (b Broker) Lease(ctx context.Context, req *eventspb.LeaseRequest) (works []*events.Work, err error) {
 	f := b.backing(req.GetQueue())
 	if f == nil {
@@ -201,7 +204,7 @@ func (b Broker) Lease(ctx context.Context, req *eventspb.LeaseRequest) (works []
 
 // remote returns the feed whose engine has granted a lease, or nil.
 func (b Broker) remote(lease *eventspb.Lease) *Feed {
-	if lease.GetSeq()&RemoteSeq == 0 {
+	if lease.GetToken() == "" {
 		return nil
 	}
 	return b.backing(lease.GetQueue())

@@ -27,7 +27,7 @@ type Server struct {
 	Query url.Values
 	// TLS has the connection's CA and client certificate, and no server name. It is never nil.
 	TLS *tls.Config
-	// Secure means that the URL's scheme ends in +tls.
+	// Secure means that the URL's scheme ends in +tls, or that the connection has certificates.
 	Secure bool
 	// Dial obeys the app's network ceiling. An engine must make every connection with it,
 	// including those to addresses that the server names.
@@ -97,6 +97,7 @@ func (m *Manager) open(ctx context.Context, c *clusterpb.Connection) (*Engine, C
 		}
 		s.TLS.Certificates = []tls.Certificate{pair}
 	}
+	s.Secure = s.Secure || c.GetCa() != "" || key != nil
 	s.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.cfg.Dial(ctx, c, address) }
 	client, err := engine.Open(s)
 	return engine, client, err

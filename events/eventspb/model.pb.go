@@ -420,6 +420,8 @@ type Lease struct {
 	Queue   string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Seq     uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	Attempt uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Identifies the delivery to an engine outside the cluster, if that holds the message.
+	Token string `protobuf:"bytes,200,opt,name=token,proto3" json:"token,omitempty"`
 	// The holder stops processing if it cannot renew the lease; see events.Policy.Exclusive.
 	Exclusive     bool `protobuf:"varint,180,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -475,6 +477,13 @@ func (x *Lease) GetAttempt() uint32 {
 		return x.Attempt
 	}
 	return 0
+}
+
+func (x *Lease) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
 }
 
 func (x *Lease) GetExclusive() bool {
@@ -2407,11 +2416,12 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\aReceipt\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +
-	"\tduplicate\x18\x03 \x01(\bR\tduplicate\"h\n" +
+	"\tduplicate\x18\x03 \x01(\bR\tduplicate\"\x7f\n" +
 	"\x05Lease\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
-	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x1d\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x15\n" +
+	"\x05token\x18\xc8\x01 \x01(\tR\x05token\x12\x1d\n" +
 	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\"\xb1\x01\n" +
 	"\x06Settle\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +

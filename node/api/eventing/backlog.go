@@ -55,7 +55,7 @@ func (s *Messages) receive(c *rest.Request) error {
 				continue
 			}
 			out.Items = append(out.Items, wire.Received{
-				Lease: formatLease(t.GetLease()), Attempt: t.GetLease().GetAttempt(), Until: s.Clock.Now().Add(time.Duration(t.GetLeaseMs()) * time.Millisecond).UTC(),
+				Lease: events.FormatLease(t.GetLease()), Attempt: t.GetLease().GetAttempt(), Until: s.Clock.Now().Add(time.Duration(t.GetLeaseMs()) * time.Millisecond).UTC(),
 				Reason: t.GetLastReason(), Event: s.eventOf(ctx, t.GetMessage(), room),
 			})
 		}
@@ -80,22 +80,6 @@ func (s *Messages) queueOf(c *rest.Request) (state.SourceKey, error) {
 	return key, nil
 }
 
-// formatLease is the inverse of parseLease. The text omits the queue, which is in the
-// path.
-func formatLease(lease *eventspb.Lease) string {
-	return strconv.FormatUint(lease.GetSeq(), 10) + "." + strconv.FormatUint(uint64(lease.GetAttempt()), 10)
-}
-
-func parseLease(queue, text string) (*eventspb.Lease, error) {
-	first, second, _ := strings.Cut(text, ".")
-	seq, err := strconv.ParseUint(first, 10, 64)
-	attempt, bad := strconv.ParseUint(second, 10, 32)
-	if err != nil || bad != nil {
-		return nil, rest.BadRequest(strconv.Quote(text) + " is not a valid lease")
-	}
-	return &eventspb.Lease{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
-}
-
 // settle serves POST …/settle on a queue.
 func (s *Messages) settle(c *rest.Request) error {
 	var in wire.SettleRequest
@@ -112,9 +96,9 @@ func (s *Messages) settle(c *rest.Request) error {
 	}
 	settles := make([]*eventspb.Settle, len(in.Leases))
 	for i, item := range in.Leases {
-		lease, err := parseLease(key.String(), item.Lease)
-		if err != nil {
-			return err
+		lease := events.ParseLease(key.String(), item.Lease)
+		if lease == nil {
+			return rest.BadRequest(strconv.Quote(item.Lease) + " is not a valid lease")
 		}
 		settles[i] = &eventspb.Settle{Lease: lease, Verdict: verdicts[item.Verdict], Reason: item.Reason}
 		if settles[i].GetVerdict() == 0 {

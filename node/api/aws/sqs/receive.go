@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -74,7 +73,7 @@ func (s service) move(ctx context.Context, q queue, p redrivePolicy, d *eventspb
 	if err != nil {
 		return err
 	}
-	return s.delete(ctx, q, receiptOf(d.GetLease()))
+	return s.delete(ctx, q, events.FormatLease(d.GetLease()))
 }
 
 // settleUndeliverable dead-letters a message that can never be delivered, and delays any
@@ -99,7 +98,7 @@ func received(in *receiveMessageRequest, d *eventspb.Delivery, body []byte) mess
 	text, attributes := m.Text()
 	attributes = selectAttributes(attributes, in.MessageAttributeNames)
 	out := message{
-		MessageID: m.ID, ReceiptHandle: receiptOf(d.GetLease()), Body: text, MD5OfBody: format.MD5([]byte(text)),
+		MessageID: m.ID, ReceiptHandle: events.FormatLease(d.GetLease()), Body: text, MD5OfBody: format.MD5([]byte(text)),
 		Attributes:             selectAttributes(m.SQSAttributes(), append(in.AttributeNames, in.MessageSystemAttributeNames...)),
 		MD5OfMessageAttributes: format.MD5OfAttributes(attributes),
 	}
@@ -116,26 +115,17 @@ func received(in *receiveMessageRequest, d *eventspb.Delivery, body []byte) mess
 	return out
 }
 
-// receiptOf encodes a lease as a receipt handle, and leaseOf decodes it. The handle
-// omits the queue, which every request names.
-func receiptOf(lease *eventspb.Lease) string {
-	return fmt.Sprintf("%d.%d", lease.GetSeq(), lease.GetAttempt())
-}
-
-// leaseOf returns nil for a handle from a Lambda event. The trigger holds that lease and
+// leaseOf decodes a receipt handle. It returns nil for a handle from a Lambda event. The trigger holds that lease and
 // settles it by the call's outcome, so deleting the message or changing its visibility
 // succeeds without effect.
 func (q queue) leaseOf(receipt string) (*eventspb.Lease, error) {
 	if strings.HasPrefix(receipt, format.ReceiptPrefix) {
 		return nil, nil
 	}
-	first, second, _ := strings.Cut(receipt, ".")
-	seq, err := strconv.ParseUint(first, 10, 64)
-	attempt, bad := strconv.ParseUint(second, 10, 32)
-	if err != nil || bad != nil {
-		return nil, errReceiptHandleIsInvalid.New("The receipt handle %.80q is invalid.", receipt)
+	if lease := events.ParseLease(q.key.String(), receipt); lease != nil {
+		return lease, nil
 	}
-	return &eventspb.Lease{Queue: q.key.String(), Seq: seq, Attempt: uint32(attempt)}, nil
+	return nil, errReceiptHandleIsInvalid.New("The receipt handle %.80q is invalid.", receipt)
 }
 
 func (s service) deleteMessage(ctx context.Context, r *aws.Request, in *deleteMessageRequest) error {
