@@ -59,7 +59,7 @@ func (h *host) execute(ctx context.Context, r *run) (*syscall.Rusage, error) {
 	_ = syscall.Close(outEnd)
 	_ = syscall.Close(errEnd)
 	if err != nil {
-		return nil, covey.Errorf("StartFailed", "start %s: %v", h.program.path, err)
+		return nil, h.program.startError(err)
 	}
 	stop := context.AfterFunc(ctx, p.terminate)
 	var readers sync.WaitGroup
@@ -158,6 +158,7 @@ func newPipe() (*pipe, int, error) {
 	if err := syscall.SetNonblock(ends[0], true); err != nil {
 		return nil, 0, errors.Join(err, syscall.Close(ends[0]), syscall.Close(ends[1]))
 	}
+	_ = syscall.Fchmod(ends[1], 0o666) // lets a program that has switched users open /dev/stdout
 	return &pipe{file: os.NewFile(uintptr(ends[0]), "output")}, ends[1], nil
 }
 

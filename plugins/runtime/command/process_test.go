@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -97,6 +98,18 @@ func TestInputAndOutput(t *testing.T) {
 	if err != nil || len(lines) != 3 || lines[0].Message != "aside" {
 		t.Errorf("got the lines %+v, %v", lines, err)
 	}
+}
+
+func TestOtherUsersCanReopenTheOutput(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux checks the mode of a pipe")
+	}
+	reply, err := call(t.Context(), shell(t, `ls -lL /dev/stdout /dev/stderr`), "")
+	if err != nil || strings.Count(string(reply.Body), "prw-rw-rw-") != 2 {
+		t.Fatalf("got %+v, %v", reply, err)
+	}
+	reply.Release()
 }
 
 func TestErrorsOfPrograms(t *testing.T) {

@@ -2,12 +2,14 @@ package command
 
 import (
 	"cmp"
+	"errors"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
@@ -19,6 +21,18 @@ type executable struct {
 	path string
 	args []string // including argv[0]
 	dir  string
+}
+
+// startError explains why the program, which exists, could not be executed.
+func (e *executable) startError(err error) error {
+	advice := ""
+	switch {
+	case errors.Is(err, syscall.ENOENT):
+		advice = "; check that its interpreter is installed"
+	case errors.Is(err, syscall.ENOEXEC):
+		advice = "; it is for another architecture, or is a script without a #! line"
+	}
+	return covey.Errorf("StartFailed", "start %s: %v%s", e.path, err, advice)
 }
 
 // maxListed limits the number of files listed in an error.

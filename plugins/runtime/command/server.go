@@ -46,6 +46,7 @@ type server struct {
 	host
 	process *process
 	address string
+	image   bool // the instance has its own network namespace, so all listeners are its own
 	anyPort bool // nothing says where an image listens, so it may ignore $PORT
 
 	dead     chan struct{} // closed when the process has exited
@@ -73,7 +74,8 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if err != nil {
 		return nil, err
 	}
-	s.anyPort = image != nil && len(image.Ports) == 0 && setup.Env.Get(envPort) == ""
+	s.image = image != nil
+	s.anyPort = s.image && len(image.Ports) == 0 && setup.Env.Get(envPort) == ""
 	port, err := choosePort(setup, image)
 	if err != nil {
 		return nil, fmt.Errorf("choose a port: %w", err)
@@ -95,7 +97,7 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	s.api.register(ctx, anyCall)
 	// The handshake is done, so the server can write straight to the instance's log.
 	if s.process, err = s.running.start(s.program, s.apiEnv(""), []uintptr{0, 1, 2}); err != nil {
-		return nil, covey.Errorf("StartFailed", "start %s: %v; check that its interpreter is installed", s.program.path, err)
+		return nil, s.program.startError(err)
 	}
 	// These goroutines run until the server or this process exits.
 	go s.reapOrphans()
@@ -185,7 +187,11 @@ func (s *server) awaitReady(port string) error {
 		case <-s.dead:
 			return covey.Errorf("StartFailed", "the server exited with status %d before listening on $PORT", s.exitCode())
 		case <-slow:
-			fmt.Fprintf(os.Stderr, "covey: still waiting for the server on $PORT (%s): %v; if it has a fixed port, set PORT in env\n", port, err)
+			advice := "if it has a fixed port, set PORT in env"
+			if other := s.listeningPort(); s.image && other != "" && other != port {
+				advice = fmt.Sprintf("it listens on %s, so if that is its HTTP port, set PORT=%[1]s in env", other)
+			}
+			fmt.Fprintf(os.Stderr, "covey: still waiting for the server on $PORT (%s): %v; %s\n", port, err, advice)
 		case <-scan:
 			if s.anyPort {
 				port = cmp.Or(s.listeningPort(), port)

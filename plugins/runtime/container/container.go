@@ -96,7 +96,7 @@ const maxTable = 1 << 20
 // readTable returns the rows of a colon-separated file that have at least four fields. An image
 // need not have the file.
 func readTable(path string) (rows [][]string) {
-	f, err := os.Open(path)
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may be a FIFO
 	if err != nil {
 		return nil
 	}
