@@ -3,6 +3,7 @@ package executor
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -19,6 +20,9 @@ func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duratio
 	// Keep unpacking out of the start timeout. The start reports any error.
 	if spec.Image {
 		_ = e.Prepare(ctx, &spec)
+		if ctx.Err() != nil {
+			return fmt.Errorf("it is still unpacking the image, so deploy again in a few minutes: %w", ctx.Err())
+		}
 	} else if spec.Runtime != runtimeGo && e.hosts != nil {
 		if dir, release, err := e.hosts.Unpack(ctx, spec.Digest); err == nil {
 			defer release()

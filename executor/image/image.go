@@ -13,6 +13,9 @@ import (
 // maxConfigBytes bounds an image's config, most of which is usually its build history.
 const maxConfigBytes = 4 << 20
 
+// maxSettingBytes bounds the settings that every instance is sent, with a byte between them.
+const maxSettingBytes = 128 << 10
+
 // Image is an unpacked image. Its slices are shared, so do not change them.
 type Image struct {
 	// Dirs are the lower directories for overlayfs, topmost first and relative to
@@ -63,6 +66,13 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 		return img, nil, fmt.Errorf("%w: parse its config: %w", ErrInvalid, err)
 	}
 	c := file.Config
+	settings := strings.Join(slices.Concat(c.Entrypoint, c.Cmd, c.Env, []string{c.WorkingDir, c.User}), " ")
+	if len(settings) > maxSettingBytes {
+		return img, nil, fmt.Errorf("%w: its ENV, ENTRYPOINT and CMD are larger than %d KiB in all", ErrInvalid, maxSettingBytes>>10)
+	}
+	if strings.Contains(settings, "\x00") {
+		return img, nil, fmt.Errorf("%w: its ENV, ENTRYPOINT, CMD, WORKDIR or USER has a zero byte", ErrInvalid)
+	}
 	img = Image{Entrypoint: slices.Clip(c.Entrypoint), Cmd: slices.Clip(c.Cmd), Env: slices.Clip(c.Env), WorkingDir: c.WorkingDir, User: c.User}
 	for exposed := range c.ExposedPorts {
 		if port, err := strconv.ParseUint(strings.TrimSuffix(exposed, "/tcp"), 10, 16); err == nil && port > 0 {

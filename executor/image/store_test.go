@@ -66,6 +66,16 @@ func TestEachBlobIsOpenedOnceEvenIfCallersCancel(t *testing.T) {
 	}
 }
 
+func TestSettingsThatCannotStartAProgramAreRefused(t *testing.T) {
+	t.Parallel()
+	for value, valid := range map[string]bool{"b": true, `b\u0000`: false, strings.Repeat("b", maxSettingBytes): false} {
+		_, _, err := parseConfig([]byte(`{"config": {"Env": ["A=` + value + `"]}}`))
+		if valid && err != nil || !valid && !errors.Is(err, ErrInvalid) {
+			t.Errorf("%.10s: got %v", value, err)
+		}
+	}
+}
+
 func TestFalseConfigDoesNotAffectOtherImages(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
