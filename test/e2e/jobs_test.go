@@ -23,6 +23,21 @@ import (
 // jobTime is a hang detector. Some waits include a lease of 40 s and several elections.
 const jobTime = 5 * time.Minute
 
+func TestJobRunsOnceLocally(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "run"), []byte("#!/bin/sh\necho worked\nexit $(cat)\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	args := []string{"run", dir, "--runtime", "exec", "--command", "./run", "--job", "--once", "-d"}
+	if out, err := covey(append(args, "0")...); err != nil || !strings.Contains(out, "worked") {
+		t.Errorf("got %q, %v", out, err)
+	}
+	if _, err := covey(append(args, "3")...); !strings.Contains(fmt.Sprint(err), "failed (attempts: 1)") {
+		t.Errorf("with exit status 3: got %v", err)
+	}
+}
+
 // jobCluster has three nodes and the job "work", which runs on those with the label jobs=yes.
 type jobCluster struct{ *cluster }
 

@@ -175,7 +175,7 @@ func (g invocationCommands) showResult(ctx context.Context, c *client.Client, in
 		if len(in.Error) > 0 {
 			reason = string(in.Error)
 		}
-		return fmt.Errorf("%w: %s %s after %d attempts: %s", client.ErrFunction, in.ID, in.Status, in.Attempts, reason)
+		return fmt.Errorf("%w: %s %s (attempts: %d): %s", client.ErrFunction, in.ID, in.Status, in.Attempts, reason)
 	}
 	if err := c.InvocationResult(ctx, in.App, in.ID, g.env.Stdout); err != nil {
 		return fmt.Errorf("read the result of %s: %w", in.ID, err)

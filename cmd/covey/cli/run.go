@@ -257,8 +257,11 @@ func (w *localFunction) update(ctx context.Context) error {
 		}
 		w.spec, w.version = spec, deployed.Number
 	}
+	if w.once && spec.Job { // report its first failure, instead of retrying for a minute
+		_, err = c.PutTrigger(ctx, w.app, w.name, wire.TriggerSpec{Function: w.name, Async: true, Attempts: 1}, 0)
+	}
 	if w.once {
-		return nil
+		return err
 	}
 	if err := triggers.apply(ctx, w.session, c, true); err != nil {
 		w.say("warning: %v", err) // a trigger may need something that only the real cluster has
@@ -301,6 +304,9 @@ func (w *localFunction) call(ctx context.Context, cmd *cobra.Command, event *pay
 	}
 	if call.Attributes, err = pairs("--attribute", event.attributes); err != nil {
 		return err
+	}
+	if w.spec.Job {
+		return invocationCommands{w.session}.invokeAsync(ctx, w.runner.Client, call, &invokeFlags{wait: true})
 	}
 	_, err = w.runner.Client.InvokeTo(ctx, call, w.env.Stdout)
 	return withoutLog(err)
