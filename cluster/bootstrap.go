@@ -3,6 +3,7 @@ package cluster
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -79,7 +80,7 @@ func bootstrap(cfg Config, view *state.View, ring pki.Keyring) (*InitResult, err
 		return nil, err
 	}
 	now := cfg.Clock.Now()
-	id, authority, err := bootstrapKeys(dir, now, ring)
+	id, authority, err := bootstrapKeys(dir, cmp.Or(cfg.NewID, state.ClusterID(uuid.NewString())), now, ring)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +90,7 @@ func bootstrap(cfg Config, view *state.View, ring pki.Keyring) (*InitResult, err
 		return nil, err
 	}
 	if view != nil {
-		next := view.ForNewCluster(id.Cluster)
+		next := view.ForNewCluster(id.Cluster).WithBlobStore(cfg.BlobStore)
 		if ring != nil {
 			next = next.WithSealed(view)
 		} else {
@@ -117,9 +118,8 @@ func bootstrap(cfg Config, view *state.View, ring pki.Keyring) (*InitResult, err
 }
 
 // bootstrapKeys creates the CA and the first node's certificate.
-func bootstrapKeys(dir *dataDir, now time.Time, ring pki.Keyring) (identity, *pki.Authority, error) {
+func bootstrapKeys(dir *dataDir, cluster state.ClusterID, now time.Time, ring pki.Keyring) (identity, *pki.Authority, error) {
 	fail := func(err error) (identity, *pki.Authority, error) { return identity{}, nil, err }
-	cluster := state.ClusterID(uuid.NewString())
 	authority, err := pki.NewAuthority(cluster)
 	if err != nil {
 		return fail(err)

@@ -38,6 +38,10 @@ type Config struct {
 	// AdminToken returns the secret of the first API token, given the hash of the new CA. Init
 	// and Restore call it before the cluster exists. If it is nil, they generate a secret.
 	AdminToken func(caHash string) (string, error)
+	// NewID is the ID of the cluster that Init or Restore creates. If it is empty, they generate one.
+	NewID state.ClusterID
+	// BlobStore is where the caller of Restore has put the blobs. Nil means the node's disk.
+	BlobStore *clusterpb.BlobStore
 
 	// OnWarm, if set, is called for every change to another node's warm set. OnPeers is
 	// called with all peers when any of them changes. Each is called from a single

@@ -15,9 +15,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/blob"
@@ -167,7 +170,8 @@ type RestoreOptions struct {
 }
 
 // Restore initializes cfg.DataDir from a backup, as the first node of a new cluster.
-// The node and the cluster get new ids. After an error, delete the directory before
+// The node and the cluster get new ids. The blobs go to the node's disk or, with cfg.BlobStore,
+// to the new cluster's own prefix there. After an error, delete the directory before
 // retrying.
 func Restore(ctx context.Context, cfg Config, r io.Reader, opts RestoreOptions) (*Restored, error) {
 	ccfg := cluster.DefaultConfig()
@@ -192,7 +196,25 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, opts RestoreOptions) 
 	if _, err := io.Copy(scratch, in); err != nil {
 		return nil, fmt.Errorf("restore state: %w", err)
 	}
-	ring, err := restoreRest(ctx, cfg, in, opts)
+	bcfg := blob.DefaultConfig()
+	if cfg.BlobStore != "" {
+		if err := testBlobStore(ctx, cfg.BlobStore); err != nil {
+			return nil, err
+		}
+		ccfg.NewID = state.ClusterID(uuid.NewString())
+		if ccfg.BlobStore, err = claimBlobStore(ctx, cfg.BlobStore, ccfg.NewID); err != nil {
+			return nil, err
+		}
+		remote, err := openBlobStore(cfg.BlobStore, ccfg.NewID)
+		if err != nil {
+			return nil, err
+		}
+		defer remote.Close()
+		bcfg.Remote = func(context.Context) (blob.Remote, error) { return remote, nil }
+		bcfg.UsesRemote, bcfg.CacheMax = func() bool { return true }, cfg.BlobCache
+		bcfg.Keep = func() iter.Seq[blob.Digest] { return slices.Values([]blob.Digest{}) }
+	}
+	ring, err := restoreRest(ctx, cfg, bcfg, in, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -209,9 +231,8 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, opts RestoreOptions) 
 
 // restoreRest restores the event store and the blobs, and requires the end marker. It
 // returns the sealing keys, or nil.
-func restoreRest(ctx context.Context, cfg Config, in *tar.Reader, opts RestoreOptions) (ring pki.Keyring, _ error) {
+func restoreRest(ctx context.Context, cfg Config, bcfg blob.Config, in *tar.Reader, opts RestoreOptions) (ring pki.Keyring, _ error) {
 	const self = "restore"
-	bcfg := blob.DefaultConfig()
 	bcfg.Dir, bcfg.Self, bcfg.Logger, bcfg.Transport = filepath.Join(cfg.DataDir, blobDir), self, cfg.Logger, &blobTransport{}
 	bcfg.Owners = func(blob.Digest) []string { return []string{self} }
 	bcfg.Alive = func(string) bool { return true }

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/s3store"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/certs"
@@ -76,6 +77,13 @@ type Config struct {
 	// PublicURL is where browsers reach buckets, and so the start of the URLs that functions
 	// presign. It defaults to this node's API. All nodes need the same value.
 	PublicURL string
+
+	// BlobStore is the URL of an S3-compatible store for code, layers, objects and large payloads.
+	// The first node that has one sets it for the whole cluster, for good.
+	BlobStore string
+	// BlobCache is the size in bytes of this node's cache of that store. A low value makes reads
+	// wait for the store.
+	BlobCache int64
 
 	// HTTP and HTTPS are optional addresses, "host:port", that serve only the domains of
 	// apps. Unlike the API, they are meant to be public.
@@ -167,6 +175,7 @@ func DefaultConfig() Config {
 		Gossip:        fmt.Sprintf(":%d", DefaultGossipPort),
 		ShutdownDelay: 7 * time.Second,
 		DrainTimeout:  30 * time.Second,
+		BlobCache:     10 << 30,
 		MaxBody:       6 << 20,
 		Logger:        zerolog.Nop(),
 		Clock:         clock.System{},
@@ -238,6 +247,12 @@ func (c *Config) Validate() error {
 	}
 	if c.ACME+c.ACMEEmail+c.ACMERoots != "" && c.ACME != certs.LetsEncrypt && !strings.HasPrefix(c.ACME, "https://") {
 		bad("acme", "%q must be %s or the https URL of an ACME directory", c.ACME, certs.LetsEncrypt)
+	}
+	if _, err := s3store.Parse(c.BlobStore); err != nil && c.BlobStore != "" {
+		bad("blob-store", "%v", err)
+	}
+	if c.BlobCache <= 0 {
+		bad("blob-cache", "must be positive")
 	}
 	if c.DrainTimeout <= 0 {
 		bad("drain-timeout", "must be positive")

@@ -102,6 +102,7 @@ func (n *Node) diagnose(ctx context.Context) []wire.Finding {
 	}
 	r.add("disk", fmt.Sprintf("%.1f GiB free in %s", float64(status.Raft.DiskFree)/(1<<30), n.cfg.DataDir), status.Raft.DiskFree < diskWarning,
 		disk, "free some space; `covey app list` shows what each app stores")
+	n.checkBlobStore(r)
 	for _, c := range (operations{n}).Ready(ctx) {
 		if !c.OK && c.Name != "draining" {
 			r.add(c.Name, c.Detail, true, wire.ResultFailed, "see `covey status` and the node's log")

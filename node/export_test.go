@@ -1,7 +1,12 @@
 package node
 
+import "github.com/covey-dev/covey/internal/blob"
+
 // EventsLeader returns the last known leader of the events group.
 func (n *Node) EventsLeader() string { return n.events.Leader() }
 
 // Vault returns the node's access to sealed secrets.
 func (n *Node) Vault() vault { return vault{n} }
+
+// Blobs returns the node's blob store.
+func (n *Node) Blobs() *blob.Store { return n.blobs }

@@ -82,6 +82,7 @@ type Node struct {
 	// connected is events, together with the queues and streams that connections back.
 	connected connector.Broker
 	blobs     *blob.Store
+	blobStore blobStore
 	quotas    *quota.Quotas
 	scanner   *advisory.Scanner
 	events    *broker.Broker
@@ -167,7 +168,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
-		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
+		n.testFirstBlobStore, n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
 		n.openOTLP, n.openAudit, n.openGuard, n.openSecrets, n.openHistory,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
@@ -449,7 +450,7 @@ func (n *Node) openLink(context.Context) error {
 	return nil
 }
 
-func (n *Node) openBlobs(context.Context) error {
+func (n *Node) openBlobs(ctx context.Context) error {
 	cfg := blob.DefaultConfig()
 	cfg.Dir, cfg.Self = filepath.Join(n.cfg.DataDir, blobDir), string(n.cluster.ID())
 	cfg.Transport = &blobTransport{conn: n.cluster.Conn}
@@ -457,6 +458,9 @@ func (n *Node) openBlobs(context.Context) error {
 	cfg.Owners, cfg.Alive, cfg.Referenced, cfg.Everywhere = n.blobOwners, n.blobAlive, n.blobNamed, n.blobEverywhere
 	cfg.Logger, cfg.Registerer = n.cfg.Logger, n.registry
 	cfg.Watermark = n.cluster.GroupConfig(eventsGroup).Disk.Low + eventsHeadroom
+	if err := n.configureBlobStore(ctx, &cfg); err != nil {
+		return err
+	}
 	s, err := blob.Open(cfg)
 	if err != nil {
 		return fmt.Errorf("open blob store: %w", err)

@@ -126,13 +126,17 @@ func (o operations) Status(ctx context.Context) wire.Status {
 	var failing []wire.Alert
 	var asking sync.WaitGroup
 	asking.Go(func() { s.Groups, s.FaultTolerance = n.quorums(ctx) })
-	asking.Go(func() { replicas = n.clusterProblems(ctx) })
+	var replies map[*state.Member]*nodepb.StatusReply
+	asking.Go(func() { replies, replicas = n.clusterProblems(ctx) })
 	asking.Go(func() { connections = n.connectionProblems(ctx) })
 	asking.Go(func() { failing = n.failingVersions(ctx) })
 	_, err := n.cluster.Consistent(ctx)
 	asking.Wait()
 	s.Quorum = err == nil
-	s.Problems = n.problems(&s, replicas, connections, failing)
+	var storage []wire.Alert
+	s.BlobStore, storage = n.summarizeBlobStore(replies)
+	s.Problems = n.problems(&s, replicas, connections, append(storage, failing...))
+	slices.SortStableFunc(s.Problems, func(a, b wire.Alert) int { return strings.Compare(a.Severity, b.Severity) }) // critical first
 	for _, p := range s.Problems {
 		s.Warnings = append(s.Warnings, p.String())
 	}

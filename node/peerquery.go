@@ -177,7 +177,7 @@ func (q *peerServer) Status(context.Context, *nodepb.StatusRequest) (*nodepb.Sta
 func (n *Node) selfStatus() *nodepb.StatusReply {
 	reply := &nodepb.StatusReply{
 		MemoryBudgetBytes: n.memory(), StateIndex: uint64(n.cluster.View().Index()), BuildVersion: n.cfg.Build,
-		ReplicaWarnings: n.replicaWarnings(), SandboxWarnings: n.sandboxWarnings(),
+		ReplicaWarnings: n.replicaWarnings(), SandboxWarnings: n.sandboxWarnings(), BlobStore: n.blobStoreStatus(),
 	}
 	byVersion := map[executor.Key]*nodepb.InstanceStatus{}
 	of := func(key executor.Key) *nodepb.InstanceStatus {

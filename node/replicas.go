@@ -46,10 +46,10 @@ func (n *Node) quorums(ctx context.Context) (groups []wire.GroupStatus, toleranc
 	return groups, max(0, slices.Min(spare))
 }
 
-// clusterProblems collects the replica warnings of all live nodes.
-func (n *Node) clusterProblems(ctx context.Context) []string {
-	var mu sync.Mutex // guards problems
-	var problems []string
+// clusterProblems collects the statuses of all live nodes, and their replica warnings.
+func (n *Node) clusterProblems(ctx context.Context) (replies map[*state.Member]*nodepb.StatusReply, problems []string) {
+	var mu sync.Mutex // guards the results
+	replies = map[*state.Member]*nodepb.StatusReply{}
 	alive := n.alive()
 	n.ask(ctx, func(ctx context.Context, m *state.Member, q peerClient) error {
 		if !alive[m.ID] && m.ID != n.cluster.ID() {
@@ -58,13 +58,14 @@ func (n *Node) clusterProblems(ctx context.Context) []string {
 		reply, err := q.Status(ctx, &nodepb.StatusRequest{})
 		mu.Lock()
 		defer mu.Unlock()
+		replies[m] = reply
 		for _, w := range reply.GetReplicaWarnings() {
 			problems = append(problems, m.Name+": "+w)
 		}
 		return err
 	})
 	slices.Sort(problems)
-	return problems
+	return replies, problems
 }
 
 // replicaWarnings describes this node's diverged and repaired replicas.

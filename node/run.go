@@ -70,6 +70,7 @@ func (n *Node) Run(ctx context.Context) error {
 	events.run("policies", n.watchPolicies)
 	work := newLayer(fail)
 	work.run("blobs", n.blobs.Run)
+	work.run("blob store", n.watchBlobStore)
 	work.run("executor", n.exec.Run)
 	work.run("peer link", n.link.Run)
 	work.run("lease", n.renewLeaseLoop)

@@ -150,6 +150,7 @@ type Command struct {
 	//	*Command_PutReservations
 	//	*Command_PutNetworkRules
 	//	*Command_PutAwsSdk
+	//	*Command_UseBlobStore
 	//	*Command_PutAdvisories
 	//	*Command_PutGrant
 	//	*Command_PutSecret
@@ -452,6 +453,15 @@ func (x *Command) GetPutAwsSdk() *AwsSdk {
 	return nil
 }
 
+func (x *Command) GetUseBlobStore() *BlobStore {
+	if x != nil {
+		if x, ok := x.Op.(*Command_UseBlobStore); ok {
+			return x.UseBlobStore
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutAdvisories() *Advisories {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutAdvisories); ok {
@@ -712,6 +722,11 @@ type Command_PutAwsSdk struct {
 	PutAwsSdk *AwsSdk `protobuf:"bytes,61,opt,name=put_aws_sdk,json=putAwsSdk,proto3,oneof"`
 }
 
+type Command_UseBlobStore struct {
+	// Sets the blob store, unless the cluster has one.
+	UseBlobStore *BlobStore `protobuf:"bytes,220,opt,name=use_blob_store,json=useBlobStore,proto3,oneof"`
+}
+
 type Command_PutAdvisories struct {
 	PutAdvisories *Advisories `protobuf:"bytes,150,opt,name=put_advisories,json=putAdvisories,proto3,oneof"`
 }
@@ -831,6 +846,8 @@ func (*Command_PutReservations) isCommand_Op() {}
 func (*Command_PutNetworkRules) isCommand_Op() {}
 
 func (*Command_PutAwsSdk) isCommand_Op() {}
+
+func (*Command_UseBlobStore) isCommand_Op() {}
 
 func (*Command_PutAdvisories) isCommand_Op() {}
 
@@ -3146,7 +3163,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xd2\x17\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x98\x18\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -3178,7 +3195,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x13raise_feature_level\x18  \x01(\v2#.covey.cluster.v1.RaiseFeatureLevelH\x00R\x11raiseFeatureLevel\x12N\n" +
 	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12L\n" +
 	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12:\n" +
-	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12F\n" +
+	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12D\n" +
+	"\x0euse_blob_store\x18\xdc\x01 \x01(\v2\x1b.covey.cluster.v1.BlobStoreH\x00R\fuseBlobStore\x12F\n" +
 	"\x0eput_advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesH\x00R\rputAdvisories\x127\n" +
 	"\tput_grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\bputGrant\x12:\n" +
 	"\n" +
@@ -3422,24 +3440,25 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*RecordAudit)(nil),       // 43: covey.cluster.v1.RecordAudit
 	(*NetworkRules)(nil),      // 44: covey.cluster.v1.NetworkRules
 	(*AwsSdk)(nil),            // 45: covey.cluster.v1.AwsSdk
-	(*Advisories)(nil),        // 46: covey.cluster.v1.Advisories
-	(*Grant)(nil),             // 47: covey.cluster.v1.Grant
-	(*Secret)(nil),            // 48: covey.cluster.v1.Secret
-	(*Member)(nil),            // 49: covey.cluster.v1.Member
-	(Role)(0),                 // 50: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 51: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 52: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 53: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 54: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 55: covey.cluster.v1.Token
-	(*Limits)(nil),            // 56: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 57: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 58: covey.cluster.v1.Usage
-	(*Source)(nil),            // 59: covey.cluster.v1.Source
-	(*Connection)(nil),        // 60: covey.cluster.v1.Connection
-	(*Endpoint)(nil),          // 61: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 62: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 63: covey.cluster.v1.Domain
+	(*BlobStore)(nil),         // 46: covey.cluster.v1.BlobStore
+	(*Advisories)(nil),        // 47: covey.cluster.v1.Advisories
+	(*Grant)(nil),             // 48: covey.cluster.v1.Grant
+	(*Secret)(nil),            // 49: covey.cluster.v1.Secret
+	(*Member)(nil),            // 50: covey.cluster.v1.Member
+	(Role)(0),                 // 51: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 52: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 53: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 54: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 55: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 56: covey.cluster.v1.Token
+	(*Limits)(nil),            // 57: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 58: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 59: covey.cluster.v1.Usage
+	(*Source)(nil),            // 60: covey.cluster.v1.Source
+	(*Connection)(nil),        // 61: covey.cluster.v1.Connection
+	(*Endpoint)(nil),          // 62: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 63: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 64: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	42, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
@@ -3466,50 +3485,51 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	13, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
 	44, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
 	45, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	46, // 24: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	47, // 25: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
-	48, // 26: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
-	35, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	36, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	37, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
-	24, // 30: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	25, // 31: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	28, // 32: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	29, // 33: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	26, // 34: covey.cluster.v1.Command.put_connection:type_name -> covey.cluster.v1.PutConnection
-	27, // 35: covey.cluster.v1.Command.delete_connection:type_name -> covey.cluster.v1.DeleteConnection
-	30, // 36: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	31, // 37: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	38, // 38: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	32, // 39: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	33, // 40: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	34, // 41: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	49, // 42: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	50, // 43: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	51, // 44: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	52, // 45: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	53, // 46: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	54, // 47: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	52, // 48: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 49: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 50: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	55, // 51: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	19, // 52: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	56, // 53: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	57, // 54: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	58, // 55: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	59, // 56: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	60, // 57: covey.cluster.v1.PutConnection.connection:type_name -> covey.cluster.v1.Connection
-	61, // 58: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	62, // 59: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	63, // 60: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 61: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	40, // 62: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	46, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
+	47, // 25: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	48, // 26: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
+	49, // 27: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
+	35, // 28: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	36, // 29: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	37, // 30: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	24, // 31: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	25, // 32: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	28, // 33: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	29, // 34: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	26, // 35: covey.cluster.v1.Command.put_connection:type_name -> covey.cluster.v1.PutConnection
+	27, // 36: covey.cluster.v1.Command.delete_connection:type_name -> covey.cluster.v1.DeleteConnection
+	30, // 37: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	31, // 38: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	38, // 39: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	32, // 40: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	33, // 41: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	34, // 42: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	50, // 43: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	51, // 44: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	52, // 45: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	53, // 46: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	54, // 47: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	55, // 48: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	53, // 49: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 50: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 51: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	56, // 52: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	19, // 53: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	57, // 54: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	58, // 55: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	59, // 56: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	60, // 57: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	61, // 58: covey.cluster.v1.PutConnection.connection:type_name -> covey.cluster.v1.Connection
+	62, // 59: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	63, // 60: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	64, // 61: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 62: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	40, // 63: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3545,6 +3565,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PutReservations)(nil),
 		(*Command_PutNetworkRules)(nil),
 		(*Command_PutAwsSdk)(nil),
+		(*Command_UseBlobStore)(nil),
 		(*Command_PutAdvisories)(nil),
 		(*Command_PutGrant)(nil),
 		(*Command_PutSecret)(nil),

@@ -2444,6 +2444,61 @@ func (x *ReservedPlace) GetSince() uint64 {
 	return 0
 }
 
+// BlobStore is the S3-compatible store that holds the cluster's blobs.
+type BlobStore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in `covey start --blob-store`. It has no credentials.
+	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	// Name of an object in the cluster's prefix. It tells this store from another with the same bucket name.
+	Marker        string `protobuf:"bytes,2,opt,name=marker,proto3" json:"marker,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlobStore) Reset() {
+	*x = BlobStore{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlobStore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlobStore) ProtoMessage() {}
+
+func (x *BlobStore) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlobStore.ProtoReflect.Descriptor instead.
+func (*BlobStore) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *BlobStore) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *BlobStore) GetMarker() string {
+	if x != nil {
+		return x.Marker
+	}
+	return ""
+}
+
 // AwsSdk is the archive of AWS's SDKs that nodes provide to all functions.
 type AwsSdk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2459,7 +2514,7 @@ type AwsSdk struct {
 
 func (x *AwsSdk) Reset() {
 	*x = AwsSdk{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2471,7 +2526,7 @@ func (x *AwsSdk) String() string {
 func (*AwsSdk) ProtoMessage() {}
 
 func (x *AwsSdk) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2484,7 +2539,7 @@ func (x *AwsSdk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwsSdk.ProtoReflect.Descriptor instead.
 func (*AwsSdk) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AwsSdk) GetDigest() string {
@@ -2523,7 +2578,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2590,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2603,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Secret) GetApp() string {
@@ -2603,7 +2658,7 @@ type SealingKey struct {
 
 func (x *SealingKey) Reset() {
 	*x = SealingKey{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2615,7 +2670,7 @@ func (x *SealingKey) String() string {
 func (*SealingKey) ProtoMessage() {}
 
 func (x *SealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2628,7 +2683,7 @@ func (x *SealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingKey.ProtoReflect.Descriptor instead.
 func (*SealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SealingKey) GetCurrent() []byte {
@@ -2882,7 +2937,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05share\x18\x02 \x01(\rR\x05share\x12\x1c\n" +
 	"\treleasing\x18\x03 \x01(\rR\treleasing\x12\x14\n" +
-	"\x05since\x18\x04 \x01(\x04R\x05since\"[\n" +
+	"\x05since\x18\x04 \x01(\x04R\x05since\"5\n" +
+	"\tBlobStore\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
+	"\x06marker\x18\x02 \x01(\tR\x06marker\"[\n" +
 	"\x06AwsSdk\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1a\n" +
 	"\bpackages\x18\x02 \x03(\tR\bpackages\x12\x1d\n" +
@@ -2935,7 +2993,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),              // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
@@ -2964,32 +3022,33 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*Usage)(nil),          // 24: covey.cluster.v1.Usage
 	(*Reservation)(nil),    // 25: covey.cluster.v1.Reservation
 	(*ReservedPlace)(nil),  // 26: covey.cluster.v1.ReservedPlace
-	(*AwsSdk)(nil),         // 27: covey.cluster.v1.AwsSdk
-	(*Secret)(nil),         // 28: covey.cluster.v1.Secret
-	(*SealingKey)(nil),     // 29: covey.cluster.v1.SealingKey
-	nil,                    // 30: covey.cluster.v1.Member.VersionsEntry
-	nil,                    // 31: covey.cluster.v1.Member.LabelsEntry
-	nil,                    // 32: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                    // 33: covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	(*AdvisoryPolicy)(nil), // 34: covey.cluster.v1.AdvisoryPolicy
+	(*BlobStore)(nil),      // 27: covey.cluster.v1.BlobStore
+	(*AwsSdk)(nil),         // 28: covey.cluster.v1.AwsSdk
+	(*Secret)(nil),         // 29: covey.cluster.v1.Secret
+	(*SealingKey)(nil),     // 30: covey.cluster.v1.SealingKey
+	nil,                    // 31: covey.cluster.v1.Member.VersionsEntry
+	nil,                    // 32: covey.cluster.v1.Member.LabelsEntry
+	nil,                    // 33: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                    // 34: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AdvisoryPolicy)(nil), // 35: covey.cluster.v1.AdvisoryPolicy
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	30, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	31, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	31, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	32, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
 	7,  // 4: covey.cluster.v1.Artifact.image:type_name -> covey.cluster.v1.Image
 	8,  // 5: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Layer
-	32, // 6: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	33, // 6: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
 	6,  // 7: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
 	12, // 8: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
 	13, // 9: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	33, // 10: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	34, // 10: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
 	10, // 11: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
 	9,  // 12: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
 	14, // 13: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
 	15, // 14: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	34, // 15: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	35, // 15: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
 	5,  // 16: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
 	17, // 17: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
 	18, // 18: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
@@ -3018,7 +3077,7 @@ func file_cluster_clusterpb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

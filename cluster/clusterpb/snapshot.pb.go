@@ -443,6 +443,7 @@ type SnapshotHeader struct {
 	AwsSdk              *AwsSdk       `protobuf:"bytes,61,opt,name=aws_sdk,json=awsSdk,proto3" json:"aws_sdk,omitempty"`
 	Advisories          *Advisories   `protobuf:"bytes,150,opt,name=advisories,proto3" json:"advisories,omitempty"`
 	SealingKey          *SealingKey   `protobuf:"bytes,140,opt,name=sealing_key,json=sealingKey,proto3" json:"sealing_key,omitempty"`
+	BlobStore           *BlobStore    `protobuf:"bytes,220,opt,name=blob_store,json=blobStore,proto3" json:"blob_store,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -543,6 +544,13 @@ func (x *SnapshotHeader) GetAdvisories() *Advisories {
 func (x *SnapshotHeader) GetSealingKey() *SealingKey {
 	if x != nil {
 		return x.SealingKey
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetBlobStore() *BlobStore {
+	if x != nil {
+		return x.BlobStore
 	}
 	return nil
 }
@@ -943,7 +951,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealed\x123\n" +
 	"\x06secret\x18\x8c\x01 \x01(\v2\x18.covey.cluster.v1.SecretH\x00R\x06secret\x120\n" +
 	"\x05grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\x05grantB\b\n" +
-	"\x06record\"\xc4\x03\n" +
+	"\x06record\"\x81\x04\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x1d\n" +
@@ -959,7 +967,9 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesR\n" +
 	"advisories\x12>\n" +
 	"\vsealing_key\x18\x8c\x01 \x01(\v2\x1c.covey.cluster.v1.SealingKeyR\n" +
-	"sealingKey\"C\n" +
+	"sealingKey\x12;\n" +
+	"\n" +
+	"blob_store\x18\xdc\x01 \x01(\v2\x1b.covey.cluster.v1.BlobStoreR\tblobStore\"C\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"[\n" +
@@ -1026,8 +1036,9 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*AwsSdk)(nil),          // 24: covey.cluster.v1.AwsSdk
 	(*Advisories)(nil),      // 25: covey.cluster.v1.Advisories
 	(*SealingKey)(nil),      // 26: covey.cluster.v1.SealingKey
-	(*Usage)(nil),           // 27: covey.cluster.v1.Usage
-	(*Result)(nil),          // 28: covey.cluster.v1.Result
+	(*BlobStore)(nil),       // 27: covey.cluster.v1.BlobStore
+	(*Usage)(nil),           // 28: covey.cluster.v1.Usage
+	(*Result)(nil),          // 29: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -1056,13 +1067,14 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	24, // 23: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
 	25, // 24: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
 	26, // 25: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
-	27, // 26: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	28, // 27: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	27, // 26: covey.cluster.v1.SnapshotHeader.blob_store:type_name -> covey.cluster.v1.BlobStore
+	28, // 27: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	29, // 28: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }

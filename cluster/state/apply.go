@@ -138,6 +138,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putBudgetStatus(op.PutBudgetStatus)
 	case *clusterpb.Command_PutNetworkRules:
 		return d.putNetworkRules(op.PutNetworkRules)
+	case *clusterpb.Command_UseBlobStore:
+		return d.useBlobStore(op.UseBlobStore)
 	case *clusterpb.Command_PutAwsSdk:
 		return d.putAWSSDK(op.PutAwsSdk)
 	case *clusterpb.Command_PutAdvisories:
@@ -207,6 +209,17 @@ func (d txn) bootstrapEvents(node NodeID) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no member %q", clip(string(node)))
 	}
 	d.eventsBootstrapNode = node
+	return nil
+}
+
+// useBlobStore sets the blob store. The first one stays, because it may hold the only copies.
+func (d txn) useBlobStore(store *clusterpb.BlobStore) *clusterpb.Refusal {
+	if store.GetUrl() == "" || store.GetMarker() == "" || proto.Size(store) > maxEnvBytes {
+		return invalid("a blob store needs a URL and a marker, of at most %d bytes", maxEnvBytes)
+	}
+	if d.blobStore == nil {
+		d.blobStore = store
+	}
 	return nil
 }
 

@@ -63,6 +63,14 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 	return next
 }
 
+// WithBlobStore adds a blob store, which may be nil, to the result of ForNewCluster. A new
+// cluster never inherits one.
+func (v *View) WithBlobStore(store *clusterpb.BlobStore) *View {
+	next := *v
+	next.blobStore = store
+	return &next
+}
+
 // WithSealed adds to the result of ForNewCluster what only the key-encryption keys of the
 // old view can open.
 func (v *View) WithSealed(old *View) *View {
@@ -112,7 +120,7 @@ func (d *snapshotReader) read() (*View, error) {
 	v.clusterID, v.level = ClusterID(head.GetClusterId()), head.GetFeatureLevel()
 	v.eventsBootstrapNode, v.network, v.awsSDK = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork(), head.GetAwsSdk()
 	v.advisories = head.GetAdvisories()
-	v.sealingKey = head.GetSealingKey()
+	v.sealingKey, v.blobStore = head.GetSealingKey(), head.GetBlobStore()
 	if err := unknownIn(rec); err != nil {
 		return nil, err
 	}

@@ -24,6 +24,7 @@ type View struct {
 	eventsBootstrapNode NodeID
 	network             *clusterpb.NetworkRules
 	sealingKey          *clusterpb.SealingKey
+	blobStore           *clusterpb.BlobStore
 	awsSDK              *clusterpb.AwsSdk
 	advisories          *clusterpb.Advisories
 
@@ -226,6 +227,9 @@ func (v *View) Tokens() []*Token { return slices.Collect(all(v.tokens, "")) }
 
 // AWSSDK returns the SDKs that nodes provide to functions, or nil.
 func (v *View) AWSSDK() *clusterpb.AwsSdk { return v.awsSDK }
+
+// BlobStore returns the S3 store that holds the blobs, or nil if they are on the nodes' disks.
+func (v *View) BlobStore() *clusterpb.BlobStore { return v.blobStore }
 
 // Digests yields the digests of all blobs that the state refers to, possibly with duplicates.
 func (v *View) Digests() iter.Seq[string] { return v.digests(true) }

@@ -77,6 +77,17 @@ type Config struct {
 	// once all owners have theirs. Nil keeps all replicas.
 	Everywhere func() iter.Seq[Digest]
 
+	// Remote connects to the remote store. It is called for each operation, while UsesRemote
+	// returns true. Nil keeps blobs on the nodes, and makes the next three fields optional.
+	Remote func(context.Context) (Remote, error)
+	// UsesRemote reports whether the cluster has a remote store. It must not block.
+	UsesRemote func() bool
+	// Keep yields the digests that are never evicted from the cache.
+	Keep func() iter.Seq[Digest]
+	// CacheMax is the cache's size in bytes. Transfers in progress, Keep and blobs that await
+	// migration can exceed it.
+	CacheMax int64
+
 	// Logger logs quarantines, repairs and deletions.
 	Logger zerolog.Logger
 
@@ -155,6 +166,7 @@ func (c *Config) Validate() error {
 	check(c.Owners != nil, "Owners: missing")
 	check(c.Alive != nil, "Alive: missing")
 	check(c.Referenced != nil, "Referenced: missing")
+	check(c.Remote == nil || c.UsesRemote != nil && c.Keep != nil && c.CacheMax > 0, "Remote: needs UsesRemote, Keep and CacheMax")
 	check(c.ChunkSize > 0 && c.ChunkSize <= ChunkMax, "ChunkSize: %d is not in 1..%d", c.ChunkSize, ChunkMax)
 	check(c.SizeMax > 0, "SizeMax: %d is not positive", c.SizeMax)
 	check(c.FreeMin >= 0, "FreeMin: %d is negative", c.FreeMin)

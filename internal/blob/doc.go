@@ -19,6 +19,9 @@
 // within seconds if the disk is low. All periods use the monotonic clock. A
 // daily scrub rereads every file, and quarantines and refetches corrupt ones.
 //
+// With a [Remote], that store replaces the replicas. Put returns once the blob is there, and the
+// disk is a cache that evicts only what the remote store has. See docs/adr/0041-s3-blob-store.md.
+//
 // The package does no networking. It calls an injected Transport, whose server side
 // calls the Serve methods.
 package blob

@@ -70,16 +70,34 @@ func diskError(err error) error {
 
 // LostError means that no reachable node has an intact replica of a blob.
 type LostError struct {
-	// Path is where this node keeps the blob.
-	Path  string
-	Cause error
+	// Path is where this node keeps the blob or, if Remote is set, where the remote store does.
+	Path   string
+	Remote bool
+	Cause  error
 }
 
 // Error names the file and the remedy.
 func (e *LostError) Error() string {
+	if e.Remote {
+		problem := "missing from"
+		if errors.Is(e.Cause, ErrMismatch) {
+			problem = "damaged in"
+		}
+		return fmt.Sprintf("object %s is %s the blob store, and no reachable node has a copy; "+
+			"start any nodes that are down, upload the data again or restore a backup", e.Path, problem)
+	}
 	return fmt.Sprintf("file %s is missing or damaged, and no reachable node has a replica; "+
 		"start the other nodes, upload the data again or restore a backup", e.Path)
 }
 
 // Unwrap returns the cause.
 func (e *LostError) Unwrap() error { return e.Cause }
+
+// RemoteError means that a request to the remote store failed. It is safe to retry.
+type RemoteError struct{ Cause error }
+
+// Error includes the cause, which names the fix.
+func (e *RemoteError) Error() string { return "the blob store is unavailable: " + e.Cause.Error() }
+
+// Unwrap returns the cause.
+func (e *RemoteError) Unwrap() error { return e.Cause }

@@ -209,6 +209,7 @@ func (s *Store) Stream(ctx context.Context, d Digest, offset int64) (io.ReadClos
 	if err := budget.From(ctx).Cover(2 * blockSize); err != nil {
 		return nil, err
 	}
+	defer s.hold(d)()
 	r := &stream{store: s, ctx: ctx, digest: d, offset: offset}
 	var err error
 	if r.local, err = s.openLocal(ctx, d); err == nil {
@@ -233,13 +234,14 @@ type stream struct {
 	rest   []byte // unread part of buf
 	offset int64  // offset of the next chunk
 	size   int64
+	loads  int // from the remote store
 }
 
 var _ io.ReadCloser = (*stream)(nil)
 
 // Read implements io.Reader.
 func (r *stream) Read(p []byte) (int, error) {
-	if len(r.rest) == 0 {
+	for len(r.rest) == 0 {
 		if r.offset >= r.size {
 			return 0, io.EOF
 		}
@@ -265,15 +267,29 @@ func (r *stream) next() (err error) {
 	return nil
 }
 
-// failOver reads the first chunk from another node.
-func (r *stream) failOver() error {
+// failOver reads the first chunk from another node. With a remote store it caches the whole
+// blob instead, because only a whole blob can be verified.
+func (r *stream) failOver() (err error) {
+	if r.local = nil; r.store.usesRemote() {
+		if r.loads++; r.loads > fetchRounds {
+			return fmt.Errorf("the cached copy in %s is damaged again and again; check the disk", r.store.cfg.Dir)
+		}
+		defer r.store.hold(r.digest)()
+		if err = r.store.load(r.ctx, r.digest); err == nil {
+			r.local, err = r.store.openLocal(r.ctx, r.digest)
+		}
+		if err == nil {
+			r.size = r.local.size
+		}
+		return err
+	}
 	if err := budget.From(r.ctx).Cover(2 * int64(r.store.cfg.ChunkSize)); err != nil {
 		return err
 	}
 	ring := r.store.others(r.digest)
 	near := min(nearOwners, len(ring))
-	r.local, r.nodes, r.buf = nil, slices.Clone(ring[:near]), make([]byte, r.store.cfg.ChunkSize)
-	err := r.nextRemote()
+	r.nodes, r.buf = slices.Clone(ring[:near]), make([]byte, r.store.cfg.ChunkSize)
+	err = r.nextRemote()
 	if err != nil && r.ctx.Err() == nil && len(ring) > near {
 		// As in fetch, a non-owner may have a replica.
 		r.nodes = r.store.holders(r.ctx, r.digest, ring[near:])

@@ -72,6 +72,10 @@ func (s *Store) renewLoop(ctx context.Context) {
 				byNode[node] = append(byNode[node], d)
 			}
 		}
+		if len(pinned) > 0 && s.usesRemote() {
+			byNode = map[string][]Digest{s.collector(): pinned}
+			delete(byNode, s.cfg.Self)
+		}
 		for node, digests := range byNode {
 			renewals.Go(func() {
 				round, cancel := context.WithTimeout(ctx, leaseTime/3)

@@ -39,6 +39,11 @@ func (s *Store) collectLoop(ctx context.Context) {
 		if _, err := s.PruneReplicas(ctx); err != nil && ctx.Err() == nil {
 			s.log.Debug().Err(err).Msg("failed to delete some extra replicas")
 		}
+		if s.usesRemote() && s.collector() == s.cfg.Self {
+			if _, err := s.CollectRemote(ctx, s.cfg.GCAfter); err != nil && ctx.Err() == nil {
+				s.log.Warn().Err(err).Msg("failed to collect garbage in the blob store")
+			}
+		}
 	}
 }
 
@@ -51,13 +56,9 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 	if s.LowOnSpace() {
 		grace = lowDiskGrace
 	}
-	referenced, err := s.cfg.Referenced(ctx)
+	named, err := s.referenced(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("collect blobs: %w", err)
-	}
-	named := map[Digest]bool{}
-	for d := range referenced {
-		named[d] = true
+		return 0, err
 	}
 	now := time.Now()
 	var due []Digest
@@ -120,7 +121,7 @@ const hasBatch = 1000
 // node and by membership changes. Blobs in [Config.Everywhere] are kept. Run calls it
 // after each collection.
 func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
-	if s.cfg.Everywhere == nil {
+	if s.cfg.Everywhere == nil || s.usesRemote() {
 		return 0, nil
 	}
 	named, err := s.cfg.Referenced(ctx)

@@ -14,8 +14,8 @@ import (
 )
 
 // Put stores r's contents and returns the digest and size once the blob is durable on
-// enough owners. After an error the digest must not be referenced, but retrying is safe
-// and cheap. The error may wrap ErrNoSpace, ErrTooLarge or ErrNotDurable.
+// enough owners, or in the remote store. After an error the digest must not be referenced, but
+// retrying is safe. The error may wrap ErrNoSpace, ErrTooLarge, ErrNotDurable or a [*RemoteError].
 func (s *Store) Put(ctx context.Context, r io.Reader) (Digest, int64, error) {
 	d, size, err := s.PutPinned(ctx, r)
 	if err == nil {
@@ -45,10 +45,12 @@ func (s *Store) PutPinned(ctx context.Context, r io.Reader) (_ Digest, _ int64, 
 			s.Unpin(d)
 		}
 	}()
-	if err := st.commit(ctx, d); err != nil {
-		return d, size, err
+	if s.usesRemote() {
+		err = s.putRemote(ctx, st, d)
+	} else if err = st.commit(ctx, d); err == nil {
+		err = s.cfg.Supervise(ctx, func(ctx context.Context) error { return s.replicate(ctx, d, size) })
 	}
-	if err := s.cfg.Supervise(ctx, func(ctx context.Context) error { return s.replicate(ctx, d, size) }); err != nil {
+	if err != nil {
 		return d, size, err
 	}
 	s.metrics.puts.Inc()

@@ -89,20 +89,25 @@ func (r *replica) Close() error { return r.file.Close() }
 // blob is fetched from other nodes, and concurrent callers share the fetch. If no
 // reachable node has it, the error is a [*LostError].
 func (s *Store) Open(ctx context.Context, d Digest) (*os.File, error) {
+	defer s.hold(d)()
 	f, err := s.openWhole(ctx, d)
 	if !unusable(err) {
 		return f, err
 	}
-	err = s.flights.do(ctx, flightKey{d, flightFetch}, func(ctx context.Context) error {
-		if s.present(d) {
-			return nil // another fetch has just finished
-		}
-		return s.fetch(ctx, d)
-	})
-	if err == nil {
+	if err = s.load(ctx, d); err == nil {
 		f, err = s.openWhole(ctx, d)
 	}
 	return f, s.readError(d, err)
+}
+
+// load fetches d, or joins a fetch in progress.
+func (s *Store) load(ctx context.Context, d Digest) error {
+	return s.flights.do(ctx, flightKey{d, flightFetch}, func(ctx context.Context) error {
+		if s.present(d) {
+			return nil // another fetch has just finished
+		}
+		return s.fetchAnywhere(ctx, d)
+	})
 }
 
 // unusable reports whether err means that a replica is missing or damaged.
@@ -110,7 +115,10 @@ func unusable(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(
 
 // readError describes a read that failed on all replicas. It accepts nil.
 func (s *Store) readError(d Digest, err error) error {
+	_, lost := errors.AsType[*LostError](err)
 	switch {
+	case lost:
+		return err
 	case unusable(err):
 		return &LostError{Path: s.path(d), Cause: err}
 	case err != nil:

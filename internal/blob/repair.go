@@ -29,8 +29,11 @@ func (s *Store) repairLoop(ctx context.Context) {
 // Repair fetches every referenced blob that this node owns but lacks, and returns the
 // failures. A blob's owners are the first three nodes in its ring, skipping any that
 // have been unreachable for Config.ReplaceAfter, so a flapping owner is not replaced.
-// Run calls it periodically.
+// Run calls it periodically. With a remote store, blobs have no owners and it does nothing.
 func (s *Store) Repair(ctx context.Context) error {
+	if s.usesRemote() {
+		return nil
+	}
 	named, err := s.cfg.Referenced(ctx)
 	if err != nil {
 		// A stale list would be harmless, but a node that cannot reach the cluster

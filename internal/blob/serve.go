@@ -49,13 +49,15 @@ func (rx *upload) endLocked() {
 // ServeHas is the server side of Transport.Has. It resets the Config.GCAfter period of
 // each blob found, because the caller now relies on it.
 func (s *Store) ServeHas(digests []Digest) []bool {
-	has := make([]bool, len(digests))
+	has, remote := make([]bool, len(digests)), s.usesRemote()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, d := range digests {
 		if e := s.entries[d]; e != nil {
 			e.unreferenced = time.Time{}
 			has[i] = true
+		}
+		if has[i] || remote { // the lease also protects the remote copies
 			s.leases[d] = time.Now()
 		}
 	}

@@ -30,7 +30,19 @@ type Store struct {
 	flights flights
 	wake    chan struct{}
 
+	// room is how many more bytes may be cached before the next eviction.
+	room atomic.Int64
+	// evicting serializes evictions.
+	evicting sync.Mutex
+	// collecting serializes remote collections and guards garbage, which records when each
+	// remote copy was first found to be garbage.
+	collecting sync.Mutex
+	garbage    map[copyID]time.Time
+
 	mu sync.Mutex
+	// held counts the calls that are about to open each blob.
+	held       map[Digest]int
+	migrateErr error
 	// entries holds every blob in objectsDir.
 	entries map[Digest]*entry
 	// uploads holds the blobs being received from other nodes.
@@ -57,6 +69,10 @@ type entry struct {
 	sums atomic.Pointer[checksums]
 	// unreferenced is when a collection first found no reference to the blob, or zero.
 	unreferenced time.Time
+	// remote is set once this process has seen the blob in the remote store.
+	remote bool
+	// used is the time of the last use, in Unix nanoseconds.
+	used int64
 }
 
 // Open creates the store's directories, deletes partial files left by a crash, and
@@ -77,6 +93,7 @@ func Open(cfg Config) (*Store, error) {
 		uploads:     map[Digest]*upload{},
 		unreachable: map[string]time.Time{},
 		failing:     map[Digest]bool{},
+		held:        map[Digest]int{},
 		pins:        map[Digest]int{},
 		unleased:    map[Digest]bool{},
 		leases:      map[Digest]time.Time{},
@@ -122,6 +139,7 @@ func (s *Store) Run(ctx context.Context) error {
 	tasks.Go(func() { s.collectLoop(ctx) })
 	tasks.Go(func() { s.scrubLoop(ctx) })
 	tasks.Go(func() { s.renewLoop(ctx) })
+	tasks.Go(func() { s.migrateLoop(ctx) })
 	tasks.Wait()
 	s.Close()
 	return nil
@@ -159,7 +177,7 @@ func (s *Store) index() error {
 				s.log.Warn().Str("file", file.Name()).Msg("ignoring unexpected file in blob store")
 				continue
 			}
-			s.entries[d] = &entry{size: info.Size()}
+			s.entries[d] = &entry{size: info.Size(), used: info.ModTime().UnixNano()}
 			s.started = time.Now()
 		}
 	}
@@ -197,6 +215,8 @@ func (s *Store) path(d Digest) string {
 type metrics struct {
 	puts, sent, received, fetches    prometheus.Counter
 	repaired, collected, quarantined prometheus.Counter
+
+	uploaded, downloaded, evicted, remoteErrors, remoteCollected prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer, s *Store) (*metrics, error) {
@@ -214,6 +234,12 @@ func newMetrics(reg prometheus.Registerer, s *Store) (*metrics, error) {
 		repaired:    counter("repaired_total", "Missing blobs that this node fetched as an owner."),
 		collected:   counter("collected_total", "Blobs deleted because they were unreferenced."),
 		quarantined: counter("quarantined_total", "Blobs quarantined because they did not match their digest."),
+
+		uploaded:        counter("store_uploaded_bytes_total", "Bytes of blobs written to the S3 store."),
+		downloaded:      counter("store_downloaded_bytes_total", "Bytes of blobs read from the S3 store, after cache misses."),
+		remoteErrors:    counter("store_errors_total", "Operations on the S3 store that failed or returned damaged data."),
+		remoteCollected: counter("store_collected_total", "Objects that this node deleted from the S3 store as garbage."),
+		evicted:         counter("evicted_total", "Blobs evicted from this node's cache."),
 	}
 	if reg == nil {
 		return m, nil
@@ -221,6 +247,8 @@ func newMetrics(reg prometheus.Registerer, s *Store) (*metrics, error) {
 	var errs []error
 	for _, c := range []prometheus.Collector{
 		m.puts, m.sent, m.received, m.fetches, m.repaired, m.collected, m.quarantined,
+		m.uploaded, m.downloaded, m.remoteErrors, m.remoteCollected, m.evicted,
+		gauge("store_pending_bytes", "Bytes of the blobs on this node that await migration to the S3 store.", func() float64 { return float64(s.Usage().PendingBytes) }),
 		gauge("count", "Blobs on this node.", func() float64 { n, _ := s.Len(); return float64(n) }),
 		gauge("bytes", "Bytes of the blobs on this node.", func() float64 { _, n := s.Len(); return float64(n) }),
 	} {

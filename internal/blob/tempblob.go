@@ -61,6 +61,10 @@ func (s *Store) checkSpace(want, keepFree int64) error {
 		return nil
 	}
 	free, err := s.fs.Free(s.cfg.Dir)
+	if err == nil && free-want < keepFree {
+		s.evict(2*keepFree + want - free)
+		free, err = s.fs.Free(s.cfg.Dir)
+	}
 	if err != nil {
 		return fmt.Errorf("stage blob: %w", err)
 	}

@@ -143,6 +143,7 @@ var homes = map[string][]string{
 	"github.com/spf13/cobra":                 {"cmd/covey/cli", "cmd"},
 	"github.com/knadh/koanf":                 {"cmd/covey/cli"},
 	"github.com/google/go-containerregistry": {"cmd/covey/cli", "cmd/covey-bench", "test"},
+	"github.com/minio/minio-go":              {"internal/s3store"},
 	"deps.dev/util/semver":                   {"internal/osv"},
 	"github.com/pandatix/go-cvss":            {"internal/osv"},
 	"go.opentelemetry.io":                    {"node/telemetry/otlp"},

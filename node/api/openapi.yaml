@@ -3834,6 +3834,15 @@ components:
         leader: {type: string, description: Absent if no leader responded.}
         voters: {type: integer}
         healthy: {type: integer, description: The voters that respond and are up to date.}
+    BlobStoreStatus:
+      type: object
+      required: [url, cached_bytes, pending, pending_bytes, unreported]
+      properties:
+        url: {type: string, description: The prefix that belongs to the cluster.}
+        cached_bytes: {type: integer}
+        pending: {type: integer, description: Replicas on the nodes' disks that await migration.}
+        pending_bytes: {type: integer}
+        unreported: {type: integer, description: Nodes that the figures omit.}
     Status:
       type: object
       required: [cluster_id, node, name, role, quorum, fault_tolerance, groups, voters, standbys, observers, alive, index, feature_level, apps, functions, build, started]
@@ -3856,6 +3865,7 @@ components:
         functions: {type: integer}
         build: {type: string}
         started: {type: string, format: date-time}
+        blob_store: {$ref: "#/components/schemas/BlobStoreStatus"}
         problems: {type: array, items: {$ref: "#/components/schemas/Alert"}}
         warnings: {type: array, items: {type: string}}
     ConsoleLink:

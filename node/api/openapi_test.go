@@ -190,6 +190,7 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.NodeStatus{},
 		wire.Status{},
 		wire.GroupStatus{},
+		wire.BlobStoreStatus{},
 		wire.Check{},
 		wire.Finding{},
 		wire.DrainRequest{},

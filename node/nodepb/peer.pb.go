@@ -1826,8 +1826,10 @@ type StatusReply struct {
 	SandboxWarnings   []string               `protobuf:"bytes,9,rep,name=sandbox_warnings,json=sandboxWarnings,proto3" json:"sandbox_warnings,omitempty"`
 	// Problems with the node's replicas of the Raft groups.
 	ReplicaWarnings []string `protobuf:"bytes,15,rep,name=replica_warnings,json=replicaWarnings,proto3" json:"replica_warnings,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Absent unless the cluster has an S3 store.
+	BlobStore     *BlobStoreStatus `protobuf:"bytes,220,opt,name=blob_store,json=blobStore,proto3" json:"blob_store,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
@@ -1930,6 +1932,92 @@ func (x *StatusReply) GetReplicaWarnings() []string {
 	return nil
 }
 
+func (x *StatusReply) GetBlobStore() *BlobStoreStatus {
+	if x != nil {
+		return x.BlobStore
+	}
+	return nil
+}
+
+type BlobStoreStatus struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	CachedBytes int64                  `protobuf:"varint,1,opt,name=cached_bytes,json=cachedBytes,proto3" json:"cached_bytes,omitempty"`
+	// Blobs on the node that await migration.
+	Pending      int64 `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
+	PendingBytes int64 `protobuf:"varint,3,opt,name=pending_bytes,json=pendingBytes,proto3" json:"pending_bytes,omitempty"`
+	// Why the node cannot use the store.
+	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// Set if the node's flag names another store.
+	Conflict      string `protobuf:"bytes,5,opt,name=conflict,proto3" json:"conflict,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlobStoreStatus) Reset() {
+	*x = BlobStoreStatus{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlobStoreStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlobStoreStatus) ProtoMessage() {}
+
+func (x *BlobStoreStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlobStoreStatus.ProtoReflect.Descriptor instead.
+func (*BlobStoreStatus) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *BlobStoreStatus) GetCachedBytes() int64 {
+	if x != nil {
+		return x.CachedBytes
+	}
+	return 0
+}
+
+func (x *BlobStoreStatus) GetPending() int64 {
+	if x != nil {
+		return x.Pending
+	}
+	return 0
+}
+
+func (x *BlobStoreStatus) GetPendingBytes() int64 {
+	if x != nil {
+		return x.PendingBytes
+	}
+	return 0
+}
+
+func (x *BlobStoreStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *BlobStoreStatus) GetConflict() string {
+	if x != nil {
+		return x.Conflict
+	}
+	return ""
+}
+
 type InstanceStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -1946,7 +2034,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2046,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[32]
+	mi := &file_node_nodepb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2059,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{32}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *InstanceStatus) GetApp() string {
@@ -2042,7 +2130,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2142,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[33]
+	mi := &file_node_nodepb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2155,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{33}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TrafficRequest) GetSince() uint64 {
@@ -2105,7 +2193,7 @@ type TrafficReply struct {
 
 func (x *TrafficReply) Reset() {
 	*x = TrafficReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2205,7 @@ func (x *TrafficReply) String() string {
 func (*TrafficReply) ProtoMessage() {}
 
 func (x *TrafficReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[34]
+	mi := &file_node_nodepb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2218,7 @@ func (x *TrafficReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficReply.ProtoReflect.Descriptor instead.
 func (*TrafficReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{34}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TrafficReply) GetBoot() uint64 {
@@ -2220,7 +2308,7 @@ type VersionTraffic struct {
 
 func (x *VersionTraffic) Reset() {
 	*x = VersionTraffic{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2232,7 +2320,7 @@ func (x *VersionTraffic) String() string {
 func (*VersionTraffic) ProtoMessage() {}
 
 func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[35]
+	mi := &file_node_nodepb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2245,7 +2333,7 @@ func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionTraffic.ProtoReflect.Descriptor instead.
 func (*VersionTraffic) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{35}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *VersionTraffic) GetApp() string {
@@ -2339,7 +2427,7 @@ type BlobPutRequest struct {
 
 func (x *BlobPutRequest) Reset() {
 	*x = BlobPutRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2351,7 +2439,7 @@ func (x *BlobPutRequest) String() string {
 func (*BlobPutRequest) ProtoMessage() {}
 
 func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[36]
+	mi := &file_node_nodepb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2364,7 +2452,7 @@ func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutRequest.ProtoReflect.Descriptor instead.
 func (*BlobPutRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{36}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BlobPutRequest) GetDigest() []byte {
@@ -2405,7 +2493,7 @@ type BlobPutReply struct {
 
 func (x *BlobPutReply) Reset() {
 	*x = BlobPutReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2505,7 @@ func (x *BlobPutReply) String() string {
 func (*BlobPutReply) ProtoMessage() {}
 
 func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[37]
+	mi := &file_node_nodepb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2518,7 @@ func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutReply.ProtoReflect.Descriptor instead.
 func (*BlobPutReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{37}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BlobPutReply) GetNext() int64 {
@@ -2451,7 +2539,7 @@ type BlobGetRequest struct {
 
 func (x *BlobGetRequest) Reset() {
 	*x = BlobGetRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[38]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2463,7 +2551,7 @@ func (x *BlobGetRequest) String() string {
 func (*BlobGetRequest) ProtoMessage() {}
 
 func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[38]
+	mi := &file_node_nodepb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2476,7 +2564,7 @@ func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetRequest.ProtoReflect.Descriptor instead.
 func (*BlobGetRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{38}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BlobGetRequest) GetDigest() []byte {
@@ -2511,7 +2599,7 @@ type BlobGetReply struct {
 
 func (x *BlobGetReply) Reset() {
 	*x = BlobGetReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[39]
+	mi := &file_node_nodepb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2611,7 @@ func (x *BlobGetReply) String() string {
 func (*BlobGetReply) ProtoMessage() {}
 
 func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[39]
+	mi := &file_node_nodepb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2624,7 @@ func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetReply.ProtoReflect.Descriptor instead.
 func (*BlobGetReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{39}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BlobGetReply) GetData() []byte {
@@ -2562,7 +2650,7 @@ type BlobHasRequest struct {
 
 func (x *BlobHasRequest) Reset() {
 	*x = BlobHasRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[40]
+	mi := &file_node_nodepb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +2662,7 @@ func (x *BlobHasRequest) String() string {
 func (*BlobHasRequest) ProtoMessage() {}
 
 func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[40]
+	mi := &file_node_nodepb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +2675,7 @@ func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasRequest.ProtoReflect.Descriptor instead.
 func (*BlobHasRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{40}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BlobHasRequest) GetDigests() [][]byte {
@@ -2606,7 +2694,7 @@ type BlobHasReply struct {
 
 func (x *BlobHasReply) Reset() {
 	*x = BlobHasReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[41]
+	mi := &file_node_nodepb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +2706,7 @@ func (x *BlobHasReply) String() string {
 func (*BlobHasReply) ProtoMessage() {}
 
 func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[41]
+	mi := &file_node_nodepb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +2719,7 @@ func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasReply.ProtoReflect.Descriptor instead.
 func (*BlobHasReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{41}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BlobHasReply) GetHas() []bool {
@@ -2652,7 +2740,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[42]
+	mi := &file_node_nodepb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2664,7 +2752,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[42]
+	mi := &file_node_nodepb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2677,7 +2765,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{42}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SealRequest) GetName() string {
@@ -2703,7 +2791,7 @@ type SealReply struct {
 
 func (x *SealReply) Reset() {
 	*x = SealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[43]
+	mi := &file_node_nodepb_peer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2715,7 +2803,7 @@ func (x *SealReply) String() string {
 func (*SealReply) ProtoMessage() {}
 
 func (x *SealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[43]
+	mi := &file_node_nodepb_peer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2728,7 +2816,7 @@ func (x *SealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReply.ProtoReflect.Descriptor instead.
 func (*SealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{43}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SealReply) GetSealed() []byte {
@@ -2748,7 +2836,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[44]
+	mi := &file_node_nodepb_peer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2760,7 +2848,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[44]
+	mi := &file_node_nodepb_peer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2773,7 +2861,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{44}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UnsealRequest) GetName() string {
@@ -2799,7 +2887,7 @@ type UnsealReply struct {
 
 func (x *UnsealReply) Reset() {
 	*x = UnsealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[45]
+	mi := &file_node_nodepb_peer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2899,7 @@ func (x *UnsealReply) String() string {
 func (*UnsealReply) ProtoMessage() {}
 
 func (x *UnsealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[45]
+	mi := &file_node_nodepb_peer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2912,7 @@ func (x *UnsealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealReply.ProtoReflect.Descriptor instead.
 func (*UnsealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{45}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UnsealReply) GetSecret() []byte {
@@ -2846,7 +2934,7 @@ type DayRequest struct {
 
 func (x *DayRequest) Reset() {
 	*x = DayRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[46]
+	mi := &file_node_nodepb_peer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2858,7 +2946,7 @@ func (x *DayRequest) String() string {
 func (*DayRequest) ProtoMessage() {}
 
 func (x *DayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[46]
+	mi := &file_node_nodepb_peer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2871,7 +2959,7 @@ func (x *DayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayRequest.ProtoReflect.Descriptor instead.
 func (*DayRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{46}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DayRequest) GetId() string {
@@ -2898,7 +2986,7 @@ type DayReply struct {
 
 func (x *DayReply) Reset() {
 	*x = DayReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[47]
+	mi := &file_node_nodepb_peer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2910,7 +2998,7 @@ func (x *DayReply) String() string {
 func (*DayReply) ProtoMessage() {}
 
 func (x *DayReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[47]
+	mi := &file_node_nodepb_peer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2923,7 +3011,7 @@ func (x *DayReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayReply.ProtoReflect.Descriptor instead.
 func (*DayReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{47}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DayReply) GetOutcome() DayOutcome {
@@ -3059,7 +3147,7 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\fSettledShare\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x14\n" +
-	"\x05since\x18\x03 \x01(\x04R\x05since\"\x95\x03\n" +
+	"\x05since\x18\x03 \x01(\x04R\x05since\"\xd5\x03\n" +
 	"\vStatusReply\x12\x1c\n" +
 	"\tinstances\x18\x01 \x01(\x03R\tinstances\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\x03R\binFlight\x12\x16\n" +
@@ -3071,7 +3159,15 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\rbuild_version\x18\a \x01(\tR\fbuildVersion\x12;\n" +
 	"\tfunctions\x18\b \x03(\v2\x1d.covey.node.v1.InstanceStatusR\tfunctions\x12)\n" +
 	"\x10sandbox_warnings\x18\t \x03(\tR\x0fsandboxWarnings\x12)\n" +
-	"\x10replica_warnings\x18\x0f \x03(\tR\x0freplicaWarnings\"\xe1\x01\n" +
+	"\x10replica_warnings\x18\x0f \x03(\tR\x0freplicaWarnings\x12>\n" +
+	"\n" +
+	"blob_store\x18\xdc\x01 \x01(\v2\x1e.covey.node.v1.BlobStoreStatusR\tblobStore\"\xa5\x01\n" +
+	"\x0fBlobStoreStatus\x12!\n" +
+	"\fcached_bytes\x18\x01 \x01(\x03R\vcachedBytes\x12\x18\n" +
+	"\apending\x18\x02 \x01(\x03R\apending\x12#\n" +
+	"\rpending_bytes\x18\x03 \x01(\x03R\fpendingBytes\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1a\n" +
+	"\bconflict\x18\x05 \x01(\tR\bconflict\"\xe1\x01\n" +
 	"\x0eInstanceStatus\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -3190,7 +3286,7 @@ func file_node_nodepb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_node_nodepb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_node_nodepb_peer_proto_goTypes = []any{
 	(DayOutcome)(0),             // 0: covey.node.v1.DayOutcome
 	(*SignServerRequest)(nil),   // 1: covey.node.v1.SignServerRequest
@@ -3225,79 +3321,81 @@ var file_node_nodepb_peer_proto_goTypes = []any{
 	(*PingReply)(nil),           // 30: covey.node.v1.PingReply
 	(*SettledShare)(nil),        // 31: covey.node.v1.SettledShare
 	(*StatusReply)(nil),         // 32: covey.node.v1.StatusReply
-	(*InstanceStatus)(nil),      // 33: covey.node.v1.InstanceStatus
-	(*TrafficRequest)(nil),      // 34: covey.node.v1.TrafficRequest
-	(*TrafficReply)(nil),        // 35: covey.node.v1.TrafficReply
-	(*VersionTraffic)(nil),      // 36: covey.node.v1.VersionTraffic
-	(*BlobPutRequest)(nil),      // 37: covey.node.v1.BlobPutRequest
-	(*BlobPutReply)(nil),        // 38: covey.node.v1.BlobPutReply
-	(*BlobGetRequest)(nil),      // 39: covey.node.v1.BlobGetRequest
-	(*BlobGetReply)(nil),        // 40: covey.node.v1.BlobGetReply
-	(*BlobHasRequest)(nil),      // 41: covey.node.v1.BlobHasRequest
-	(*BlobHasReply)(nil),        // 42: covey.node.v1.BlobHasReply
-	(*SealRequest)(nil),         // 43: covey.node.v1.SealRequest
-	(*SealReply)(nil),           // 44: covey.node.v1.SealReply
-	(*UnsealRequest)(nil),       // 45: covey.node.v1.UnsealRequest
-	(*UnsealReply)(nil),         // 46: covey.node.v1.UnsealReply
-	(*DayRequest)(nil),          // 47: covey.node.v1.DayRequest
-	(*DayReply)(nil),            // 48: covey.node.v1.DayReply
+	(*BlobStoreStatus)(nil),     // 33: covey.node.v1.BlobStoreStatus
+	(*InstanceStatus)(nil),      // 34: covey.node.v1.InstanceStatus
+	(*TrafficRequest)(nil),      // 35: covey.node.v1.TrafficRequest
+	(*TrafficReply)(nil),        // 36: covey.node.v1.TrafficReply
+	(*VersionTraffic)(nil),      // 37: covey.node.v1.VersionTraffic
+	(*BlobPutRequest)(nil),      // 38: covey.node.v1.BlobPutRequest
+	(*BlobPutReply)(nil),        // 39: covey.node.v1.BlobPutReply
+	(*BlobGetRequest)(nil),      // 40: covey.node.v1.BlobGetRequest
+	(*BlobGetReply)(nil),        // 41: covey.node.v1.BlobGetReply
+	(*BlobHasRequest)(nil),      // 42: covey.node.v1.BlobHasRequest
+	(*BlobHasReply)(nil),        // 43: covey.node.v1.BlobHasReply
+	(*SealRequest)(nil),         // 44: covey.node.v1.SealRequest
+	(*SealReply)(nil),           // 45: covey.node.v1.SealReply
+	(*UnsealRequest)(nil),       // 46: covey.node.v1.UnsealRequest
+	(*UnsealReply)(nil),         // 47: covey.node.v1.UnsealReply
+	(*DayRequest)(nil),          // 48: covey.node.v1.DayRequest
+	(*DayReply)(nil),            // 49: covey.node.v1.DayReply
 }
 var file_node_nodepb_peer_proto_depIdxs = []int32{
 	15, // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
 	31, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
-	33, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
-	32, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
-	36, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
-	0,  // 5: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
-	11, // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
-	13, // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
-	20, // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
-	16, // 9: covey.node.v1.Query.Access:input_type -> covey.node.v1.AccessRequest
-	18, // 10: covey.node.v1.Query.History:input_type -> covey.node.v1.HistoryRequest
-	26, // 11: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
-	34, // 12: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
-	27, // 13: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
-	29, // 14: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
-	24, // 15: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
-	22, // 16: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
-	37, // 17: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
-	39, // 18: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
-	41, // 19: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
-	43, // 20: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
-	45, // 21: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
-	47, // 22: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
-	3,  // 23: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
-	9,  // 24: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
-	5,  // 25: covey.node.v1.Keys.Rotate:input_type -> covey.node.v1.RotateRequest
-	7,  // 26: covey.node.v1.Keys.Export:input_type -> covey.node.v1.ExportRequest
-	1,  // 27: covey.node.v1.Keys.SignServer:input_type -> covey.node.v1.SignServerRequest
-	12, // 28: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
-	14, // 29: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
-	21, // 30: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
-	17, // 31: covey.node.v1.Query.Access:output_type -> covey.node.v1.AccessReply
-	19, // 32: covey.node.v1.Query.History:output_type -> covey.node.v1.HistoryReply
-	32, // 33: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
-	35, // 34: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
-	28, // 35: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
-	30, // 36: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
-	25, // 37: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
-	23, // 38: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
-	38, // 39: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
-	40, // 40: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
-	42, // 41: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
-	44, // 42: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
-	46, // 43: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
-	48, // 44: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
-	4,  // 45: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
-	10, // 46: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
-	6,  // 47: covey.node.v1.Keys.Rotate:output_type -> covey.node.v1.RotateReply
-	8,  // 48: covey.node.v1.Keys.Export:output_type -> covey.node.v1.ExportReply
-	2,  // 49: covey.node.v1.Keys.SignServer:output_type -> covey.node.v1.SignServerReply
-	28, // [28:50] is the sub-list for method output_type
-	6,  // [6:28] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	34, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
+	33, // 3: covey.node.v1.StatusReply.blob_store:type_name -> covey.node.v1.BlobStoreStatus
+	32, // 4: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
+	37, // 5: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
+	0,  // 6: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
+	11, // 7: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
+	13, // 8: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
+	20, // 9: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
+	16, // 10: covey.node.v1.Query.Access:input_type -> covey.node.v1.AccessRequest
+	18, // 11: covey.node.v1.Query.History:input_type -> covey.node.v1.HistoryRequest
+	26, // 12: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
+	35, // 13: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
+	27, // 14: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
+	29, // 15: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
+	24, // 16: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
+	22, // 17: covey.node.v1.Instances.CheckStart:input_type -> covey.node.v1.CheckStartRequest
+	38, // 18: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
+	40, // 19: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
+	42, // 20: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
+	44, // 21: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
+	46, // 22: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
+	48, // 23: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
+	3,  // 24: covey.node.v1.Keys.MatchV2:input_type -> covey.node.v1.MatchV2Request
+	9,  // 25: covey.node.v1.Keys.FunctionRoot:input_type -> covey.node.v1.FunctionRootRequest
+	5,  // 26: covey.node.v1.Keys.Rotate:input_type -> covey.node.v1.RotateRequest
+	7,  // 27: covey.node.v1.Keys.Export:input_type -> covey.node.v1.ExportRequest
+	1,  // 28: covey.node.v1.Keys.SignServer:input_type -> covey.node.v1.SignServerRequest
+	12, // 29: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	14, // 30: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	21, // 31: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	17, // 32: covey.node.v1.Query.Access:output_type -> covey.node.v1.AccessReply
+	19, // 33: covey.node.v1.Query.History:output_type -> covey.node.v1.HistoryReply
+	32, // 34: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	36, // 35: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	28, // 36: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
+	30, // 37: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
+	25, // 38: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
+	23, // 39: covey.node.v1.Instances.CheckStart:output_type -> covey.node.v1.CheckStartReply
+	39, // 40: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
+	41, // 41: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
+	43, // 42: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
+	45, // 43: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
+	47, // 44: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
+	49, // 45: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
+	4,  // 46: covey.node.v1.Keys.MatchV2:output_type -> covey.node.v1.MatchV2Reply
+	10, // 47: covey.node.v1.Keys.FunctionRoot:output_type -> covey.node.v1.FunctionRootReply
+	6,  // 48: covey.node.v1.Keys.Rotate:output_type -> covey.node.v1.RotateReply
+	8,  // 49: covey.node.v1.Keys.Export:output_type -> covey.node.v1.ExportReply
+	2,  // 50: covey.node.v1.Keys.SignServer:output_type -> covey.node.v1.SignServerReply
+	29, // [29:51] is the sub-list for method output_type
+	7,  // [7:29] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_node_nodepb_peer_proto_init() }
@@ -3311,7 +3409,7 @@ func file_node_nodepb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_nodepb_peer_proto_rawDesc), len(file_node_nodepb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

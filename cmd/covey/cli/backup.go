@@ -1,14 +1,18 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
+	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/s3store"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 )
@@ -20,11 +24,13 @@ func backupCommand(sess *session) *cobra.Command {
 		Use:   "backup FILE",
 		Short: "Back up the cluster",
 		Long: `Write a consistent backup of the cluster's state and code to FILE, or to standard output
-if FILE is -. The file appears only when it is complete.
+if FILE is -. FILE may also be s3://BUCKET/KEY?endpoint=URL, with AWS's usual credentials.
+The file appears only when it is complete. It holds all code and objects, even if the cluster
+keeps them in an S3 store.
 
 Secrets, variables and access keys stay sealed. To be able to restore them, give a --recipient:
 the backup then carries the sealing key, encrypted to it. The rest is not encrypted.`,
-		Example: "  age-keygen -o backup.key   # prints the recipient\n  covey backup covey.backup --recipient age1...\n  covey backup - | ssh vault 'cat > covey.backup'",
+		Example: "  age-keygen -o backup.key   # prints the recipient\n  covey backup covey.backup --recipient age1...\n  covey backup - | ssh vault 'cat > covey.backup'\n  covey backup 's3://backups/monday?endpoint=https://s3.example.com'",
 		Args:    exactly(1, "FILE"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			write := func(w io.Writer) error {
@@ -38,6 +44,9 @@ the backup then carries the sealing key, encrypted to it. The rest is not encryp
 			}
 			if args[0] == "-" {
 				return write(sess.env.Stdout)
+			}
+			if strings.HasPrefix(args[0], s3store.Scheme) {
+				return uploadBackup(cmd.Context(), sess, args[0], write)
 			}
 			if err := fsync.Replace(args[0], write); err != nil {
 				return err
@@ -54,6 +63,37 @@ the backup then carries the sealing key, encrypted to it. The rest is not encryp
 	return cmd
 }
 
+// openS3 returns a client for the object at url.
+func openS3(url string) (*s3store.Store, s3store.Location, error) {
+	at, err := s3store.Parse(url)
+	if err != nil {
+		return nil, at, &usageError{err}
+	} else if at.Path == "" {
+		return nil, at, usagef("%s names no object; use %[1]s/NAME", at)
+	}
+	s, err := s3store.New(at)
+	return s, at, err
+}
+
+// uploadBackup streams a backup to an S3 store.
+func uploadBackup(ctx context.Context, sess *session, url string, write func(io.Writer) error) error {
+	s, at, err := openS3(url)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	r, w := io.Pipe()
+	var writer sync.WaitGroup
+	writer.Go(func() { w.CloseWithError(write(w)) })
+	n, err := s.Upload(ctx, "", r)
+	r.CloseWithError(err)
+	writer.Wait()
+	if err == nil {
+		sess.say("wrote %s (%d bytes)", at, n)
+	}
+	return err
+}
+
 // restoreCommand is `covey restore`. It writes directly to a data directory, because
 // the cluster does not exist yet.
 func restoreCommand(sess *session) *cobra.Command {
@@ -65,7 +105,8 @@ func restoreCommand(sess *session) *cobra.Command {
 		Short: "Create a new cluster from a backup",
 		Long: `Initialize an empty data directory as the first node of a new cluster, with the
 functions, tokens and data from a backup. Usage is restored up to the last full hour.
-If FILE is -, read standard input.
+If FILE is -, read standard input. FILE may also be s3://BUCKET/KEY?endpoint=URL.
+Code and objects go to this node's disk or, with --blob-store, to a new prefix in that store.
 
 The node and the cluster get new IDs. Secrets, variables and access keys need the --identity
 of one of the backup's recipients; otherwise the command lists what is lost.
@@ -83,7 +124,19 @@ Afterwards, run "covey start" and join the other machines.`,
 				}
 			}
 			in := sess.env.Stdin
-			if args[0] != "-" {
+			if strings.HasPrefix(args[0], s3store.Scheme) {
+				s, _, err := openS3(args[0])
+				if err != nil {
+					return err
+				}
+				defer s.Close()
+				body, _, err := s.Get(cmd.Context(), "")
+				if err != nil {
+					return fmt.Errorf("read backup: %w", err)
+				}
+				defer body.Close()
+				in = body
+			} else if args[0] != "-" {
 				f, err := os.Open(args[0])
 				if err != nil {
 					return usagef("read backup: %w", err)
@@ -104,6 +157,7 @@ Afterwards, run "covey start" and join the other machines.`,
 	}
 	d.identityFlags(cmd.Flags())
 	d.logFlags(cmd.Flags())
+	d.blobFlags(cmd.Flags())
 	cmd.Flags().StringVar(&identity, "identity", "", "file from age-keygen that decrypts the backup's sealing key")
 	cmd.Flags().BoolVar(&opts.WithoutKey, "without-key", false, "restore without the identity, and lose secrets, variables and access keys")
 	cmd.MarkFlagsMutuallyExclusive("identity", "without-key")

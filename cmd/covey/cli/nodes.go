@@ -69,6 +69,17 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	}
 	t.row("nodes", fmt.Sprintf("%d alive: %d voters, %d standbys, %d observers", s.Alive, s.Voters, s.Standbys, s.Observers))
 	t.row("functions", fmt.Sprintf("%d in %d apps", s.Functions, s.Apps))
+	if b := s.BlobStore; b != nil {
+		t.row("blob store", fmt.Sprintf("%s, %s cached", b.URL, size(b.CachedBytes)))
+		switch {
+		case b.Unreported > 0:
+			t.row("migration", fmt.Sprintf("%d replicas (%s) left, and no report from %d of the nodes", b.Pending, size(b.PendingBytes), b.Unreported))
+		case b.Pending > 0:
+			t.row("migration", fmt.Sprintf("%d replicas (%s) left", b.Pending, size(b.PendingBytes)))
+		default:
+			t.row("migration", "done")
+		}
+	}
 	t.row("state", fmt.Sprintf("index %d, feature level %d", s.Index, s.FeatureLevel))
 	t.row("build", s.Build)
 	for _, p := range s.Problems {

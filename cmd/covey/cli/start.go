@@ -38,6 +38,7 @@ type daemon struct {
 	memory    bytesValue
 	maxBody   bytesValue
 	inflight  bytesValue
+	blobCache bytesValue
 	labels    []string
 	logLevel  string
 	logFormat string
@@ -46,7 +47,7 @@ type daemon struct {
 // newDaemon starts from the node's defaults, so that help shows them.
 func newDaemon() *daemon {
 	d := &daemon{cfg: node.DefaultConfig()}
-	d.maxBody = bytesValue(d.cfg.MaxBody)
+	d.maxBody, d.blobCache = bytesValue(d.cfg.MaxBody), bytesValue(d.cfg.BlobCache)
 	return d
 }
 
@@ -81,11 +82,20 @@ func (d *daemon) domainFlags(f *pflag.FlagSet) {
 	}
 }
 
+// blobFlags registers the flags for keeping blobs in S3.
+func (d *daemon) blobFlags(f *pflag.FlagSet) {
+	f.StringVar(&d.cfg.BlobStore, "blob-store", "", "keep the whole cluster's code and objects in an S3 store, for good: s3://BUCKET/PREFIX?endpoint=URL&region=NAME")
+	f.Var(&d.blobCache, "blob-cache", "disk space for this node's cache of the S3 store")
+	configurable(f, "blob-store")
+	configurable(f, "blob-cache")
+}
+
 // flags registers the flags of `covey start`, except --init and --join.
 func (d *daemon) flags(f *pflag.FlagSet) {
 	d.identityFlags(f)
 	d.logFlags(f)
 	d.domainFlags(f)
+	d.blobFlags(f)
 	proxyFlag(f, &d.cfg.EgressProxy)
 	f.BoolVar(&d.cfg.UnrestrictedNetwork, "unrestricted-network", false, "if this machine cannot enforce network rules, run functions with the default network anyway, without restrictions")
 	configurable(f, "unrestricted-network")
@@ -124,7 +134,7 @@ func (d *daemon) config(sess *session) (node.Config, error) {
 		return cfg, err
 	}
 	cfg.DataDir, cfg.Memory, cfg.MaxBody = sess.dataDir, int64(d.memory), int64(d.maxBody)
-	cfg.InflightMemory = int64(d.inflight)
+	cfg.InflightMemory, cfg.BlobCache = int64(d.inflight), int64(d.blobCache)
 	var err error
 	if cfg.Labels, err = pairs("--node-label", d.labels); err != nil {
 		return cfg, err
@@ -182,6 +192,7 @@ restart a node with different labels, it stops running functions that no longer 
   covey start --join @join.token
   covey start --data-dir /srv/covey --api :8080 --advertise 10.0.0.7
   covey start --http :80 --https :443 --acme letsencrypt
+  covey start --blob-store 's3://covey/prod?endpoint=https://s3.example.com' --blob-cache 50GiB
   covey start --seed 10.1.0.7
   covey start --node-label disk=ssd --node-label zone=a
   COVEY_JOIN=TOKEN covey start --config /etc/covey/node.yaml`,

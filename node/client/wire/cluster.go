@@ -78,9 +78,23 @@ type Status struct {
 	Functions    int       `json:"functions"`
 	Build        string    `json:"build"`
 	Started      time.Time `json:"started"`
+	// BlobStore is nil if blobs are on the nodes' disks.
+	BlobStore *BlobStoreStatus `json:"blob_store,omitempty"`
 	// Problems lists what is wrong, the most urgent first. Warnings has the same as lines of text.
 	Problems []Alert  `json:"problems,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
+}
+
+// BlobStoreStatus describes the cluster's S3 store. The figures are sums over the nodes.
+type BlobStoreStatus struct {
+	// URL is the prefix that belongs to the cluster.
+	URL         string `json:"url"`
+	CachedBytes int64  `json:"cached_bytes"`
+	// Pending counts the replicas that await migration, and PendingBytes is their size.
+	Pending      int64 `json:"pending"`
+	PendingBytes int64 `json:"pending_bytes"`
+	// Unreported counts the nodes that the figures omit. Migration is done when it and Pending are 0.
+	Unreported int `json:"unreported"`
 }
 
 // The severities of an [Alert].

@@ -118,6 +118,9 @@ func toAPIError(err error) *apiError {
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {
 		return signatureError(e)
 	}
+	if e, ok := errors.AsType[*blob.RemoteError](err); ok {
+		return &apiError{http.StatusServiceUnavailable, "ServiceUnavailable", e.Error()}
+	}
 	if e, ok := errors.AsType[*blob.LostError](err); ok {
 		return &apiError{http.StatusInternalServerError, "InternalError", e.Error()}
 	}

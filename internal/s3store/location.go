@@ -1,0 +1,78 @@
+package s3store
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+// Scheme starts every location.
+const Scheme = "s3://"
+
+// defaultTimeout is how long a request may make no progress.
+const defaultTimeout = 15 * time.Second
+
+// Location is a place in a bucket, and the way to reach it. It holds no credentials.
+type Location struct {
+	// Path is a key or a prefix, without slashes at its ends. It may be empty.
+	Bucket, Path string
+
+	endpoint *url.URL // nil means AWS
+	region   string
+	timeout  time.Duration
+}
+
+// Parse reads s3://BUCKET/PATH?endpoint=URL&region=NAME&timeout=DURATION. Only the bucket is
+// required. Errors do not repeat the text, because it may contain a password.
+func Parse(text string) (Location, error) {
+	u, err := url.Parse(text)
+	if err != nil || !strings.HasPrefix(text, Scheme) || u.Fragment != "" {
+		return Location{}, errors.New("the URL must have the form s3://BUCKET/PATH?endpoint=https://HOST:PORT&region=NAME")
+	}
+	l := Location{Bucket: u.Host, Path: strings.Trim(u.Path, "/"), timeout: defaultTimeout}
+	query, err := url.ParseQuery(u.RawQuery)
+	switch {
+	case err != nil:
+		return l, fmt.Errorf("read the URL's options: %w", err)
+	case strings.Contains(text, "@"):
+		return l, errors.New("the URL must not contain credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	case s3utils.CheckValidBucketName(l.Bucket) != nil || strings.Contains(l.Bucket, ":"):
+		return l, fmt.Errorf("%q is not a bucket name; the server's address goes in ?endpoint=https://HOST:PORT", l.Bucket)
+	}
+	for name := range query {
+		switch value := query.Get(name); name {
+		case "region":
+			l.region = value
+		case "endpoint":
+			l.endpoint, err = url.Parse(strings.TrimSuffix(value, "/"))
+			if err != nil || l.endpoint.Host == "" || l.endpoint.Path != "" || l.endpoint.Scheme != "http" && l.endpoint.Scheme != "https" {
+				return l, fmt.Errorf("endpoint %q must be https://HOST[:PORT] or http://HOST[:PORT]", value)
+			}
+		case "timeout":
+			if l.timeout, err = time.ParseDuration(value); err != nil || l.timeout <= 0 {
+				return l, fmt.Errorf("timeout %q must be a duration such as 30s", value)
+			}
+		default:
+			return l, fmt.Errorf("unknown option %q; the options are endpoint, region and timeout", name)
+		}
+	}
+	return l, nil
+}
+
+// String returns the bucket and the path.
+func (l Location) String() string { return strings.TrimSuffix(Scheme+l.Bucket+"/"+l.Path, "/") }
+
+// Join returns the location of name below l.
+func (l Location) Join(name string) Location {
+	l.Path = strings.TrimPrefix(l.Path+"/"+name, "/")
+	return l
+}
+
+func (l Location) server() *url.URL {
+	return cmp.Or(l.endpoint, &url.URL{Scheme: "https", Host: "s3.amazonaws.com"})
+}

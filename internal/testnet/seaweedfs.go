@@ -1,0 +1,48 @@
+//go:build linux
+
+package testnet
+
+import (
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/covey-dev/covey/internal/loopback"
+	"github.com/covey-dev/covey/internal/testenv"
+)
+
+// The credentials that [SeaweedFS] accepts.
+const S3Key, S3Secret = "covey", "covey-test-secret"
+
+// SeaweedFS runs an S3 store on loopback until the test ends, and returns its URL. It has
+// one bucket, named "covey".
+func SeaweedFS(t *testing.T) string {
+	t.Helper()
+	weed, dir := testenv.Dependency(t, "seaweedfs")+"/bin/weed", t.TempDir()
+	testenv.Program(t, "curl")
+	identities := `{"identities": [{"name": "test", "credentials": [{"accessKey": "` + S3Key + `", "secretKey": "` + S3Secret + `"}], "actions": ["Admin"]}]}`
+	if err := os.WriteFile(dir+"/s3.json", []byte(identities), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	args := strings.Fields(`server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none
+		-master.volumeSizeLimitMB=1024 -volume.max=100 -volume.minFreeSpace=0 -filer.localSocket=filer.sock
+		-s3 -s3.config=s3.json -s3.port.iceberg=0 -s3.localSocket=s3.sock`)
+	var address string
+	for _, flag := range strings.Fields("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc s3.port") {
+		address = loopback.Address(t)
+		_, port, _ := net.SplitHostPort(address)
+		args = append(args, "-"+flag+"="+port)
+	}
+	cmd := exec.Command(weed, args...)
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = dir, []string{"HOME=" + dir, "TMPDIR=" + dir}, &syscall.SysProcAttr{}
+	url := "http://" + address
+	// The probe creates the bucket and waits until a volume accepts writes.
+	(&Net{t: t}).serve(cmd, "sh", "-c", `curl "$@" -X PUT "$0"; head -c 9999 /dev/zero | curl "$@" -X PUT --data-binary @- "$0/ready"`, url+"/covey",
+		"--silent", "--fail", "--noproxy", "*", "--max-time", "30", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", S3Key+":"+S3Secret,
+		"-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD")
+	t.Cleanup(func() { _ = cmd.Process.Kill() }) // a graceful stop takes many seconds
+	return url
+}
