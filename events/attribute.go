@@ -48,6 +48,16 @@ func Internal(name string) bool {
 	return name == AttrDepth || name == AttrTrace || name == AttrCaller || strings.HasPrefix(name, ReservedPrefix)
 }
 
+// Portable reports whether a stored attribute may come back from a server outside the cluster.
+// Other clients can write there, so they must not name a caller or steer the delivery.
+func Portable(name string) bool {
+	switch name {
+	case AttrDepth, AttrTrace, AttrTime, AttrID, AttrSchema, AttrResources, AttrDedup:
+		return true
+	}
+	return !Internal(name) || strings.HasPrefix(name, typePrefix) || strings.HasPrefix(name, valuePrefix)
+}
+
 // SetAttribute adds a sender's attribute to a message's. It escapes a name that is internal
 // or already in use, so senders may choose any name.
 func SetAttribute(all map[string]string, name string, a Attribute) {

@@ -33,18 +33,19 @@ type options struct {
 
 // plan holds the sizes and durations for a full or quick run.
 type plan struct {
-	rounds     int
-	each       time.Duration // per target and round
-	bytes      []int
-	callers    []int
-	colds      int
-	starts     int // functions started in the burst
-	kills      int
-	observers  int
-	idleWindow time.Duration
-	events     int // sequential events for the latency measurement
-	backlog    int
-	grown      []int // the cluster sizes to grow to
+	rounds      int
+	each        time.Duration // per target and round
+	bytes       []int
+	callers     []int
+	colds       int
+	starts      int // functions started in the burst
+	kills       int
+	observers   int
+	idleWindow  time.Duration
+	events      int // sequential events for the latency measurement
+	backlog     int
+	kafkaEvents int
+	grown       []int // the cluster sizes to grow to
 }
 
 func (o options) plan() plan {
@@ -52,19 +53,22 @@ func (o options) plan() plan {
 		return plan{
 			rounds: 3, each: 700 * time.Millisecond, bytes: []int{100}, callers: []int{1, 16, 64},
 			colds: 12, starts: 24, kills: 2, observers: 20, idleWindow: 4 * time.Second,
-			events: 100, backlog: 20_000, grown: []int{3},
+			events: 100, backlog: 20_000, kafkaEvents: 200_000, grown: []int{3},
 		}
 	}
 	return plan{
 		rounds: 5, each: 1500 * time.Millisecond, bytes: []int{100, 10 << 10, 1 << 20}, callers: []int{1, 16, 64},
 		colds: 40, starts: 64, kills: 20, observers: 100, idleWindow: 10 * time.Second,
-		events: 1000, backlog: 1_000_000, grown: []int{3, 7},
+		events: 1000, backlog: 1_000_000, kafkaEvents: 1_000_000, grown: []int{3, 7},
 	}
 }
 
 func main() {
 	if os.Getenv("COVEY_FUNCTION") == dialerFunction {
 		covey.ServeJSON(measureDials)
+		return
+	} else if os.Getenv("COVEY_FUNCTION") == sleeperFunction {
+		covey.Serve(func(context.Context, []byte) ([]byte, error) { time.Sleep(time.Second); return nil, nil })
 		return
 	}
 	if err := run(os.Args[1:]); err != nil {
@@ -142,6 +146,7 @@ func measure(ctx context.Context, o options) (err error) {
 		{"events leader kills", b.eventsLeaderKills},
 		{"growth", b.growth},
 		{"backlog", b.backlog},
+		{"kafka", b.kafka},
 		{"leader kills", b.leaderKills},
 		{"observers", b.observerCost},
 	} {

@@ -360,9 +360,14 @@ func rollup(pid int) map[string]float64 {
 	return values
 }
 
-// groups scrapes a gauge from a node and returns its value for each Raft group. It
-// sleeps first, because frequent scrapes would distort a running measurement.
+// groups scrapes a gauge from a node and returns its value for each Raft group.
 func (c *nodes) groups(ctx context.Context, m *member, gauge string) (map[string]float64, error) {
+	return c.scrape(ctx, m, "covey_group_"+gauge+`{group="`)
+}
+
+// scrape returns a node's series that start with prefix, by the value of their last label. It
+// sleeps first, because frequent scrapes would distort a running measurement.
+func (c *nodes) scrape(ctx context.Context, m *member, prefix string) (map[string]float64, error) {
 	time.Sleep(50 * time.Millisecond)
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -379,10 +384,10 @@ func (c *nodes) groups(ctx context.Context, m *member, gauge string) (map[string
 	values := map[string]float64{}
 	lines := bufio.NewScanner(res.Body)
 	for lines.Scan() {
-		rest, ok := strings.CutPrefix(lines.Text(), "covey_group_"+gauge+`{group="`)
+		rest, ok := strings.CutPrefix(lines.Text(), prefix)
 		if group, value, found := strings.Cut(rest, `"} `); ok && found {
 			if values[group], err = strconv.ParseFloat(value, 64); err != nil {
-				return nil, fmt.Errorf("read %s of %s: %w", gauge, m.name, err)
+				return nil, fmt.Errorf("read %s of %s: %w", prefix, m.name, err)
 			}
 		}
 	}

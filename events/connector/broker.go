@@ -63,6 +63,12 @@ func (b Broker) backing(name string) *Feed {
 	return nil
 }
 
+// consumesRemotely reports whether a queue is that of a trigger whose backlog is on a server.
+func (b Broker) consumesRemotely(queue string) bool {
+	_, app, _, err := events.Split(queue)
+	return err == nil && slices.ContainsFunc(b.Manager.feeds(b.Manager.cfg.View(), app), func(f *Feed) bool { return f.Name == queue })
+}
+
 // with calls do with a feed's client, if its engine is a T.
 func with[T any](ctx context.Context, b Broker, f *Feed, operation string, do func(T) error) error {
 	return b.Manager.use(ctx, f.App, f.Connection, func(c Client) error {
@@ -89,8 +95,13 @@ func (b Broker) backed(a *eventspb.Append) bool {
 // Commit implements [events.Store].
 func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	for _, p := range txn.GetPurges() {
-		if !p.GetDead() && b.backing(p.GetQueue()) != nil {
+		if !p.GetDead() && (b.backing(p.GetQueue()) != nil || b.consumesRemotely(p.GetQueue())) {
 			return nil, fmt.Errorf("%w: purge %s on the server of its connection", ErrRefused, p.GetQueue())
+		}
+	}
+	for _, s := range txn.GetSubscribes() {
+		if s.GetReplay() && b.backing(s.GetStream()) != nil {
+			return nil, fmt.Errorf("replay is %w for %s, which has a connection; create a trigger with --start", ErrRefused, s.GetStream())
 		}
 	}
 	if !slices.ContainsFunc(txn.GetAppends(), b.backed) {

@@ -301,6 +301,8 @@ func (j *job) needsResponse() bool {
 func (j *job) batchContext(ctx context.Context, indexes []int) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var left atomic.Int64
+	// The tasks of a partition share one context.
+	indexes = slices.CompactFunc(slices.Clone(indexes), func(a, b int) bool { return j.tasks[a].Revoked == j.tasks[b].Revoked })
 	left.Store(int64(len(indexes)))
 	stops := make([]func() bool, 0, len(indexes))
 	for _, i := range indexes {

@@ -68,7 +68,7 @@ func DeadLetter(ctx context.Context, blobs Blobs, m *eventspb.Message, dead *eve
 		m.Body, m.Blob, m.BlobBytes = nil, digest, size
 	}
 	return &eventspb.Append{
-		Queue: dead.GetLease().GetQueue(), Message: events.Encode(m), Dedup: m.GetId(),
+		Queue: dead.GetLease().GetQueue(), Message: events.Encode(m), Dedup: fmt.Sprintf("%.200s@%d", m.GetId(), dead.GetLease().GetSeq()), // senders may repeat IDs
 		DeadReason: cmp.Or(dead.GetReason(), "it was rejected"), Attempt: dead.GetLease().GetAttempt(),
 	}, nil
 }

@@ -158,9 +158,11 @@ type Message struct {
 	// The payload, if it is small enough to store inline.
 	Body []byte `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`
 	// Otherwise, the hex SHA-256 and size of the payload in the blob store.
-	Blob          string `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
-	BlobBytes     int64  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
-	TimeUnixMs    int64  `protobuf:"varint,8,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
+	Blob       string `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
+	BlobBytes  int64  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
+	TimeUnixMs int64  `protobuf:"varint,8,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
+	// Set if a kafka trigger consumed the message.
+	Kafka         *KafkaRecord `protobuf:"bytes,210,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +253,152 @@ func (x *Message) GetTimeUnixMs() int64 {
 	return 0
 }
 
+func (x *Message) GetKafka() *KafkaRecord {
+	if x != nil {
+		return x.Kafka
+	}
+	return nil
+}
+
+// KafkaRecord is what a Kafka record has besides its value and timestamp.
+type KafkaRecord struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Offset    int64                  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Key       []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	Headers   []*KafkaHeader         `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty"`
+	// The broker set the timestamp, not the producer.
+	LogAppendTime bool `protobuf:"varint,5,opt,name=log_append_time,json=logAppendTime,proto3" json:"log_append_time,omitempty"`
+	// The value is null.
+	Tombstone     bool `protobuf:"varint,6,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaRecord) Reset() {
+	*x = KafkaRecord{}
+	mi := &file_events_eventspb_model_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaRecord) ProtoMessage() {}
+
+func (x *KafkaRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaRecord.ProtoReflect.Descriptor instead.
+func (*KafkaRecord) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *KafkaRecord) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *KafkaRecord) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *KafkaRecord) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *KafkaRecord) GetHeaders() []*KafkaHeader {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *KafkaRecord) GetLogAppendTime() bool {
+	if x != nil {
+		return x.LogAppendTime
+	}
+	return false
+}
+
+func (x *KafkaRecord) GetTombstone() bool {
+	if x != nil {
+		return x.Tombstone
+	}
+	return false
+}
+
+type KafkaHeader struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaHeader) Reset() {
+	*x = KafkaHeader{}
+	mi := &file_events_eventspb_model_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaHeader) ProtoMessage() {}
+
+func (x *KafkaHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaHeader.ProtoReflect.Descriptor instead.
+func (*KafkaHeader) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *KafkaHeader) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KafkaHeader) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // Append adds a message to a queue or to a stream; one of the two is set.
 type Append struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -273,7 +421,7 @@ type Append struct {
 
 func (x *Append) Reset() {
 	*x = Append{}
-	mi := &file_events_eventspb_model_proto_msgTypes[1]
+	mi := &file_events_eventspb_model_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -285,7 +433,7 @@ func (x *Append) String() string {
 func (*Append) ProtoMessage() {}
 
 func (x *Append) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[1]
+	mi := &file_events_eventspb_model_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -298,7 +446,7 @@ func (x *Append) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Append.ProtoReflect.Descriptor instead.
 func (*Append) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{1}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Append) GetQueue() string {
@@ -364,7 +512,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_events_eventspb_model_proto_msgTypes[2]
+	mi := &file_events_eventspb_model_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -376,7 +524,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[2]
+	mi := &file_events_eventspb_model_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -389,7 +537,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{2}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Receipt) GetSeq() uint64 {
@@ -430,7 +578,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_events_eventspb_model_proto_msgTypes[3]
+	mi := &file_events_eventspb_model_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -442,7 +590,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[3]
+	mi := &file_events_eventspb_model_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -455,7 +603,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{3}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Lease) GetQueue() string {
@@ -511,7 +659,7 @@ type Settle struct {
 
 func (x *Settle) Reset() {
 	*x = Settle{}
-	mi := &file_events_eventspb_model_proto_msgTypes[4]
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +671,7 @@ func (x *Settle) String() string {
 func (*Settle) ProtoMessage() {}
 
 func (x *Settle) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[4]
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +684,7 @@ func (x *Settle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settle.ProtoReflect.Descriptor instead.
 func (*Settle) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{4}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Settle) GetLease() *Lease {
@@ -593,7 +741,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -605,7 +753,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -618,7 +766,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{5}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Delivery) GetLease() *Lease {
@@ -674,7 +822,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +834,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +847,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Batch) GetQueue() string {
@@ -727,7 +875,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +887,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +900,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Record) GetPosition() uint64 {
@@ -791,7 +939,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +951,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +964,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Item) GetKey() string {
@@ -894,7 +1042,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1054,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1067,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Condition) GetKeyspace() string {
@@ -1036,7 +1184,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1048,7 +1196,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1061,7 +1209,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Put) GetKeyspace() string {
@@ -1132,7 +1280,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1292,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1305,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Delete) GetKeyspace() string {
@@ -1196,7 +1344,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1356,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1369,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Change) GetKeyspace() string {
@@ -1279,7 +1427,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1291,7 +1439,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1304,7 +1452,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Subscribe) GetStream() string {
@@ -1398,7 +1546,7 @@ type Unsubscribe struct {
 
 func (x *Unsubscribe) Reset() {
 	*x = Unsubscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1558,7 @@ func (x *Unsubscribe) String() string {
 func (*Unsubscribe) ProtoMessage() {}
 
 func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1571,7 @@ func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unsubscribe.ProtoReflect.Descriptor instead.
 func (*Unsubscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Unsubscribe) GetStream() string {
@@ -1456,7 +1604,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1616,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1629,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Purge) GetQueue() string {
@@ -1526,7 +1674,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1538,7 +1686,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1551,7 +1699,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Redrive) GetQueue() string {
@@ -1585,7 +1733,7 @@ type Feed struct {
 
 func (x *Feed) Reset() {
 	*x = Feed{}
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1597,7 +1745,7 @@ func (x *Feed) String() string {
 func (*Feed) ProtoMessage() {}
 
 func (x *Feed) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1610,7 +1758,7 @@ func (x *Feed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Feed.ProtoReflect.Descriptor instead.
 func (*Feed) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Feed) GetStream() string {
@@ -1660,7 +1808,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1672,7 +1820,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1685,7 +1833,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Trim) GetStream() string {
@@ -1714,7 +1862,7 @@ type Drop struct {
 
 func (x *Drop) Reset() {
 	*x = Drop{}
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1874,7 @@ func (x *Drop) String() string {
 func (*Drop) ProtoMessage() {}
 
 func (x *Drop) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1887,7 @@ func (x *Drop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drop.ProtoReflect.Descriptor instead.
 func (*Drop) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Drop) GetQueue() string {
@@ -1795,7 +1943,7 @@ type Txn struct {
 
 func (x *Txn) Reset() {
 	*x = Txn{}
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1955,7 @@ func (x *Txn) String() string {
 func (*Txn) ProtoMessage() {}
 
 func (x *Txn) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1968,7 @@ func (x *Txn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Txn.ProtoReflect.Descriptor instead.
 func (*Txn) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Txn) GetConditions() []*Condition {
@@ -1950,7 +2098,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2110,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2123,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Outcome) GetReceipts() []*Receipt {
@@ -2019,7 +2167,7 @@ type QueueInfo struct {
 
 func (x *QueueInfo) Reset() {
 	*x = QueueInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2179,7 @@ func (x *QueueInfo) String() string {
 func (*QueueInfo) ProtoMessage() {}
 
 func (x *QueueInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2192,7 @@ func (x *QueueInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
 func (*QueueInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *QueueInfo) GetQueue() string {
@@ -2120,7 +2268,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2280,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2145,7 +2293,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -2202,7 +2350,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2362,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2375,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -2271,7 +2419,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2431,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2444,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Stored) GetQueue() string {
@@ -2387,7 +2535,7 @@ var File_events_eventspb_model_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\"\xc0\x02\n" +
+	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\"\xf5\x02\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12!\n" +
@@ -2400,10 +2548,21 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
 	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12 \n" +
 	"\ftime_unix_ms\x18\b \x01(\x03R\n" +
-	"timeUnixMs\x1a=\n" +
+	"timeUnixMs\x123\n" +
+	"\x05kafka\x18\xd2\x01 \x01(\v2\x1c.covey.events.v1.KafkaRecordR\x05kafka\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbe\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd3\x01\n" +
+	"\vKafkaRecord\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\fR\x03key\x126\n" +
+	"\aheaders\x18\x04 \x03(\v2\x1c.covey.events.v1.KafkaHeaderR\aheaders\x12&\n" +
+	"\x0flog_append_time\x18\x05 \x01(\bR\rlogAppendTime\x12\x1c\n" +
+	"\ttombstone\x18\x06 \x01(\bR\ttombstone\"7\n" +
+	"\vKafkaHeader\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xbe\x01\n" +
 	"\x06Append\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
@@ -2610,71 +2769,75 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Verdict)(0),        // 0: covey.events.v1.Verdict
 	(State)(0),          // 1: covey.events.v1.State
 	(*Message)(nil),     // 2: covey.events.v1.Message
-	(*Append)(nil),      // 3: covey.events.v1.Append
-	(*Receipt)(nil),     // 4: covey.events.v1.Receipt
-	(*Lease)(nil),       // 5: covey.events.v1.Lease
-	(*Settle)(nil),      // 6: covey.events.v1.Settle
-	(*Delivery)(nil),    // 7: covey.events.v1.Delivery
-	(*Batch)(nil),       // 8: covey.events.v1.Batch
-	(*Record)(nil),      // 9: covey.events.v1.Record
-	(*Item)(nil),        // 10: covey.events.v1.Item
-	(*Condition)(nil),   // 11: covey.events.v1.Condition
-	(*Put)(nil),         // 12: covey.events.v1.Put
-	(*Delete)(nil),      // 13: covey.events.v1.Delete
-	(*Change)(nil),      // 14: covey.events.v1.Change
-	(*Subscribe)(nil),   // 15: covey.events.v1.Subscribe
-	(*Unsubscribe)(nil), // 16: covey.events.v1.Unsubscribe
-	(*Purge)(nil),       // 17: covey.events.v1.Purge
-	(*Redrive)(nil),     // 18: covey.events.v1.Redrive
-	(*Feed)(nil),        // 19: covey.events.v1.Feed
-	(*Trim)(nil),        // 20: covey.events.v1.Trim
-	(*Drop)(nil),        // 21: covey.events.v1.Drop
-	(*Txn)(nil),         // 22: covey.events.v1.Txn
-	(*Outcome)(nil),     // 23: covey.events.v1.Outcome
-	(*QueueInfo)(nil),   // 24: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),  // 25: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 26: covey.events.v1.Cursor
-	(*Stored)(nil),      // 27: covey.events.v1.Stored
-	nil,                 // 28: covey.events.v1.Message.AttributesEntry
-	nil,                 // 29: covey.events.v1.Txn.CauseEntry
+	(*KafkaRecord)(nil), // 3: covey.events.v1.KafkaRecord
+	(*KafkaHeader)(nil), // 4: covey.events.v1.KafkaHeader
+	(*Append)(nil),      // 5: covey.events.v1.Append
+	(*Receipt)(nil),     // 6: covey.events.v1.Receipt
+	(*Lease)(nil),       // 7: covey.events.v1.Lease
+	(*Settle)(nil),      // 8: covey.events.v1.Settle
+	(*Delivery)(nil),    // 9: covey.events.v1.Delivery
+	(*Batch)(nil),       // 10: covey.events.v1.Batch
+	(*Record)(nil),      // 11: covey.events.v1.Record
+	(*Item)(nil),        // 12: covey.events.v1.Item
+	(*Condition)(nil),   // 13: covey.events.v1.Condition
+	(*Put)(nil),         // 14: covey.events.v1.Put
+	(*Delete)(nil),      // 15: covey.events.v1.Delete
+	(*Change)(nil),      // 16: covey.events.v1.Change
+	(*Subscribe)(nil),   // 17: covey.events.v1.Subscribe
+	(*Unsubscribe)(nil), // 18: covey.events.v1.Unsubscribe
+	(*Purge)(nil),       // 19: covey.events.v1.Purge
+	(*Redrive)(nil),     // 20: covey.events.v1.Redrive
+	(*Feed)(nil),        // 21: covey.events.v1.Feed
+	(*Trim)(nil),        // 22: covey.events.v1.Trim
+	(*Drop)(nil),        // 23: covey.events.v1.Drop
+	(*Txn)(nil),         // 24: covey.events.v1.Txn
+	(*Outcome)(nil),     // 25: covey.events.v1.Outcome
+	(*QueueInfo)(nil),   // 26: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),  // 27: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 28: covey.events.v1.Cursor
+	(*Stored)(nil),      // 29: covey.events.v1.Stored
+	nil,                 // 30: covey.events.v1.Message.AttributesEntry
+	nil,                 // 31: covey.events.v1.Txn.CauseEntry
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	28, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
-	5,  // 1: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
-	0,  // 2: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
-	5,  // 3: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
-	2,  // 4: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
-	7,  // 5: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
-	2,  // 6: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
-	10, // 7: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
-	10, // 8: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	11, // 9: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	6,  // 10: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	12, // 11: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	13, // 12: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	3,  // 13: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	15, // 14: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	16, // 15: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	17, // 16: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	18, // 17: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	21, // 18: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	19, // 19: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	20, // 20: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	29, // 21: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	4,  // 22: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	26, // 23: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	1,  // 24: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	2,  // 25: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	30, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	3,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
+	4,  // 2: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
+	7,  // 3: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
+	0,  // 4: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
+	7,  // 5: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
+	2,  // 6: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
+	9,  // 7: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
+	2,  // 8: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
+	12, // 9: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
+	12, // 10: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
+	13, // 11: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	8,  // 12: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	14, // 13: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	15, // 14: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	5,  // 15: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	17, // 16: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	18, // 17: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	19, // 18: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	20, // 19: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	23, // 20: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	21, // 21: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	22, // 22: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	31, // 23: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	6,  // 24: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	28, // 25: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	1,  // 26: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	2,  // 27: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -2682,13 +2845,13 @@ func file_events_eventspb_model_proto_init() {
 	if File_events_eventspb_model_proto != nil {
 		return
 	}
-	file_events_eventspb_model_proto_msgTypes[9].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[11].OneofWrappers = []any{
 		(*Condition_Revision)(nil),
 		(*Condition_Below)(nil),
 		(*Condition_Exists)(nil),
 		(*Condition_Newest)(nil),
 	}
-	file_events_eventspb_model_proto_msgTypes[13].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[15].OneofWrappers = []any{
 		(*Subscribe_Now)(nil),
 		(*Subscribe_Position)(nil),
 		(*Subscribe_TimeUnixMs)(nil),
@@ -2699,7 +2862,7 @@ func file_events_eventspb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

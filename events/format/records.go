@@ -166,7 +166,7 @@ func ParseFailures(reply []byte, batch []string) (failed []string, err error) {
 	}
 	var r struct {
 		Failures []struct {
-			ID string `json:"itemIdentifier"`
+			ID itemID `json:"itemIdentifier"`
 		} `json:"batchItemFailures"`
 	}
 	if err := json.Unmarshal(reply, &r); err != nil {
@@ -176,10 +176,10 @@ func ParseFailures(reply []byte, batch []string) (failed []string, err error) {
 		switch {
 		case f.ID == "":
 			return nil, fmt.Errorf("batchItemFailures[%d] in the reply has no itemIdentifier", i)
-		case !slices.Contains(batch, f.ID):
+		case !slices.Contains(batch, string(f.ID)):
 			return nil, fmt.Errorf("batchItemFailures[%d] in the reply names %q, which is not in the batch", i, f.ID)
-		case !slices.Contains(failed, f.ID):
-			failed = append(failed, f.ID)
+		case !slices.Contains(failed, string(f.ID)):
+			failed = append(failed, string(f.ID))
 		}
 	}
 	return failed, nil

@@ -4,6 +4,8 @@ import (
 	"cmp"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -18,5 +20,9 @@ func kafkaKind() Kind {
 			t.From = &clusterpb.Trigger_Kafka{Kafka: from}
 			return remoteSettings(t, "kafka", "topic", from)
 		},
+		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
+			return format.Kafka(t.GetKafka().GetConnection(), t.sourceName(), batch)
+		},
+		lambdaID: format.KafkaID,
 	}
 }

@@ -3,7 +3,6 @@ package trigger
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -81,16 +80,22 @@ func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 		body, contentType := content(t, m)
 		return &dispatch.Payload{Body: body, ContentType: contentType, Attributes: attributes(m)}, nil
 	}
-	list, ids := make([]any, len(batch)), make([]string, len(batch))
+	ids, size := make([]string, len(batch)), 1
+	for i, d := range batch {
+		ids[i], size = d.GetMessage().GetId(), size+len(d.GetMessage().GetBody())+1
+	}
+	list := append(make([]byte, 0, size), '[')
 	for i, d := range batch {
 		body, _ := content(t, d.GetMessage())
-		list[i], ids[i] = value(body), d.GetMessage().GetId()
+		if !json.Valid(body) { // json.Marshal of the list would scan each payload a second time
+			body, _ = json.Marshal(string(body)) // a string always encodes
+		}
+		if i > 0 {
+			list = append(list, ',')
+		}
+		list = append(list, body...)
 	}
-	body, err := json.Marshal(list)
-	if err != nil {
-		return nil, fmt.Errorf("encode %d events: %w", len(batch), err)
-	}
-	return &dispatch.Payload{Body: body, ContentType: "application/json", Attributes: map[string]string{AttributeIDs: strings.Join(ids, ",")}}, nil
+	return &dispatch.Payload{Body: append(list, ']'), ContentType: "application/json", Attributes: map[string]string{AttributeIDs: strings.Join(ids, ",")}}, nil
 }
 
 // content returns the body of an event as the function sees it.

@@ -146,6 +146,7 @@ var homes = map[string][]string{
 	"github.com/minio/minio-go":              {"internal/s3store"},
 	"deps.dev/util/semver":                   {"internal/osv"},
 	"github.com/pandatix/go-cvss":            {"internal/osv"},
+	"github.com/twmb/franz-go":               {"events/connector/kafka", "cmd/covey-bench", "test"},
 	"go.opentelemetry.io":                    {"node/telemetry/otlp"},
 	"go.etcd.io/bbolt":                       {"internal/boltfile", "cluster", "events"},
 }

@@ -289,7 +289,7 @@ func (g messageCommands) tailSources(ctx context.Context, c *client.Client, args
 		return nil, fmt.Errorf("list sources: %w", err)
 	}
 	for _, s := range sources {
-		if trigger.Lookup(s.Kind).Subscribes {
+		if trigger.Lookup(s.Kind).Subscribes && (s.Kind != "stream" || s.Connection == "") { // see connector.Reader
 			found = append(found, origin{s.App, s.Kind, s.Name})
 		}
 	}

@@ -205,7 +205,9 @@ func (s *Triggers) replay(c *rest.Request) error {
 		return rest.BadRequest("from: want all, or a time such as 2026-12-24T18:00:00Z")
 	}
 	txn := trigger.ReplayTxn(t, from)
-	if txn == nil {
+	if _, remote := state.RemoteOf(t); remote != nil {
+		return rest.BadRequest("replay is not supported for a connection; create a trigger with --start")
+	} else if txn == nil {
 		return rest.BadRequest("only topics, buses, streams, buckets and tables retain events for replay")
 	}
 	c.AuditDetail("from=" + in.From)

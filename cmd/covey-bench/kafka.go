@@ -1,0 +1,203 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/covey-dev/covey/internal/kafkatest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	kafkaTopic, kafkaPartitions = "bench", 12
+	// sleeperFunction is this program as a function that takes a second for each call.
+	sleeperFunction = "sleeper"
+)
+
+// kafka measures a Kafka trigger next to a bare consumer, and the memory of a backlog.
+func (b *bench) kafka(ctx context.Context) error {
+	if _, err := os.Stat(kafkatest.Jars); err != nil {
+		fmt.Fprint(os.Stderr, " not measured: Kafka is not installed; run scripts/install-test-deps")
+		return nil
+	}
+	dir, err := b.subdir("kafka")
+	port, err1 := freePort()
+	controller, err2 := freePort()
+	if err := errors.Join(err, err1, err2); err != nil {
+		return err
+	}
+	address := fmt.Sprint("127.0.0.1:", port)
+	cmd, err := kafkatest.Command(dir, address, fmt.Sprint("127.0.0.1:", controller))
+	if err != nil {
+		return err
+	}
+	defer cmd.Stdout.(io.Closer).Close()
+	broker, err := start(cmd)
+	if err != nil {
+		return err
+	}
+	defer broker.kill()
+	writer, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.TransactionalID("bench"), kgo.TransactionTimeout(15*time.Minute),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(64<<10), kgo.DefaultProduceTopic(kafkaTopic))
+	if err != nil {
+		return err
+	}
+	defer writer.Close()
+	if err := await(ctx, 5*time.Minute, func() error {
+		_, err := kadm.NewClient(writer).CreateTopic(ctx, kafkaPartitions, 1, nil, kafkaTopic)
+		return err
+	}); err != nil {
+		return err
+	}
+	if err := b.kafkaRate(ctx, address, writer); err != nil {
+		return err
+	}
+	return b.kafkaBacklog(ctx, address, dir)
+}
+
+// kafkaRate fills the topic in one transaction, whose commit is the starting signal.
+func (b *bench) kafkaRate(ctx context.Context, address string, writer *kgo.Client) error {
+	on, events := b.cluster, b.plan.kafkaEvents
+	if err := errors.Join(on.deploy(ctx, "consumer", b.echo, wire.FunctionSpec{Concurrency: 64, Min: 3}), consumeKafka(ctx, on, address, "consumer"), writer.BeginTransaction()); err != nil {
+		return err
+	}
+	written := kgo.AbortingFirstErrPromise(writer)
+	for n := range events {
+		value := fmt.Appendf(nil, `{"sensor":"sensor-%04d","n":%d,"value":%.3f,"unit":"celsius","token":"%016x"}`, n%1000, n, 100*rand.Float64(), rand.Uint64())
+		writer.Produce(ctx, &kgo.Record{Value: value}, written.Promise())
+	}
+	shares, err := awaitShares(ctx, on, kadm.NewClient(writer))
+	before, err1 := on.groups(ctx, on.members[0], "applied_index")
+	if err := errors.Join(err, err1, written.Err()); err != nil {
+		return err
+	}
+	cpu := func() (all time.Duration) {
+		for _, m := range on.members {
+			all += treeCPU(m.pid())
+		}
+		return all
+	}
+	used, started := cpu(), time.Now()
+	if err := writer.EndTransaction(ctx, kgo.TryCommit); err != nil {
+		return err
+	}
+	if err := await(ctx, time.Hour, func() error {
+		left := float64(events)
+		for _, m := range on.members {
+			done, err := on.scrape(ctx, m, `covey_dispatch_settled_total{queue="trigger/default/kafka",verdict="`)
+			if left -= done["done"]; err != nil {
+				return err
+			}
+		}
+		if left > 0 {
+			return fmt.Errorf("%v events are left", left)
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	rate, used := float64(events)/time.Since(started).Seconds(), cpu()-used
+	after, err := on.groups(ctx, on.members[0], "applied_index")
+	if err := errors.Join(err, on.client.DeleteFunctionWithTriggers(ctx, "default", "consumer")); err != nil {
+		return err
+	}
+	bare, err := consumeBare(ctx, address, events)
+	b.report.add(bare, row{
+		Name: "kafka_function", Bytes: bare.Bytes, Unit: "events/s", Value: rate, Ratio: rate / bare.Value, CPUUS: micros(used) / float64(events),
+		note: fmt.Sprintf("batches of %d; partitions per node %v; %v entries in the events log", batchEvents, shares, after["events"]-before["events"]),
+	})
+	return err
+}
+
+// consumeKafka lets a function consume the whole topic.
+func consumeKafka(ctx context.Context, on *nodes, address, function string) error {
+	return await(ctx, time.Minute, func() error {
+		err := on.client.PutConnection(ctx, "default", "kafka", wire.ConnectionSpec{URL: "kafka://" + address})
+		if err == nil {
+			_, err = on.client.PutTrigger(ctx, "default", "kafka", wire.TriggerSpec{Function: function, Kafka: "kafka/" + kafkaTopic, Batch: batchEvents, Start: "all"}, 0)
+		}
+		return err
+	})
+}
+
+// awaitShares returns the number of partitions of each node, once every node has some.
+func awaitShares(ctx context.Context, on *nodes, admin *kadm.Client) (shares []int, err error) {
+	err = await(ctx, 5*time.Minute, func() error {
+		time.Sleep(time.Second)
+		groups, err := admin.DescribeGroups(ctx)
+		shares = nil
+		for _, g := range groups {
+			for _, m := range g.Members {
+				if assigned, ok := m.Assigned.AsConsumer(); ok && len(assigned.Topics) > 0 {
+					shares = append(shares, len(assigned.Topics[0].Partitions))
+				}
+			}
+			if len(shares) == len(on.members) && len(g.AssignedPartitions()[kafkaTopic]) == kafkaPartitions {
+				return nil
+			}
+		}
+		return errors.Join(fmt.Errorf("the nodes have %v partitions", shares), err)
+	})
+	return shares, err
+}
+
+// consumeBare reads the topic with franz-go's defaults, and encodes each batch as a JSON array.
+func consumeBare(ctx context.Context, address string, events int) (row, error) {
+	reader, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.ConsumeTopics(kafkaTopic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if err != nil {
+		return row{}, err
+	}
+	defer reader.Close()
+	started, used, bytes := time.Now(), treeCPU(os.Getpid()), 0
+	for left := events; left > 0 && err == nil; {
+		fetches := reader.PollFetches(ctx)
+		err, left = fetches.Err(), left-fetches.NumRecords()
+		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+			for records := range slices.Chunk(p.Records, batchEvents) {
+				batch := make([]json.RawMessage, len(records))
+				for i, r := range records {
+					batch[i] = r.Value
+				}
+				body, failure := json.Marshal(batch)
+				bytes, err = bytes+len(body), errors.Join(err, failure)
+			}
+		})
+	}
+	return row{
+		Name: "kafka_bare", Bytes: bytes / events, Unit: "events/s", Value: float64(events) / time.Since(started).Seconds(),
+		CPUUS: micros(treeCPU(os.Getpid())-used) / float64(events), note: "one franz-go consumer that encodes the same batches",
+	}, err
+}
+
+// kafkaBacklog measures one node that has every partition and a slow function.
+func (b *bench) kafkaBacklog(ctx context.Context, address, dir string) error {
+	on, err := startCluster(ctx, b.covey, dir, 1)
+	if err != nil {
+		return err
+	}
+	self, err := os.Executable()
+	err = errors.Join(err, on.deploy(ctx, sleeperFunction, self, wire.FunctionSpec{Concurrency: 64}))
+	before, peak := anonymous(on.members[0].pid()), 0.0
+	if err == nil {
+		err = consumeKafka(ctx, on, address, sleeperFunction)
+	}
+	for end := time.Now().Add(3 * b.plan.idleWindow); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		peak = max(peak, anonymous(on.members[0].pid()))
+	}
+	done, err1 := on.scrape(ctx, on.members[0], `covey_dispatch_settled_total{queue="trigger/default/kafka",verdict="`)
+	b.report.add(row{
+		Name: "kafka_backlog", Unit: "MiB", Value: (peak - before) / 1024,
+		note: fmt.Sprintf("added to one node by a backlog of %d, of which a slow function took %v", b.plan.kafkaEvents, done["done"]),
+	})
+	return errors.Join(err, err1, on.stop())
+}

@@ -1,0 +1,237 @@
+// Package kafka is the engine for Apache Kafka.
+//
+// The nodes consume a trigger's topic as one consumer group. Each partition has one batch in
+// process at a time, and its offset advances only past records that are done or dead-lettered.
+// A topic can also back a stream. Such a stream cannot be read by position, because a topic has
+// no order across its partitions.
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/covey-dev/covey/events/connector"
+)
+
+const (
+	// dialTimeout includes the TLS handshake.
+	dialTimeout = 10 * time.Second
+	// retryTimeout is short, so that a status has a request's error and not only a timeout.
+	retryTimeout = 2 * time.Second
+	// maxUnsent bounds the records that wait for a broker. Beyond it, publishers wait.
+	maxUnsent = 32 << 20
+)
+
+// Engine returns the engine for kafka:// URLs.
+func Engine() connector.Engine {
+	return connector.Engine{Name: "kafka", Port: 9092, Kinds: []string{"kafka", "stream"}, Open: open}
+}
+
+// client implements [connector.Client] and [connector.Producer].
+type client struct {
+	server *connector.Server
+	// logins holds the SASL mechanisms to try, in order. Without a user, it has one empty entry.
+	logins  [][]sasl.Mechanism
+	session atomic.Pointer[session]
+}
+
+// session is a client that has logged in, with the options that worked.
+type session struct {
+	*kgo.Client
+	options []kgo.Opt
+}
+
+func open(s *connector.Server) (connector.Client, error) {
+	for name := range s.Query {
+		if name != "mechanism" {
+			return nil, fmt.Errorf("a Kafka URL has no parameter %q, only mechanism", name)
+		}
+	}
+	want := strings.ToUpper(s.Query.Get("mechanism"))
+	switch {
+	case s.Path != "":
+		return nil, errors.New("a Kafka URL has no path; name the topic in the trigger or stream")
+	case s.User == "" && s.Password == "" && want == "":
+		return &client{server: s, logins: [][]sasl.Mechanism{nil}}, nil
+	case s.User == "" || s.Password == "":
+		return nil, errors.New("SASL needs a user and a password; use kafka://USER@HOST with --password-secret")
+	}
+	c, auth := &client{server: s}, scram.Auth{User: s.User, Pass: s.Password}
+	for _, m := range []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: s.User, Pass: s.Password}.AsMechanism()} {
+		// PLAIN reveals the password, so it needs TLS or the user's consent.
+		if m.Name() == want || want == "" && (s.Secure || m.Name() != "PLAIN") {
+			c.logins = append(c.logins, []sasl.Mechanism{m})
+		}
+	}
+	if c.logins == nil {
+		return nil, fmt.Errorf("mechanism %s is not supported; use plain, scram-sha-256 or scram-sha-512", want)
+	}
+	return c, nil
+}
+
+// connect returns the session, after logging in if there is none. It tries each mechanism,
+// because a broker may offer some for which the user has no credentials.
+func (c *client) connect(ctx context.Context) (*session, error) {
+	if s := c.session.Load(); s != nil {
+		return s, nil
+	}
+	var failure error
+	for _, login := range c.logins {
+		options := []kgo.Opt{
+			kgo.SeedBrokers(c.server.Addresses...), kgo.Dialer(c.dial), kgo.SASL(login...), kgo.ClientID("covey"), kgo.DisableClientMetrics(),
+			kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(time.Minute),
+		}
+		cl, err := kgo.NewClient(append([]kgo.Opt{
+			kgo.RetryTimeout(retryTimeout), kgo.ProducerLinger(0), kgo.MaxBufferedBytes(maxUnsent), kgo.AllowIdempotentProduceCancellation(),
+		}, options...)...)
+		if err != nil {
+			return nil, fmt.Errorf("configure the Kafka client: %w", err)
+		}
+		if err = cl.Ping(ctx); err == nil {
+			if !c.session.CompareAndSwap(nil, &session{cl, options}) {
+				cl.Close()
+			}
+			return c.session.Load(), nil
+		}
+		cl.Close()
+		if !errors.Is(failure, kerr.SaslAuthenticationFailed) {
+			failure = err
+		}
+		if !errors.Is(err, kerr.SaslAuthenticationFailed) && !errors.Is(err, kerr.UnsupportedSaslMechanism) {
+			break
+		}
+	}
+	return nil, c.explain(failure)
+}
+
+func (c *client) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, err := c.server.Dial(ctx, network, address)
+	if err != nil {
+		return nil, dialError{err, "check the address, and that the broker is running"}
+	} else if !c.server.Secure {
+		return conn, nil
+	}
+	config := c.server.TLS.Clone()
+	config.ServerName, _, _ = net.SplitHostPort(address) // Dial has parsed it
+	secure := tls.Client(conn, config)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		_ = conn.Close()
+		return nil, handshakeError(address, err)
+	}
+	return secure, nil
+}
+
+// Check implements [connector.Client].
+func (c *client) Check(ctx context.Context, f *connector.Feed) error {
+	if f != nil && f.Source.GetRetentionMs() != 0 {
+		return fmt.Errorf("retention is %w for a stream in Kafka; remove it, and set retention.ms on topic %s", connector.ErrRefused, f.Remote)
+	}
+	s, err := c.connect(ctx)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	if req.Topics = []kmsg.MetadataRequestTopic{}; f != nil {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &f.Remote})
+	}
+	var found kmsg.Response
+	for _, seed := range s.SeedBrokers() { // the advertised addresses may be the problem
+		if found, err = seed.RetriableRequest(ctx, req); err == nil {
+			break
+		}
+	}
+	if err != nil {
+		return c.explain(err)
+	}
+	metadata := found.(*kmsg.MetadataResponse)
+	for _, b := range metadata.Brokers {
+		if _, err := s.Broker(int(b.NodeID)).RetriableRequest(ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
+			return fmt.Errorf("broker %d advertises %s: %w; fix its advertised.listeners, or let the nodes reach that address",
+				b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), err)
+		}
+	}
+	for _, t := range metadata.Topics {
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+			return c.explainTopic(f, err)
+		}
+	}
+	return nil
+}
+
+// Lag implements [connector.Client]. It counts offsets, so compacted and aborted records too.
+func (c *client) Lag(ctx context.Context, f *connector.Feed) (lag uint64, err error) {
+	s, err := c.connect(ctx)
+	if err != nil {
+		return 0, err
+	}
+	next, ends, _, err := s.positions(ctx, f)
+	next.Each(func(o kadm.Offset) { lag += uint64(max(ends[o.Topic][o.Partition].Offset-o.At, 0)) })
+	return lag, c.explainTopic(f, err)
+}
+
+// positions returns the next offset and the end of each partition. If the group is fresh, which
+// means that it has committed nothing, the next offsets are those of the trigger's start.
+func (s *session) positions(ctx context.Context, f *connector.Feed) (next kadm.Offsets, ends kadm.ListedOffsets, fresh bool, err error) {
+	admin := kadm.NewClient(s.Client)
+	committed, err := admin.FetchOffsets(ctx, f.Group)
+	if err = cmp.Or(err, committed.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		return nil, nil, false, err
+	}
+	// The ends come first, so that a start at the end cannot skip a record that arrives meanwhile.
+	ends, err = admin.ListCommittedOffsets(ctx, f.Remote)
+	if err = cmp.Or(err, ends.Error()); err != nil {
+		return nil, nil, false, err
+	}
+	var starts kadm.ListedOffsets
+	if fresh = len(committed[f.Remote]) == 0; fresh && f.Trigger.GetStartUnixMs() != 1 {
+		starts, err = admin.ListOffsetsAfterMilli(ctx, cmp.Or(f.Trigger.GetStartUnixMs(), f.Trigger.GetBoundUnixMs()), f.Remote)
+	} else {
+		starts, err = admin.ListStartOffsets(ctx, f.Remote)
+	}
+	starts.Each(func(start kadm.ListedOffset) {
+		at := min(start.Offset, ends[start.Topic][start.Partition].Offset)
+		next.AddOffset(start.Topic, start.Partition, max(at, committed[start.Topic][start.Partition].At), -1)
+	})
+	return next, ends, fresh, cmp.Or(err, starts.Error())
+}
+
+// Release implements [connector.Client].
+func (c *client) Release(ctx context.Context, f *connector.Feed) error {
+	if f.Trigger == nil {
+		return nil
+	}
+	s, err := c.connect(ctx)
+	if err != nil {
+		return err
+	}
+	deleted, err := kadm.NewClient(s.Client).DeleteGroup(ctx, f.Group)
+	if err = cmp.Or(err, deleted.Err); errors.Is(err, kerr.GroupIDNotFound) {
+		return nil
+	}
+	return c.explainTopic(f, err)
+}
+
+// Close implements [connector.Client].
+func (c *client) Close() {
+	if s := c.session.Load(); s != nil {
+		s.Close()
+	}
+}

@@ -1,0 +1,215 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
+)
+
+const (
+	// readAhead is how many bytes a partition holds before it is full, unless a batch needs more.
+	readAhead = 256 << 10
+	// maxBatchBytes ends a batch early.
+	maxBatchBytes = 4 << 20
+	// recordOverhead is about the memory of an empty record.
+	recordOverhead = 200
+	// These bound the delay after a dead letter could not be stored.
+	minStoreBackoff, maxStoreBackoff = time.Second, 30 * time.Second
+)
+
+// partition processes the records of one partition in order.
+type partition struct {
+	*consumer
+	id, batch int32
+	// stop ends the goroutine after the call in process, and revoke cancels that call.
+	stop, revoke  context.CancelFunc
+	revocation    context.Context
+	arrived, done chan struct{}
+
+	// These are guarded by consumer.mu.
+	waiting []*kgo.Record
+	bytes   int // of waiting
+	paused  bool
+}
+
+// start starts a partition's goroutine, which closes done when it ends.
+func (g *consumer) start(ctx context.Context, id int32) *partition {
+	p := &partition{consumer: g, id: id, batch: int32(max(g.feed.Trigger.GetBatch(), 1)), arrived: make(chan struct{}, 1), done: make(chan struct{})}
+	if limit := g.feed.Trigger.GetMaxConcurrency(); limit > 0 {
+		p.batch = min(p.batch, int32(limit))
+	}
+	p.revocation, p.revoke = context.WithCancel(context.WithoutCancel(ctx))
+	ctx, p.stop = context.WithCancel(ctx)
+	go func() {
+		defer close(p.done)
+		for records := p.take(ctx); records != nil && p.process(ctx, records); {
+			records = p.take(ctx)
+		}
+	}()
+	return p
+}
+
+func sizeOf(r *kgo.Record) int {
+	n := recordOverhead + len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+func (p *partition) hasBatchLocked() bool {
+	return len(p.waiting) >= int(p.batch) || p.bytes >= maxBatchBytes
+}
+
+func (p *partition) fullLocked() bool { return p.bytes >= readAhead && p.hasBatchLocked() }
+
+// pauseLocked stops or resumes fetching. The client's methods do not block.
+func (p *partition) pauseLocked(pause bool) {
+	if p.paused = pause; pause {
+		p.kafka.PauseFetchPartitions(map[string][]int32{p.feed.Remote: {p.id}})
+	} else {
+		p.kafka.ResumeFetchPartitions(map[string][]int32{p.feed.Remote: {p.id}})
+	}
+}
+
+// take waits for a full batch, or for the window to end. It returns nil once ctx is done.
+func (p *partition) take(ctx context.Context) []*kgo.Record {
+	window := time.Duration(p.feed.Trigger.GetWindowMs()) * time.Millisecond
+	var closes <-chan time.Time
+	for closed := window == 0; ctx.Err() == nil; {
+		p.mu.Lock()
+		some := len(p.waiting) > 0
+		if some && (closed || p.hasBatchLocked()) {
+			defer p.mu.Unlock()
+			return p.takeLocked()
+		}
+		p.mu.Unlock()
+		if some && closes == nil {
+			closes = time.After(window)
+		}
+		select {
+		case <-p.arrived:
+		case <-closes:
+			closed = true
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+func (p *partition) takeLocked() []*kgo.Record {
+	n, bytes, wasFull := 0, 0, p.fullLocked()
+	for ; n < min(len(p.waiting), int(p.batch)) && bytes < maxBatchBytes; n++ {
+		bytes += sizeOf(p.waiting[n])
+	}
+	records := slices.Clone(p.waiting[:n])
+	clear(p.waiting[:n])
+	if p.waiting, p.bytes = p.waiting[n:], p.bytes-bytes; wasFull && !p.fullLocked() {
+		if p.paused {
+			p.pauseLocked(false)
+		}
+		signal(p.room)
+	}
+	return records
+}
+
+// process delivers a batch until each record is done or dead, and reports whether it got that far.
+// After a failure, it delivers the failed record again and all that follow it.
+func (p *partition) process(ctx context.Context, records []*kgo.Record) bool {
+	tasks, last := p.tasksOf(records), records[len(records)-1]
+	for began, failures := time.Now(), 0; len(tasks) > 0; {
+		verdicts, err := p.call(ctx, tasks, time.Since(began))
+		var delay time.Duration
+		if err == nil {
+			tasks, delay = unfinished(tasks, verdicts)
+		} else if ctx.Err() == nil {
+			if failures == 0 {
+				p.sink.Logger.Warn().Err(err).Int32("partition", p.id).Msg("cannot finish a batch; its partition waits")
+			}
+			p.countFailure(tasks, err)
+			delay, failures = backoff.Exponential(minStoreBackoff, maxStoreBackoff, failures), failures+1
+		}
+		if len(tasks) > 0 {
+			p.mark(kgo.EpochOffset{Epoch: records[0].LeaderEpoch, Offset: int64(tasks[0].GetLease().GetSeq()) - 1})
+			if !backoff.Sleep(ctx, delay) || ctx.Err() != nil {
+				return false
+			}
+		}
+	}
+	p.mark(kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1})
+	return true
+}
+
+func (p *partition) tasksOf(records []*kgo.Record) []*events.Task {
+	all := make([]struct { // one allocation for the batch
+		task     events.Task
+		delivery eventspb.Delivery
+		lease    eventspb.Lease
+	}, len(records))
+	tasks := make([]*events.Task, 0, len(records))
+	for i, r := range records {
+		if one := &all[i]; !r.Attrs.IsControl() {
+			one.lease.Queue, one.lease.Seq, one.lease.Attempt = p.feed.Name, uint64(r.Offset)+1, 1
+			one.delivery.Lease, one.delivery.Message = &one.lease, messageOf(p.feed, r)
+			one.task = events.Task{Delivery: &one.delivery, Revoked: p.revocation}
+			tasks = append(tasks, &one.task)
+		}
+	}
+	return tasks
+}
+
+// call processes tasks within this node's share of the trigger's limit. Their age counts from
+// the first attempt, so that a long backlog does not end as dead letters.
+func (p *partition) call(ctx context.Context, tasks []*events.Task, age time.Duration) ([]*eventspb.Settle, error) {
+	weight := allCalls / int64(max(p.sink.Policy().MaxInFlight/int(p.batch)/min(p.sink.Nodes(), p.maxMembers()), 1))
+	if err := p.calls.Acquire(ctx, weight); err != nil {
+		return nil, err
+	}
+	defer p.calls.Release(weight)
+	for _, t := range tasks {
+		t.AgeMs = age.Milliseconds()
+	}
+	return p.sink.Process(&events.Work{Queue: p.feed.Name, Tasks: tasks})
+}
+
+// unfinished returns the tasks to deliver again, and the delay before that.
+func unfinished(tasks []*events.Task, verdicts []*eventspb.Settle) (rest []*events.Task, delay time.Duration) {
+	for i, t := range tasks {
+		v := verdicts[i]
+		if v.GetVerdict() == eventspb.Verdict_VERDICT_DEAD || v.GetVerdict() == eventspb.Verdict_VERDICT_DONE && rest == nil {
+			continue
+		}
+		if v.GetVerdict() == eventspb.Verdict_VERDICT_RETRY {
+			t.Lease.Attempt++
+		}
+		if v.GetReason() != "" {
+			t.LastReason = v.GetReason()
+		}
+		rest, delay = append(rest, t), max(delay, time.Duration(v.GetDelayMs())*time.Millisecond)
+	}
+	return rest, delay
+}
+
+// countFailure counts an attempt whose results could not be stored, so that the function is not
+// called forever. A record that is too large for a dead letter finally loses its key and headers.
+func (p *partition) countFailure(tasks []*events.Task, err error) {
+	for _, t := range tasks {
+		t.Lease.Attempt++
+		m := t.GetMessage()
+		if errors.Is(err, events.ErrInvalid) && int(t.Lease.Attempt) > p.sink.Policy().Attempts && len(events.Encode(m))-len(m.GetBody()) > events.MaxInlineBody {
+			t.Message = &eventspb.Message{Id: attribute([]byte(m.GetId()[:min(len(m.GetId()), 128)])).Value, Body: m.GetBody(), TimeUnixMs: m.GetTimeUnixMs()}
+		}
+	}
+}
+
+// mark lets the client commit the offset of the next record to process.
+func (p *partition) mark(next kgo.EpochOffset) {
+	p.kafka.MarkCommitOffsets(map[string]map[int32]kgo.EpochOffset{p.feed.Remote: {p.id: next}})
+}

@@ -1,0 +1,111 @@
+package kafka
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// A record that Covey wrote starts with these two headers. The others are its attributes.
+const (
+	headerID          = "covey-id"
+	headerContentType = "covey-content-type"
+)
+
+// maxIDTopic is how much of a topic's name goes into the IDs of its records.
+const maxIDTopic = 32
+
+var _ connector.Producer = (*client)(nil)
+
+// Append implements [connector.Producer]. A receipt has the offset in the record's partition, plus 1.
+func (c *client) Append(ctx context.Context, f *connector.Feed, appends []*eventspb.Append, messages []*eventspb.Message) ([]*eventspb.Receipt, error) {
+	records := make([]*kgo.Record, len(messages))
+	for i, m := range messages {
+		if appends[i].GetDedup() != "" {
+			return nil, fmt.Errorf("a deduplication key is %w for %s, which is in Kafka; let the consumer skip repeated IDs", connector.ErrRefused, f.Name)
+		}
+		records[i] = recordOf(f.Remote, m)
+	}
+	s, err := c.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.ProduceSync(ctx, records...).FirstErr(); err != nil {
+		return nil, c.explainTopic(f, err)
+	}
+	receipts := make([]*eventspb.Receipt, len(records))
+	for i, r := range records {
+		receipts[i] = &eventspb.Receipt{Id: messages[i].GetId(), Seq: uint64(r.Offset) + 1}
+	}
+	return receipts, nil
+}
+
+func recordOf(topic string, m *eventspb.Message) *kgo.Record {
+	r := &kgo.Record{Topic: topic, Value: m.GetBody(), Timestamp: time.UnixMilli(m.GetTimeUnixMs()), Headers: []kgo.RecordHeader{
+		{Key: headerID, Value: []byte(m.GetId())}, {Key: headerContentType, Value: []byte(m.GetContentType())},
+	}}
+	if r.Value == nil {
+		r.Value = []byte{} // null would delete the key from a compacted topic
+	}
+	if m.GetKey() != "" {
+		r.Key = []byte(m.GetKey())
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.GetAttributes())) {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(m.GetAttributes()[name])})
+	}
+	return r
+}
+
+// messageOf is the inverse of recordOf, and also takes the records of other producers.
+func messageOf(f *connector.Feed, r *kgo.Record) *eventspb.Message {
+	m := &eventspb.Message{Key: attribute(r.Key).Value, Body: r.Value, TimeUnixMs: r.Timestamp.UnixMilli()}
+	headers := r.Headers
+	ours := len(headers) >= 2 && headers[0].Key == headerID && headers[1].Key == headerContentType
+	if ours {
+		m.Id, m.ContentType, headers = attribute(headers[0].Value).Value, attribute(headers[1].Value).Value, headers[2:]
+	}
+	if m.Id == "" {
+		m.Id = r.Topic[:min(len(r.Topic), maxIDTopic)] + "-" + strconv.Itoa(int(r.Partition)) + "-" + strconv.FormatInt(r.Offset, 10)
+	}
+	if len(headers) > 0 {
+		m.Attributes = make(map[string]string, len(headers))
+	}
+	for _, h := range headers {
+		switch name, a := strings.ToValidUTF8(h.Key, "?"), attribute(h.Value); {
+		case ours && events.Portable(name):
+			m.Attributes[name] = a.Value
+		case ours:
+		case strings.EqualFold(name, "content-type"):
+			m.ContentType = a.Value
+		default:
+			events.SetAttribute(m.Attributes, name, a)
+		}
+	}
+	if f.Source == nil { // a stream's events do not show where it lives
+		m.Kafka = &eventspb.KafkaRecord{Partition: r.Partition, Offset: r.Offset, Key: r.Key, LogAppendTime: r.Attrs.TimestampType() == 1, Tombstone: r.Value == nil}
+		for _, h := range r.Headers {
+			m.Kafka.Headers = append(m.Kafka.Headers, &eventspb.KafkaHeader{Name: strings.ToValidUTF8(h.Key, "?"), Value: h.Value})
+		}
+	}
+	return m
+}
+
+// attribute returns bytes as text, in base64 if they are not UTF-8.
+func attribute(value []byte) events.Attribute {
+	if utf8.Valid(value) {
+		return events.Attribute{Type: "String", Value: string(value)}
+	}
+	return events.Attribute{Type: "Binary", Value: base64.StdEncoding.EncodeToString(value)}
+}
