@@ -104,7 +104,12 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 		func(t *clusterpb.Trigger) { t.OnFailure = &clusterpb.Destination{Kind: string(kind), Name: source} },
 		func(t *clusterpb.Trigger) { t.OnSuccess = &clusterpb.Destination{Kind: "function", Name: "b:live"} },
 	}[number]
-	switch rapid.IntRange(0, 12).Draw(t, "change") {
+	switch rapid.IntRange(0, 13).Draw(t, "change") {
+	case 13:
+		return rapid.SampledFrom([]*clusterpb.Command{
+			putConnection("c"), putConnection("c"), deleteConnection("c"),
+			putSource(kind, source, backedBy("c")), putTrigger(name, fn, "", "", fromJetStream("c")),
+		}).Draw(t, "connection")
 	case 12:
 		key := fmt.Appendf(nil, "key-%04d", number)
 		return rapid.SampledFrom([]*clusterpb.Command{
@@ -309,6 +314,9 @@ func checkTriggers(t *rapid.T, v *View) {
 		}
 		if s := tr.GetSource(); s != nil && v.Source(SourceKey{SourceKind(s.GetKind()), "shop", s.GetName()}) == nil {
 			t.Fatalf("trigger %v has a source that does not exist", tr)
+		}
+		if _, from := RemoteOf(tr); from != nil && v.Connection("shop", from.GetConnection()) == nil {
+			t.Fatalf("trigger %v has a connection that does not exist", tr)
 		}
 		for _, key := range bindings(tr) {
 			keys++

@@ -50,7 +50,10 @@ func parseURL(engines []Engine, text string) (*Engine, *Server, error) {
 	end := strings.IndexAny(rest+"/", "/?")
 	start := strings.LastIndexByte(rest[:end], '@') + 1
 	u, err := url.Parse("x://" + rest[:start] + "host" + rest[end:]) // net/url refuses a list of hosts
-	if err != nil || strings.Contains(rest[end:], "@") {
+	if err == nil {
+		_, err = url.ParseQuery(u.RawQuery) // Query would hide a malformed password
+	}
+	if err != nil || strings.ContainsAny(rest[end:], "@#") {
 		return nil, nil, errors.New("the URL is malformed; percent-encode its special characters")
 	}
 	s := &Server{User: u.User.Username(), Path: strings.TrimPrefix(u.Path, "/"), Query: u.Query(), Secure: secure}
@@ -64,6 +67,8 @@ func parseURL(engines []Engine, text string) (*Engine, *Server, error) {
 		}
 		if host == "" {
 			return nil, nil, errors.New("the URL has no host")
+		} else if _, err := strconv.ParseUint(cmp.Or(port, "0"), 10, 16); err != nil {
+			return nil, nil, errors.New("the URL's port is not a number up to 65535")
 		}
 		s.Addresses = append(s.Addresses, net.JoinHostPort(host, cmp.Or(port, strconv.Itoa(engines[i].Port))))
 	}

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // Process runs a batch that an engine outside the cluster holds, and returns each task's verdict
@@ -23,26 +25,19 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 	ctx, write := events.BeginWrite(ctx, j.rule.App)
 	defer write.End()
 	verdicts, at := make([]*eventspb.Settle, len(w.Tasks)), 0
-	var writes []settlement
-	for _, c := range j.settlements(ctx) {
+	for _, c := range j.settlements(ctx) { // one at a time, because together they may exceed a transaction
 		for w.Tasks[at].GetLease() != c.settle.GetLease() {
 			at++
 		}
-		if verdicts[at] = c.settle; c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DEAD {
-			letter, err := DeadLetter(ctx, d.cfg.Blobs, w.Tasks[at].GetMessage(), c.settle)
-			if err != nil {
-				return nil, err
-			}
-			c.appends = append(c.appends, letter)
+		err := d.record(ctx, w.Tasks[at].GetMessage(), c)
+		if errors.Is(err, events.ErrInvalid) && len(c.appends)+len(c.puts) > 0 { // it will never be accepted
+			c = settlement{revoked: c.revoked, settle: refusedFollowUp(c.settle, err)}
+			err = d.record(ctx, w.Tasks[at].GetMessage(), c)
 		}
-		if c.settle = nil; len(c.appends)+len(c.puts) > 0 {
-			writes = append(writes, c)
-		}
-	}
-	for _, c := range writes { // one at a time, because together they may exceed a transaction
-		if err := d.commit(ctx, []settlement{c}); err != nil {
+		if err != nil {
 			return nil, fmt.Errorf("store a dead letter or destination record: %w", err)
 		}
+		verdicts[at] = c.settle
 	}
 	counts := map[eventspb.Verdict]float64{}
 	for _, s := range verdicts {
@@ -56,8 +51,30 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 	return verdicts, nil
 }
 
+// record stores a settlement's writes, with m as a dead letter if that is the verdict. It waits
+// for a full quota or disk, because giving up would repeat the finished calls of the whole batch.
+func (d *Dispatcher) record(ctx context.Context, m *eventspb.Message, c settlement) error {
+	for n := uint32(1); c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DEAD; n++ {
+		letter, err := DeadLetter(ctx, d.cfg.Blobs, m, c.settle)
+		if err == nil {
+			c.appends = append(c.appends, letter)
+			break
+		} else if allLost([]settlement{c}) || !backoff.Sleep(ctx, brokerBackoff(n)) {
+			return err
+		}
+	}
+	if c.settle = nil; len(c.appends)+len(c.puts) == 0 {
+		return nil
+	}
+	return d.commit(ctx, []settlement{c})
+}
+
+// The store refuses a dead letter with a longer ID or key, or much more besides its payload.
+const maxLetterKey, maxLetterMetadata = 4 << 10, 256 << 10
+
 // DeadLetter returns the append that stores a message from outside the cluster among the dead
-// letters of its lease's queue. A large payload goes to the blob store.
+// letters of its lease's queue. A large payload goes to the blob store, and a key and attributes that
+// do not fit are dropped.
 func DeadLetter(ctx context.Context, blobs Blobs, m *eventspb.Message, dead *eventspb.Settle) (*eventspb.Append, error) {
 	if len(m.GetBody()) > events.MaxInlineBody {
 		digest, size, err := blobs.Put(ctx, bytes.NewReader(m.GetBody()))
@@ -66,6 +83,13 @@ func DeadLetter(ctx context.Context, blobs Blobs, m *eventspb.Message, dead *eve
 		}
 		m = proto.CloneOf(m)
 		m.Body, m.Blob, m.BlobBytes = nil, digest, size
+	}
+	if proto.Size(m)-len(m.GetBody()) > maxLetterMetadata || max(len(m.GetId()), len(m.GetKey())) > maxLetterKey {
+		m = &eventspb.Message{
+			Id: fmt.Sprintf("%.200s", m.GetId()), TimeUnixMs: m.GetTimeUnixMs(), Body: m.GetBody(), Blob: m.GetBlob(), BlobBytes: m.GetBlobBytes(),
+		}
+		dead = proto.CloneOf(dead)
+		dead.Reason += " (its key and attributes were too large to keep)"
 	}
 	return &eventspb.Append{
 		Queue: dead.GetLease().GetQueue(), Message: events.Encode(m), Dedup: fmt.Sprintf("%.200s@%d", m.GetId(), dead.GetLease().GetSeq()), // senders may repeat IDs

@@ -44,12 +44,15 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement)
 		// The follow-up writes will never be accepted, so dead-letter the message
 		// without them.
 		d.log.Error().Err(err).Str("queue", queue).Msg("the broker refused an event's result or destination record")
-		bare := &eventspb.Settle{Lease: all[0].settle.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: "its result or destination record was refused: " + err.Error()}
-		return d.settle(ctx, queue, []settlement{{settle: bare, revoked: all[0].revoked}})
+		return d.settle(ctx, queue, []settlement{{settle: refusedFollowUp(all[0].settle, err), revoked: all[0].revoked}})
 	default:
 		d.log.Warn().Err(err).Str("queue", queue).Int("messages", len(all)).Msg("events could not be settled")
 	}
 	return err == nil
+}
+
+func refusedFollowUp(s *eventspb.Settle, err error) *eventspb.Settle {
+	return &eventspb.Settle{Lease: s.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: "its result or destination record was refused: " + err.Error()}
 }
 
 // commit retries while the leases may still be valid, because giving up would repeat
