@@ -37,6 +37,7 @@ type blobStore struct {
 	connecting singleflight.Group
 	client     atomic.Pointer[s3store.Store] // set once the store has shown the cluster's marker
 	problem    atomic.Pointer[error]         // result of the last check
+	twin       atomic.Pointer[string]        // why the last collection was refused, or nil
 }
 
 // testFirstBlobStore tests the flag before a new node creates or joins a cluster.
@@ -91,6 +92,7 @@ func claimBlobStore(ctx context.Context, url string, id state.ClusterID) (*clust
 // store that its cluster already uses is down, because it can run cached functions.
 func (n *Node) configureBlobStore(ctx context.Context, cfg *blob.Config) error {
 	cfg.Remote, cfg.UsesRemote, cfg.Keep, cfg.CacheMax = n.connectBlobStore, n.usesBlobStore, n.blobsInUse, n.cfg.BlobCache
+	cfg.MayCollect = n.announceCollection
 	n.onClose("S3 store", func() error {
 		if s := n.blobStore.client.Load(); s != nil {
 			s.Close()
@@ -153,10 +155,7 @@ func (n *Node) dialBlobStore(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		result, err := n.cluster.Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_UseBlobStore{UseBlobStore: record}})
-		if err != nil {
-			return err
-		} else if err := state.Refused(result); err != nil {
+		if err := n.proposeForBlobStore(ctx, &clusterpb.Command{Op: &clusterpb.Command_UseBlobStore{UseBlobStore: record}}); err != nil {
 			return err
 		}
 		if view, err = n.cluster.Consistent(ctx); err != nil { // another node's may have come first
@@ -174,6 +173,49 @@ func (n *Node) dialBlobStore(ctx context.Context) (err error) {
 	if err := n.findMarker(ctx, s); err != nil || !n.blobStore.client.CompareAndSwap(nil, s) {
 		s.Close()
 		return err
+	}
+	return nil
+}
+
+func (n *Node) proposeForBlobStore(ctx context.Context, cmd *clusterpb.Command) error {
+	result, err := n.cluster.Propose(ctx, cmd)
+	if err != nil {
+		return err
+	}
+	return state.Refused(result)
+}
+
+// announceCollection implements blob.Config.MayCollect. A copy of the cluster's data directories
+// has the same ID and prefix, but other references. Each collection therefore commits a random
+// name and then stores it. A stored name that the state lacks reveals such a twin, to both sides.
+func (n *Node) announceCollection(ctx context.Context, s blob.Remote) error {
+	const dir = "collections/"
+	var stored []string
+	if err := s.List(ctx, dir, func(name string, _ int64) bool { stored = append(stored, name); return true }); err != nil {
+		return err
+	}
+	name := dir + rand.Text()
+	if err := n.proposeForBlobStore(ctx, &clusterpb.Command{Op: &clusterpb.Command_RecordCollection{RecordCollection: &clusterpb.RecordCollection{Name: name}}}); err != nil {
+		return err
+	}
+	view, err := n.cluster.Consistent(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.Put(ctx, name, strings.NewReader(name), int64(len(name)), blob.Sum([]byte(name))); err != nil {
+		return err
+	}
+	var twin *string
+	for _, old := range stored {
+		if !slices.Contains(view.BlobStore().GetCollections(), old) {
+			twin = new(fmt.Sprintf("garbage is not collected, because a copy of this cluster has used its blob store; once the copy is gone for good, delete %s/%s/%s",
+				blobStoreName(view.BlobStore().GetUrl()), n.cluster.ClusterID(), old))
+		} else if err := s.Delete(ctx, old); err != nil {
+			return err
+		}
+	}
+	if n.blobStore.twin.Store(twin); twin != nil {
+		return errors.New(*twin)
 	}
 	return nil
 }
@@ -236,6 +278,9 @@ func (n *Node) blobStoreStatus() *nodepb.BlobStoreStatus {
 	own, shared := blobStoreName(n.cfg.BlobStore), blobStoreName(n.cluster.View().BlobStore().GetUrl())
 	if own != "" && shared != "" && own != shared {
 		s.Conflict = fmt.Sprintf("it ignores --blob-store %s, because the cluster uses %s; remove or correct the flag", own, shared)
+	}
+	if twin := n.blobStore.twin.Load(); twin != nil {
+		s.Conflict = *twin
 	}
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -92,6 +93,30 @@ func TestIntegrationRestoredCopyCollectsOnlyItsOwnBlobs(t *testing.T) {
 			t.Errorf("cluster %d returned %d other bytes", i, got.Len())
 		}
 	}
+
+	// A copy of the data directory has the same prefix. Once both have run, neither collects.
+	n = original.Nodes[0]
+	n.Stop()
+	dirs := []string{n.Config.DataDir, filepath.Join(t.TempDir(), "twin")}
+	must(exec.CommandContext(ctx, "cp", "-a", dirs[0], dirs[1]).Run())
+	for i := range 3 {
+		n.Config.DataDir = dirs[i%2]
+		n.Start()
+		testenv.Eventually(t, "the collection ends as it should", func() error {
+			_, err := n.Blobs().CollectRemote(ctx, 0)
+			if i == 0 {
+				return err
+			} else if err == nil {
+				t.Fatalf("start %d collects beside its twin", i)
+			}
+			if s, _ := original.Client().Status(ctx); s == nil || !strings.Contains(strings.Join(s.Warnings, ""), "a copy of this cluster") {
+				return err
+			}
+			return nil
+		})
+		n.Stop()
+	}
+
 	body, _, err := shared.Get(ctx, "backup")
 	must(err)
 	defer body.Close()

@@ -151,6 +151,7 @@ type Command struct {
 	//	*Command_PutNetworkRules
 	//	*Command_PutAwsSdk
 	//	*Command_UseBlobStore
+	//	*Command_RecordCollection
 	//	*Command_PutAdvisories
 	//	*Command_PutGrant
 	//	*Command_PutSecret
@@ -462,6 +463,15 @@ func (x *Command) GetUseBlobStore() *BlobStore {
 	return nil
 }
 
+func (x *Command) GetRecordCollection() *RecordCollection {
+	if x != nil {
+		if x, ok := x.Op.(*Command_RecordCollection); ok {
+			return x.RecordCollection
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutAdvisories() *Advisories {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutAdvisories); ok {
@@ -727,6 +737,10 @@ type Command_UseBlobStore struct {
 	UseBlobStore *BlobStore `protobuf:"bytes,220,opt,name=use_blob_store,json=useBlobStore,proto3,oneof"`
 }
 
+type Command_RecordCollection struct {
+	RecordCollection *RecordCollection `protobuf:"bytes,221,opt,name=record_collection,json=recordCollection,proto3,oneof"`
+}
+
 type Command_PutAdvisories struct {
 	PutAdvisories *Advisories `protobuf:"bytes,150,opt,name=put_advisories,json=putAdvisories,proto3,oneof"`
 }
@@ -848,6 +862,8 @@ func (*Command_PutNetworkRules) isCommand_Op() {}
 func (*Command_PutAwsSdk) isCommand_Op() {}
 
 func (*Command_UseBlobStore) isCommand_Op() {}
+
+func (*Command_RecordCollection) isCommand_Op() {}
 
 func (*Command_PutAdvisories) isCommand_Op() {}
 
@@ -3159,11 +3175,56 @@ func (x *Result) GetSkipped() []string {
 	return nil
 }
 
+// RecordCollection adds a name to BlobStore.collections.
+type RecordCollection struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordCollection) Reset() {
+	*x = RecordCollection{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordCollection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordCollection) ProtoMessage() {}
+
+func (x *RecordCollection) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordCollection.ProtoReflect.Descriptor instead.
+func (*RecordCollection) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *RecordCollection) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x98\x18\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xec\x18\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -3196,7 +3257,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12L\n" +
 	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12:\n" +
 	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12D\n" +
-	"\x0euse_blob_store\x18\xdc\x01 \x01(\v2\x1b.covey.cluster.v1.BlobStoreH\x00R\fuseBlobStore\x12F\n" +
+	"\x0euse_blob_store\x18\xdc\x01 \x01(\v2\x1b.covey.cluster.v1.BlobStoreH\x00R\fuseBlobStore\x12R\n" +
+	"\x11record_collection\x18\xdd\x01 \x01(\v2\".covey.cluster.v1.RecordCollectionH\x00R\x10recordCollection\x12F\n" +
 	"\x0eput_advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesH\x00R\rputAdvisories\x127\n" +
 	"\tput_grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\bputGrant\x12:\n" +
 	"\n" +
@@ -3363,7 +3425,9 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x04R\brevision\x12\x1c\n" +
 	"\tduplicate\x18\x05 \x01(\bR\tduplicate\x12\x18\n" +
-	"\askipped\x18\x06 \x03(\tR\askipped*\xcf\x02\n" +
+	"\askipped\x18\x06 \x03(\tR\askipped\"&\n" +
+	"\x10RecordCollection\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name*\xcf\x02\n" +
 	"\vRefusalCode\x12\x1c\n" +
 	"\x18REFUSAL_CODE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14REFUSAL_CODE_INVALID\x10\x01\x12\x1a\n" +
@@ -3392,7 +3456,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -3436,32 +3500,33 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*RaiseFeatureLevel)(nil), // 39: covey.cluster.v1.RaiseFeatureLevel
 	(*Refusal)(nil),           // 40: covey.cluster.v1.Refusal
 	(*Result)(nil),            // 41: covey.cluster.v1.Result
-	(*Actor)(nil),             // 42: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 43: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 44: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 45: covey.cluster.v1.AwsSdk
-	(*BlobStore)(nil),         // 46: covey.cluster.v1.BlobStore
-	(*Advisories)(nil),        // 47: covey.cluster.v1.Advisories
-	(*Grant)(nil),             // 48: covey.cluster.v1.Grant
-	(*Secret)(nil),            // 49: covey.cluster.v1.Secret
-	(*Member)(nil),            // 50: covey.cluster.v1.Member
-	(Role)(0),                 // 51: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 52: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 53: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 54: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 55: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 56: covey.cluster.v1.Token
-	(*Limits)(nil),            // 57: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 58: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 59: covey.cluster.v1.Usage
-	(*Source)(nil),            // 60: covey.cluster.v1.Source
-	(*Connection)(nil),        // 61: covey.cluster.v1.Connection
-	(*Endpoint)(nil),          // 62: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 63: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 64: covey.cluster.v1.Domain
+	(*RecordCollection)(nil),  // 42: covey.cluster.v1.RecordCollection
+	(*Actor)(nil),             // 43: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 44: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 45: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 46: covey.cluster.v1.AwsSdk
+	(*BlobStore)(nil),         // 47: covey.cluster.v1.BlobStore
+	(*Advisories)(nil),        // 48: covey.cluster.v1.Advisories
+	(*Grant)(nil),             // 49: covey.cluster.v1.Grant
+	(*Secret)(nil),            // 50: covey.cluster.v1.Secret
+	(*Member)(nil),            // 51: covey.cluster.v1.Member
+	(Role)(0),                 // 52: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 53: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 54: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 55: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 56: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 57: covey.cluster.v1.Token
+	(*Limits)(nil),            // 58: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 59: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 60: covey.cluster.v1.Usage
+	(*Source)(nil),            // 61: covey.cluster.v1.Source
+	(*Connection)(nil),        // 62: covey.cluster.v1.Connection
+	(*Endpoint)(nil),          // 63: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 64: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 65: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	42, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	43, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
@@ -3480,56 +3545,57 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	21, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
 	22, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
 	23, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	43, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	44, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
 	39, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
 	13, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	44, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	45, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	46, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
-	47, // 25: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	48, // 26: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
-	49, // 27: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
-	35, // 28: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	36, // 29: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	37, // 30: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
-	24, // 31: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	25, // 32: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	28, // 33: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	29, // 34: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	26, // 35: covey.cluster.v1.Command.put_connection:type_name -> covey.cluster.v1.PutConnection
-	27, // 36: covey.cluster.v1.Command.delete_connection:type_name -> covey.cluster.v1.DeleteConnection
-	30, // 37: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	31, // 38: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	38, // 39: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	32, // 40: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	33, // 41: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	34, // 42: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	50, // 43: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	51, // 44: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	52, // 45: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	53, // 46: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	54, // 47: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	55, // 48: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	53, // 49: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 50: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 51: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	56, // 52: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	19, // 53: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	57, // 54: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	58, // 55: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	59, // 56: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	60, // 57: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	61, // 58: covey.cluster.v1.PutConnection.connection:type_name -> covey.cluster.v1.Connection
-	62, // 59: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	63, // 60: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	64, // 61: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 62: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	40, // 63: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	45, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	46, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	47, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
+	42, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
+	48, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	49, // 27: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
+	50, // 28: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
+	35, // 29: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	36, // 30: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	37, // 31: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	24, // 32: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	25, // 33: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	28, // 34: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	29, // 35: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	26, // 36: covey.cluster.v1.Command.put_connection:type_name -> covey.cluster.v1.PutConnection
+	27, // 37: covey.cluster.v1.Command.delete_connection:type_name -> covey.cluster.v1.DeleteConnection
+	30, // 38: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	31, // 39: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	38, // 40: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	32, // 41: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	33, // 42: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	34, // 43: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	51, // 44: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	52, // 45: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	53, // 46: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	54, // 47: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	55, // 48: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	56, // 49: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	54, // 50: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 51: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 52: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	57, // 53: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	19, // 54: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	58, // 55: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	59, // 56: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	60, // 57: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	61, // 58: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	62, // 59: covey.cluster.v1.PutConnection.connection:type_name -> covey.cluster.v1.Connection
+	63, // 60: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	64, // 61: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	65, // 62: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 63: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	40, // 64: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	65, // [65:65] is the sub-list for method output_type
+	65, // [65:65] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3566,6 +3632,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PutNetworkRules)(nil),
 		(*Command_PutAwsSdk)(nil),
 		(*Command_UseBlobStore)(nil),
+		(*Command_RecordCollection)(nil),
 		(*Command_PutAdvisories)(nil),
 		(*Command_PutGrant)(nil),
 		(*Command_PutSecret)(nil),
@@ -3591,7 +3658,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2450,7 +2450,9 @@ type BlobStore struct {
 	// As in `covey start --blob-store`. It has no credentials.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
 	// Name of an object in the cluster's prefix. It tells this store from another with the same bucket name.
-	Marker        string `protobuf:"bytes,2,opt,name=marker,proto3" json:"marker,omitempty"`
+	Marker string `protobuf:"bytes,2,opt,name=marker,proto3" json:"marker,omitempty"`
+	// Names of the objects that announced the cluster's latest garbage collections, oldest first.
+	Collections   []string `protobuf:"bytes,3,rep,name=collections,proto3" json:"collections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2497,6 +2499,13 @@ func (x *BlobStore) GetMarker() string {
 		return x.Marker
 	}
 	return ""
+}
+
+func (x *BlobStore) GetCollections() []string {
+	if x != nil {
+		return x.Collections
+	}
+	return nil
 }
 
 // AwsSdk is the archive of AWS's SDKs that nodes provide to all functions.
@@ -2937,10 +2946,11 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05share\x18\x02 \x01(\rR\x05share\x12\x1c\n" +
 	"\treleasing\x18\x03 \x01(\rR\treleasing\x12\x14\n" +
-	"\x05since\x18\x04 \x01(\x04R\x05since\"5\n" +
+	"\x05since\x18\x04 \x01(\x04R\x05since\"W\n" +
 	"\tBlobStore\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
-	"\x06marker\x18\x02 \x01(\tR\x06marker\"[\n" +
+	"\x06marker\x18\x02 \x01(\tR\x06marker\x12 \n" +
+	"\vcollections\x18\x03 \x03(\tR\vcollections\"[\n" +
 	"\x06AwsSdk\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1a\n" +
 	"\bpackages\x18\x02 \x03(\tR\bpackages\x12\x1d\n" +

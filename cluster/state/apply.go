@@ -140,6 +140,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putNetworkRules(op.PutNetworkRules)
 	case *clusterpb.Command_UseBlobStore:
 		return d.useBlobStore(op.UseBlobStore)
+	case *clusterpb.Command_RecordCollection:
+		return d.recordCollection(op.RecordCollection.GetName())
 	case *clusterpb.Command_PutAwsSdk:
 		return d.putAWSSDK(op.PutAwsSdk)
 	case *clusterpb.Command_PutAdvisories:
@@ -220,6 +222,18 @@ func (d txn) useBlobStore(store *clusterpb.BlobStore) *clusterpb.Refusal {
 	if d.blobStore == nil {
 		d.blobStore = store
 	}
+	return nil
+}
+
+// recordCollection remembers a garbage collection of the blob store.
+func (d txn) recordCollection(name string) *clusterpb.Refusal {
+	const kept, maxName = 256, 64 // ten days of hourly attempts that fail to replace an old announcement
+	if d.blobStore == nil || name == "" || len(name) > maxName {
+		return invalid("a collection needs a blob store, and a name of at most %d bytes", maxName)
+	}
+	d.blobStore = proto.CloneOf(d.blobStore)
+	names := append(d.blobStore.Collections, name)
+	d.blobStore.Collections = names[max(0, len(names)-kept):]
 	return nil
 }
 

@@ -35,6 +35,7 @@ var descriptions = map[protoreflect.Name]description{
 	"put_token":           {"create", "${token.app}", "token/${token.id}", "token.kind token.scopes token.uses token.description"},
 	"revoke_token":        {"delete", "", "token/${id}", ""},
 	"put_network_rules":   {"put", "", "network", "default ceiling private"},
+	"record_collection":   bookkeeping,
 	"use_blob_store":      {"put", "", "blob-store", "url"},
 	"put_aws_sdk":         {"put", "", "aws-sdk", "digest"},
 	"put_advisories":      {"put", "", "advisories", "current.ecosystem current.records"},

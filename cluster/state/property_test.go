@@ -122,7 +122,9 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 		grant := &clusterpb.Grant{App: "shop", To: source, Rules: []string{"queue/s: send", "table/*: get", "bad"}[:number%4]}
 		return &clusterpb.Command{Op: &clusterpb.Command_PutGrant{PutGrant: grant}}
 	case 10:
-		if rapid.Bool().Draw(t, "blob store") {
+		if rapid.Bool().Draw(t, "collection") {
+			return &clusterpb.Command{Op: &clusterpb.Command_RecordCollection{RecordCollection: &clusterpb.RecordCollection{Name: source}}}
+		} else if rapid.Bool().Draw(t, "blob store") {
 			return &clusterpb.Command{Op: &clusterpb.Command_UseBlobStore{UseBlobStore: &clusterpb.BlobStore{Url: "s3://" + source, Marker: "m"[:number%2]}}}
 		}
 		sdk := &clusterpb.AwsSdk{Digest: rapid.SampledFrom([]string{"", "bad", fmt.Sprintf("sha256:%064d", number)}).Draw(t, "sdk")}

@@ -15,6 +15,8 @@ import (
 const (
 	// migrateEvery is the interval at which a node looks for blobs that the remote store may lack.
 	migrateEvery = 5 * time.Second
+	// uploadErrorTime is how long Usage reports a failed upload that no other has followed.
+	uploadErrorTime = time.Minute
 	// listAllAbove is the number of blobs above which one listing replaces a lookup for each.
 	listAllAbove = 100
 	// An eviction frees an extra 1/evictFraction of the cache, so that few writes pay for one.
@@ -27,7 +29,7 @@ type Usage struct {
 	Bytes int64
 	// Pending counts those that are not known to be in the remote store, and PendingBytes is their size.
 	Pending, PendingBytes int64
-	// Err is why the last migration failed, or nil.
+	// Err is why the last migration or a recent last upload failed, or nil.
 	Err error
 }
 
@@ -37,6 +39,9 @@ func (s *Store) Usage() Usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := Usage{Err: s.migrateErr}
+	if u.Err == nil && time.Since(s.uploadTime) < uploadErrorTime {
+		u.Err = s.uploadErr
+	}
 	for _, e := range s.entries {
 		if u.Bytes += e.size; remote && !e.remote {
 			u.Pending, u.PendingBytes = u.Pending+1, u.PendingBytes+e.size

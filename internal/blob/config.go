@@ -78,10 +78,12 @@ type Config struct {
 	Everywhere func() iter.Seq[Digest]
 
 	// Remote connects to the remote store. It is called for each operation, while UsesRemote
-	// returns true. Nil keeps blobs on the nodes, and makes the next three fields optional.
+	// returns true. Nil keeps blobs on the nodes, and then the next four fields are unused.
 	Remote func(context.Context) (Remote, error)
 	// UsesRemote reports whether the cluster has a remote store. It must not block.
 	UsesRemote func() bool
+	// MayCollect runs before each collection in the remote store. An error cancels it. Optional.
+	MayCollect func(context.Context, Remote) error
 	// Keep yields the digests that are never evicted from the cache.
 	Keep func() iter.Seq[Digest]
 	// CacheMax is the cache's size in bytes. Transfers in progress, Keep and blobs that await

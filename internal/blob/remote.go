@@ -78,7 +78,12 @@ func (s *Store) upload(ctx context.Context, d Digest, from io.ReaderAt, size int
 	if err == nil {
 		s.metrics.uploaded.Add(float64(size))
 	}
-	return s.remoteError(ctx, err)
+	if err = s.remoteError(ctx, err); ctx.Err() == nil {
+		s.mu.Lock()
+		s.uploadErr, s.uploadTime = err, time.Now()
+		s.mu.Unlock()
+	}
+	return err
 }
 
 // putRemote uploads a staged blob and then caches it. In that order, failed writes leave
@@ -191,6 +196,11 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 	remote, err := s.cfg.Remote(ctx)
 	if err != nil {
 		return 0, s.remoteError(ctx, err)
+	}
+	if s.cfg.MayCollect != nil {
+		if err := s.cfg.MayCollect(ctx, remote); err != nil {
+			return 0, err
+		}
 	}
 	begun := time.Now()
 	named, err := s.referenced(ctx)

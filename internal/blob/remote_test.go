@@ -179,7 +179,7 @@ func TestOutageFailsWritesAndServesCaches(t *testing.T) {
 	b.fail("put", "get", "list")
 	for _, data := range [][]byte{data, content(2, 500)} {
 		_, _, err := first.Put(t.Context(), bytes.NewReader(data))
-		if _, ok := errors.AsType[*RemoteError](err); !ok || first.Usage().Bytes != 500 || c.staged("a") != 0 {
+		if _, ok := errors.AsType[*RemoteError](err); !ok || first.Usage().Err == nil || first.Usage().Bytes != 500 || c.staged("a") != 0 {
 			t.Fatalf("%v, %+v", err, first.Usage())
 		}
 	}

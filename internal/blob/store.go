@@ -41,8 +41,10 @@ type Store struct {
 
 	mu sync.Mutex
 	// held counts the calls that are about to open each blob.
-	held       map[Digest]int
-	migrateErr error
+	held map[Digest]int
+	// migrateErr and uploadErr are the results of the last migration and the last upload.
+	migrateErr, uploadErr error
+	uploadTime            time.Time
 	// entries holds every blob in objectsDir.
 	entries map[Digest]*entry
 	// uploads holds the blobs being received from other nodes.

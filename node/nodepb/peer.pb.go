@@ -1947,7 +1947,7 @@ type BlobStoreStatus struct {
 	PendingBytes int64 `protobuf:"varint,3,opt,name=pending_bytes,json=pendingBytes,proto3" json:"pending_bytes,omitempty"`
 	// Why the node cannot use the store.
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// Set if the node's flag names another store.
+	// Set if the node's flag names another store, or if a copy of the cluster uses this one.
 	Conflict      string `protobuf:"bytes,5,opt,name=conflict,proto3" json:"conflict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

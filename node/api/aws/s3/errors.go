@@ -119,7 +119,7 @@ func toAPIError(err error) *apiError {
 		return signatureError(e)
 	}
 	if e, ok := errors.AsType[*blob.RemoteError](err); ok {
-		return &apiError{http.StatusServiceUnavailable, "ServiceUnavailable", e.Error()}
+		return &apiError{http.StatusServiceUnavailable, "BlobStoreUnavailable", e.Error()} // SDKs retry any 503
 	}
 	if e, ok := errors.AsType[*blob.LostError](err); ok {
 		return &apiError{http.StatusInternalServerError, "InternalError", e.Error()}
