@@ -8,14 +8,16 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/events/connector/jetstream"
 	"github.com/covey-dev/covey/events/connector/kafka"
+	"github.com/covey-dev/covey/events/connector/postgres"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/egress"
 )
 
 // engines lists the kinds of servers that connections can name.
 func engines() []connector.Engine {
-	return []connector.Engine{kafka.Engine()}
+	return []connector.Engine{kafka.Engine(), jetstream.Engine(), postgres.Engine()}
 }
 
 // openConnections creates the clients and consumers of connections, and the broker that uses them.

@@ -59,6 +59,8 @@ type Source struct {
 	// the server's name for it. Neither can change.
 	Connection string `protobuf:"bytes,200,opt,name=connection,proto3" json:"connection,omitempty"`
 	Remote     string `protobuf:"bytes,201,opt,name=remote,proto3" json:"remote,omitempty"`
+	// PostgreSQL: the tables whose changes become events.
+	Tables []string `protobuf:"bytes,202,rep,name=tables,proto3" json:"tables,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,15,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
@@ -207,6 +209,13 @@ func (x *Source) GetRemote() string {
 		return x.Remote
 	}
 	return ""
+}
+
+func (x *Source) GetTables() []string {
+	if x != nil {
+		return x.Tables
+	}
+	return nil
 }
 
 func (x *Source) GetRevision() uint64 {
@@ -1815,7 +1824,7 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xa2\x06\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xbb\x06\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -1835,7 +1844,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"connection\x18\xc8\x01 \x01(\tR\n" +
 	"connection\x12\x17\n" +
-	"\x06remote\x18\xc9\x01 \x01(\tR\x06remote\x12\x1a\n" +
+	"\x06remote\x18\xc9\x01 \x01(\tR\x06remote\x12\x17\n" +
+	"\x06tables\x18\xca\x01 \x03(\tR\x06tables\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x0f \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\x1a7\n" +

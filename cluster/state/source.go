@@ -20,11 +20,13 @@ const (
 	StreamSource SourceKind = "stream"
 	BucketSource SourceKind = "bucket"
 	TableSource  SourceKind = "table"
+	// PostgresSource holds the changes of tables in a PostgreSQL database.
+	PostgresSource SourceKind = "postgres"
 )
 
 // SourceKinds returns all kinds.
 func SourceKinds() []SourceKind {
-	return []SourceKind{QueueSource, TopicSource, BusSource, StreamSource, BucketSource, TableSource}
+	return []SourceKind{QueueSource, TopicSource, BusSource, StreamSource, BucketSource, TableSource, PostgresSource}
 }
 
 // SourceKey identifies a source in the cluster.

@@ -192,6 +192,26 @@ func (m *Manager) CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *cluste
 	return m.use(ctx, f.App, f.Connection, func(c Client) error { return c.Check(ctx, f) })
 }
 
+// AwaitSource waits until the changes that a source copies are safe from being missed. The
+// source must have been stored with that revision.
+func (m *Manager) AwaitSource(ctx context.Context, key state.SourceKey, revision uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	err := errors.New("this node has not seen it yet")
+	for n := 0; err != nil && backoff.Sleep(ctx, backoff.Exponential(10*time.Millisecond, time.Second, n)); n++ {
+		if s := m.cfg.View().Source(key); s.GetRevision() >= revision {
+			latest := m.use(ctx, s.GetApp(), s.GetConnection(), func(c Client) error {
+				_, err := c.Lag(ctx, FeedOf(nil, s))
+				return err
+			})
+			if ctx.Err() == nil {
+				err = latest
+			}
+		}
+	}
+	return err
+}
+
 // feeds returns the feeds of an app, or of all apps if it is empty.
 func (m *Manager) feeds(view *state.View, app string) (all []*Feed) {
 	connections := view.Connections(state.AppName(app))

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/egress"
 )
 
 // Server is a connection with its secrets opened.
@@ -106,4 +107,18 @@ func (m *Manager) open(ctx context.Context, c *clusterpb.Connection) (*Engine, C
 	s.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.cfg.Dial(ctx, c, address) }
 	client, err := engine.Open(s)
 	return engine, client, err
+}
+
+// Explain adds a remedy to a failure, unless that is empty. Failures of TLS and of the network
+// rules have their own.
+func Explain(err error, remedy string) error {
+	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
+		remedy = "pass the server's CA with --server-ca"
+	} else if _, other := errors.AsType[x509.HostnameError](err); other {
+		remedy = "use a host name that the server's certificate has"
+	}
+	if remedy == "" || errors.Is(err, egress.ErrForbidden) {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, remedy)
 }

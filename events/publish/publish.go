@@ -29,7 +29,7 @@ var (
 	// ErrNoSource means that there is no such source.
 	ErrNoSource = errors.New("no such source")
 	// ErrKind is returned for an attempt to publish to a bucket or table.
-	ErrKind = errors.New("buckets and tables only emit change events")
+	ErrKind = errors.New("buckets, tables and postgres sources only emit change events")
 )
 
 // Log is the part of the broker that a Publisher writes to.
@@ -92,7 +92,7 @@ func (p *Publisher) Publish(ctx context.Context, to state.SourceKey, all ...Even
 func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.SourceKey, all ...Event) ([]*eventspb.Receipt, error) {
 	ctx, write := events.BeginWrite(ctx, string(to.App))
 	defer write.End()
-	if to.Kind == state.BucketSource || to.Kind == state.TableSource {
+	if to.Kind == state.BucketSource || to.Kind == state.TableSource || to.Kind == state.PostgresSource {
 		return nil, fmt.Errorf("publish to %s: %w", to, ErrKind)
 	}
 	source, err := p.Source(ctx, to)

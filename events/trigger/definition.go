@@ -126,6 +126,9 @@ func ParseSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, erro
 	if err := errors.Join(state.CheckSourceName(key.Name), k.read(in, k.bindSource(s), Kind.SourceSettings)); err != nil {
 		return nil, err
 	}
+	if key.Kind == state.PostgresSource && (s.GetConnection() == "" || len(s.GetTables()) == 0) {
+		return nil, fmt.Errorf("a postgres source needs a connection and tables, as in `covey postgres create %s --connection db --tables orders`", key.Name)
+	}
 	if s.GetRemote() != "" && s.GetConnection() == "" {
 		return nil, errors.New("remote names a topic or stream on a server, so it needs a connection")
 	}

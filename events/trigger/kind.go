@@ -52,6 +52,7 @@ func Kinds() []Kind {
 		tableKind(),
 		kafkaKind(),
 		jetstreamKind(),
+		postgresKind(),
 		scheduleKind(),
 		routeKind(),
 		asyncKind(),

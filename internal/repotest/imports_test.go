@@ -144,6 +144,8 @@ var homes = map[string][]string{
 	"github.com/knadh/koanf":                 {"cmd/covey/cli"},
 	"github.com/google/go-containerregistry": {"cmd/covey/cli", "cmd/covey-bench", "test"},
 	"github.com/minio/minio-go":              {"internal/s3store"},
+	"github.com/nats-io":                     {"events/connector/jetstream", "test"},
+	"github.com/jackc":                       {"events/connector/postgres", "test"},
 	"deps.dev/util/semver":                   {"internal/osv"},
 	"github.com/pandatix/go-cvss":            {"internal/osv"},
 	"github.com/twmb/franz-go":               {"events/connector/kafka", "cmd/covey-bench", "test"},

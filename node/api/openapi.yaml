@@ -3064,7 +3064,7 @@ components:
       in: path
       required: true
       description: The kind of source.
-      schema: {type: string, enum: [queue, topic, bus, stream, bucket, table]}
+      schema: {type: string, enum: [queue, topic, bus, stream, bucket, table, postgres]}
     ConnectionName:
       name: connection
       in: path
@@ -4087,6 +4087,7 @@ components:
         description: {"description":"Free-form description.","type":"string"}
         retention_ms: {"description":"How long events are retained for reading and replay (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
         item_ttl_ms: {"description":"Lifetime of items that are written without a TTL (at most 87600h).","maximum":315360000000,"minimum":0,"type":"integer"}
+        tables: {"description":"Tables whose changes become events, each as TABLE or SCHEMA.TABLE.","items":{"type":"string"},"type":"array"}
         # End generated settings.
     Source:
       type: object
@@ -4105,6 +4106,7 @@ components:
         description: {"description":"Free-form description.","type":"string"}
         retention_ms: {"description":"How long events are retained for reading and replay (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
         item_ttl_ms: {"description":"Lifetime of items that are written without a TTL (at most 87600h).","maximum":315360000000,"minimum":0,"type":"integer"}
+        tables: {"description":"Tables whose changes become events, each as TABLE or SCHEMA.TABLE.","items":{"type":"string"},"type":"array"}
         # End generated settings.
         revision: {type: integer, minimum: 0}
         created: {type: string, format: date-time}
@@ -4218,6 +4220,7 @@ components:
         table: {"description":"Name of the table that supplies the events.","type":"string"}
         kafka: {"description":"Topic that supplies the events, as CONNECTION/TOPIC.","type":"string"}
         jetstream: {"description":"Stream that supplies the events, as CONNECTION/STREAM.","type":"string"}
+        postgres: {"description":"Name of the postgres that supplies the events.","type":"string"}
         schedule: {"description":"When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).","type":"string"}
         zone: {"description":"Time zone of the schedule, such as Europe/Berlin (default UTC).","type":"string"}
         jitter_ms: {"description":"Maximum random delay added to each run (at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
@@ -4281,6 +4284,7 @@ components:
         table: {"description":"Name of the table that supplies the events.","type":"string"}
         kafka: {"description":"Topic that supplies the events, as CONNECTION/TOPIC.","type":"string"}
         jetstream: {"description":"Stream that supplies the events, as CONNECTION/STREAM.","type":"string"}
+        postgres: {"description":"Name of the postgres that supplies the events.","type":"string"}
         schedule: {"description":"When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).","type":"string"}
         zone: {"description":"Time zone of the schedule, such as Europe/Berlin (default UTC).","type":"string"}
         jitter_ms: {"description":"Maximum random delay added to each run (at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}

@@ -151,7 +151,9 @@ func labelText(labels map[string]string) string {
 }
 
 func plural(kind string) string {
-	if strings.HasSuffix(kind, "s") {
+	if kind == "postgres" {
+		return "postgres sources"
+	} else if strings.HasSuffix(kind, "s") {
 		return kind + "es"
 	}
 	return kind + "s"

@@ -32,6 +32,8 @@ func (g sourceCommands) commands() []*cobra.Command {
 		case "table":
 			cmd.Long = cmd.Short + `. See "covey item" for their contents.`
 			cmd.AddCommand(itemCommands(g).watchCommand())
+		case "postgres":
+			cmd.AddCommand(messages.readCommand(k.Name))
 		default:
 			cmd.AddCommand(messages.publishCommand(k.Name), messages.readCommand(k.Name))
 		}
@@ -64,6 +66,9 @@ func (g sourceCommands) createCommand(kind string) *cobra.Command {
 			_, err = fmt.Fprintf(g.env.Stdout, "%s %s/%s\n", kind, source.App, source.Name)
 			return err
 		}),
+	}
+	if kind == "postgres" {
+		cmd.Example += " --connection db --tables orders,billing.invoices"
 	}
 	flags = addSettings(cmd, trigger.Lookup(kind).SourceSettings())
 	return cmd

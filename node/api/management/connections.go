@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -16,6 +17,7 @@ import (
 type Connector interface {
 	Check(ctx context.Context, c *clusterpb.Connection) error
 	CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *clusterpb.Source) error
+	AwaitSource(ctx context.Context, key state.SourceKey, revision uint64) error
 	Statuses(ctx context.Context, app string) []connector.Status
 }
 

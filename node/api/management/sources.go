@@ -89,6 +89,11 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
+	if key.Kind == state.PostgresSource {
+		if err := s.Connector.AwaitSource(c.R.Context(), key, result.GetRevision()); err != nil {
+			return rest.Error(http.StatusConflict, wire.CodeConflict, "the source is stored, but does not capture changes yet: "+err.Error())
+		}
+	}
 	// Respond from the proposal, because the local state may lag.
 	view, now := s.Control.View(), s.Clock.Now().UTC()
 	out := sourceView(view, source)

@@ -61,6 +61,8 @@ type TriggerSpec struct {
 	Kafka string `json:"kafka,omitempty"`
 	// Stream that supplies the events, as CONNECTION/STREAM.
 	Jetstream string `json:"jetstream,omitempty"`
+	// Name of the postgres that supplies the events.
+	Postgres string `json:"postgres,omitempty"`
 	// When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).
 	Schedule string `json:"schedule,omitempty"`
 	// Time zone of the schedule, such as Europe/Berlin (default UTC).
@@ -139,4 +141,6 @@ type SourceSpec struct {
 	RetentionMS uint64 `json:"retention_ms,omitempty"`
 	// Lifetime of items that are written without a TTL (at most 87600h).
 	ItemTTLMS uint64 `json:"item_ttl_ms,omitempty"`
+	// Tables whose changes become events, each as TABLE or SCHEMA.TABLE.
+	Tables []string `json:"tables,omitempty"`
 }

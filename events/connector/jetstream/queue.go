@@ -1,0 +1,239 @@
+package jetstream
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// envelopeHeader holds a Message without its body, in base64. Attributes may have names and
+// values that headers cannot.
+const envelopeHeader = "Covey-Envelope"
+
+// message converts a message from Covey or from any other producer.
+func message(f *connector.Feed, subject string, header nats.Header, data []byte, seq uint64, stored time.Time) *eventspb.Message {
+	m := new(eventspb.Message)
+	envelope, _ := base64.RawStdEncoding.DecodeString(header.Get(envelopeHeader))
+	if proto.Unmarshal(envelope, m) != nil || m.GetId() == "" || len(m.GetId())+len(m.GetKey()) > maxID {
+		m = &eventspb.Message{
+			Id: fmt.Sprintf("%s-%d-%d", f.Remote[:min(len(f.Remote), 64)], stored.Unix(), seq), TimeUnixMs: stored.UnixMilli(),
+			ContentType: header.Get("Content-Type"), Attributes: map[string]string{},
+		}
+		for name := range header {
+			if !strings.HasPrefix(name, "Nats-") && name != "Content-Type" {
+				m.Attributes[name] = header.Get(name)
+			}
+		}
+		m.Attributes = events.ExternalAttributes("connection/"+f.Connection, m.Attributes)
+		m.Attributes[events.AttrSubject] = subject
+	}
+	// Anyone who can publish can write an envelope, so it must not name a blob or a callback.
+	maps.DeleteFunc(m.Attributes, func(name, _ string) bool { return strings.HasPrefix(name, events.ReservedPrefix+"callback") })
+	m.Body, m.Blob, m.BlobBytes = data, "", 0
+	return m
+}
+
+// maxID leaves room for a dead letter's ID and key.
+const maxID = 256
+
+func delivery(f *connector.Feed, m jetstream.Msg) *eventspb.Delivery {
+	meta, err := m.Metadata()
+	if err != nil { // only a server that is not JetStream sends that
+		meta = &jetstream.MsgMetadata{NumDelivered: 1, Timestamp: time.Now()}
+	}
+	return &eventspb.Delivery{
+		Lease:   &eventspb.Lease{Queue: f.Name, Seq: meta.Sequence.Stream, Attempt: uint32(meta.NumDelivered), Token: m.Reply()},
+		Message: message(f, m.Subject(), m.Headers(), m.Data(), meta.Sequence.Stream, meta.Timestamp),
+		AgeMs:   max(time.Since(meta.Timestamp).Milliseconds(), 0),
+	}
+}
+
+// Append implements connector.Producer.
+func (c *client) Append(ctx context.Context, f *connector.Feed, appends []*eventspb.Append, messages []*eventspb.Message) ([]*eventspb.Receipt, error) {
+	js, err := c.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	subject, err := c.subject(ctx, js, f)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]*nats.Msg, len(messages))
+	for i, m := range messages {
+		all[i] = &nats.Msg{Subject: subject, Data: m.GetBody(), Header: nats.Header{}}
+		m.Body = nil
+		all[i].Header.Set(envelopeHeader, base64.RawStdEncoding.EncodeToString(events.Encode(m)))
+		all[i].Header.Set(jetstream.MsgIDHeader, base64.RawStdEncoding.EncodeToString([]byte(cmp.Or(appends[i].GetDedup(), rand.Text()))))
+		switch limit := js.Conn().MaxPayload(); {
+		case appends[i].GetDelayMs() > 0:
+			return nil, fmt.Errorf("a delay is %w by JetStream", connector.ErrRefused)
+		case m.GetKey() != "" && !f.Source.GetOrdered():
+			return nil, fmt.Errorf("order by key is %w by JetStream; leave the key out, or make the whole queue ordered", connector.ErrRefused)
+		case int64(all[i].Size()) > limit && limit > 0:
+			return nil, fmt.Errorf("a message of over %d bytes is %w by the server; raise its max_payload", limit, connector.ErrRefused)
+		}
+	}
+	futures := make([]jetstream.PubAckFuture, len(all))
+	for i, m := range all {
+		if futures[i], err = js.PublishMsgAsync(m); err != nil {
+			return nil, explain(err)
+		}
+	}
+	receipts := make([]*eventspb.Receipt, len(all))
+	for i, future := range futures {
+		select {
+		case ack := <-future.Ok():
+			receipts[i] = &eventspb.Receipt{Seq: ack.Sequence, Id: messages[i].GetId(), Duplicate: ack.Duplicate}
+		case err := <-future.Err():
+			c.subjects.Delete(f.Group)
+			return nil, explain(err)
+		case <-ctx.Done():
+			return nil, explain(ctx.Err())
+		}
+	}
+	return receipts, nil
+}
+
+// subject returns a subject that the feed's stream stores.
+func (c *client) subject(ctx context.Context, js jetstream.JetStream, f *connector.Feed) (string, error) {
+	if known, ok := c.subjects.Load(f.Group); ok {
+		return known.(string), nil
+	}
+	stream, err := js.Stream(ctx, f.Remote)
+	if err != nil {
+		return "", explain(err)
+	}
+	subjects := stream.CachedInfo().Config.Subjects
+	if len(subjects) == 0 {
+		return "", fmt.Errorf("publishing is %w: stream %s has no subject", connector.ErrRefused, f.Remote)
+	}
+	subject := strings.NewReplacer("*", "covey", ">", "covey").Replace(subjects[0])
+	c.subjects.Store(f.Group, subject)
+	return subject, nil
+}
+
+// Lease implements connector.Receiver. A lease is a delayed negative acknowledgment, which an
+// acknowledgment can still overtake.
+func (c *client) Lease(ctx context.Context, f *connector.Feed, req *eventspb.LeaseRequest, sink connector.Sink) ([]*events.Work, error) {
+	consumer, ok := c.consumers.Load(f.Group)
+	if !ok {
+		created, err := c.consumer(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		consumer, _ = c.consumers.LoadOrStore(f.Group, created)
+	}
+	policy, w := sink.Policy(), &events.Work{Queue: f.Name}
+	lease := cmp.Or(time.Duration(req.GetLeaseMs())*time.Millisecond, policy.Lease, ackWait)
+	take := func(pulled jetstream.MessageBatch, err error) error {
+		if err != nil {
+			return err
+		}
+		for m := range pulled.Messages() {
+			d := delivery(f, m)
+			if d.LeaseMs = lease.Milliseconds(); int(d.GetLease().GetAttempt()) <= policy.Attempts {
+				w.Tasks, err = append(w.Tasks, &events.Task{Delivery: d}), errors.Join(err, m.NakWithDelay(lease))
+			} else {
+				reason := fmt.Sprintf("it was received %d times without being deleted", policy.Attempts)
+				err = errors.Join(err, c.Settle(ctx, f, &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: reason}, sink))
+			}
+		}
+		return errors.Join(err, pulled.Error())
+	}
+	from := consumer.(jetstream.Consumer)
+	err := take(from.FetchNoWait(min(int(req.GetMax()), maxLeased)))
+	for until := time.Now().Add(time.Duration(req.GetWaitMs()) * time.Millisecond); err == nil && len(w.Tasks) == 0 && ctx.Err() == nil; {
+		wait := min(time.Until(until), pullWait)
+		if wait < minWindow {
+			break
+		}
+		err = take(from.Fetch(1, jetstream.FetchMaxWait(wait)))
+	}
+	if len(w.Tasks) > 0 {
+		return []*events.Work{w}, nil
+	} else if err != nil {
+		c.consumers.Delete(f.Group)
+		return nil, fmt.Errorf("%w: %w", events.ErrOverloaded, explain(err))
+	}
+	return nil, nil
+}
+
+// maxLeased bounds the messages, of up to a megabyte each by default, that one request holds.
+const maxLeased = 32
+
+// Extend implements connector.Receiver.
+func (c *client) Extend(ctx context.Context, f *connector.Feed, lease *eventspb.Lease, timeout time.Duration) error {
+	return c.answer(ctx, f, lease, fmt.Sprintf(`-NAK {"delay":%d}`, timeout))
+}
+
+// Settle implements connector.Receiver.
+func (c *client) Settle(ctx context.Context, f *connector.Feed, s *eventspb.Settle, sink connector.Sink) error {
+	switch s.GetVerdict() {
+	case eventspb.Verdict_VERDICT_RETRY, eventspb.Verdict_VERDICT_RELEASE:
+		return c.Extend(ctx, f, s.GetLease(), time.Duration(s.GetDelayMs())*time.Millisecond)
+	case eventspb.Verdict_VERDICT_DEAD:
+		if err := c.bury(ctx, f, s, sink); err != nil {
+			return err
+		}
+	}
+	return c.answer(ctx, f, s.GetLease(), "+ACK")
+}
+
+// bury copies a leased message to the dead letters.
+func (c *client) bury(ctx context.Context, f *connector.Feed, s *eventspb.Settle, sink connector.Sink) error {
+	js, err := c.connect(ctx)
+	if err != nil {
+		return err
+	}
+	stream, err := js.Stream(ctx, f.Remote)
+	if err != nil {
+		return explain(err)
+	}
+	m, err := stream.GetMsg(ctx, s.GetLease().GetSeq())
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return events.ErrLeaseLost
+	} else if err != nil {
+		return explain(err)
+	}
+	ctx, write := events.BeginWrite(ctx, f.App)
+	defer write.End()
+	letter, err := dispatch.DeadLetter(ctx, sink.Blobs, message(f, m.Subject, m.Header, m.Data, m.Sequence, m.Time), s)
+	if err == nil {
+		_, err = sink.Store.Commit(ctx, &eventspb.Txn{Appends: []*eventspb.Append{letter}})
+	}
+	return err
+}
+
+// answer sends a reply for a delivery and waits for the server. A client supplies the subject,
+// so it must be one of this feed's consumer.
+func (c *client) answer(ctx context.Context, f *connector.Feed, lease *eventspb.Lease, reply string) error {
+	subject := lease.GetToken()
+	if !strings.HasPrefix(subject, "$JS.ACK.") || !strings.Contains(subject, "."+f.Remote+"."+f.Group+".") || strings.ContainsAny(subject, " \t\r\n") {
+		return events.ErrLeaseLost
+	}
+	js, err := c.connect(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	if _, err := js.Conn().RequestWithContext(ctx, subject, []byte(reply)); err != nil {
+		return fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, explain(err))
+	}
+	return nil
+}

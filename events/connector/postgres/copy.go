@@ -1,0 +1,259 @@
+package postgres
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+const (
+	// reportInterval is how often the copier confirms its position and asks for an answer. It
+	// gives up on a server that has sent nothing for silence.
+	reportInterval, silence = 2 * time.Second, time.Minute
+	// linger is how long events wait for more, so that they share a commit.
+	linger = 2 * time.Millisecond
+	// maxPending keeps a commit, with one more event, within a transaction's size.
+	maxPending = 256 << 10
+)
+
+// position orders events: by the commit record of their transaction, and then by their number in it.
+type position struct {
+	commit pglogrepl.LSN
+	event  uint64
+}
+
+func (p position) after(other position) bool {
+	return cmp.Or(cmp.Compare(p.commit, other.commit), cmp.Compare(p.event, other.event)) > 0
+}
+
+// copier reads one slot.
+type copier struct {
+	client client
+	feed   *connector.Feed
+	sink   connector.Sink
+	tables map[uint32]*table
+
+	stored   position // of the last durable event; it is an item in the source's keyspace
+	revision uint64   // of the item that holds stored; it fences earlier leaders
+	at       position // of the last event read
+	began    time.Time
+	open     bool // within a transaction
+
+	pending   []*eventspb.Append
+	last      position        // of the last pending event
+	size      int             // of pending
+	writeCtx  context.Context // carries write
+	write     *events.Write   // keeps the blobs of pending
+	read      pglogrepl.LSN   // all transactions before it are durable or pending
+	confirmed pglogrepl.LSN   // all transactions before it are durable
+}
+
+// Consume implements connector.Client.
+func (c client) Consume(ctx context.Context, f *connector.Feed, sink connector.Sink) error {
+	item, err := sink.Store.Get(ctx, f.Name, f.Group)
+	if err != nil {
+		return err
+	}
+	r := &copier{client: c, feed: f, sink: sink, tables: map[uint32]*table{}, revision: item.GetRevision()}
+	if item != nil {
+		if _, err := fmt.Sscanf(string(item.GetValue()), "%d %d", &r.stored.commit, &r.stored.event); err != nil {
+			return fmt.Errorf("read the position: %w", err)
+		}
+	}
+	r.last = r.stored
+	r.writeCtx, r.write = events.BeginWrite(ctx, f.App)
+	defer func() { r.write.End() }()
+	return c.with(ctx, true, func(s session) error {
+		if err := r.prepare(ctx, s); err != nil {
+			return err
+		}
+		options := pglogrepl.StartReplicationOptions{PluginArgs: []string{"proto_version '1'", "publication_names '" + f.Group + "'"}}
+		if err := pglogrepl.StartReplication(ctx, s.PgConn, f.Group, 0, options); err != nil {
+			return err
+		}
+		return r.copy(ctx, s)
+	})
+}
+
+// prepare creates the publication and then the slot. It never replaces a slot that has been in
+// use, which would hide the loss of changes.
+func (r *copier) prepare(ctx context.Context, s session) error {
+	name := r.feed.Group
+	have, err := s.first(ctx, 2, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = %s), EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = %[1]s)", name)
+	if have == nil {
+		return cmp.Or(err, errors.New("the server did not answer as PostgreSQL does"))
+	}
+	tables, err := s.tables(ctx, r.feed)
+	if err == nil && have[0] == "t" {
+		_, err = s.query(ctx, "ALTER PUBLICATION "+name+" SET TABLE "+tables)
+	} else if err == nil {
+		_, err = s.query(ctx, "CREATE PUBLICATION "+name+" FOR TABLE "+tables+" WITH (publish_via_partition_root)")
+	}
+	switch {
+	case err != nil && have[0] != "t":
+		return err
+	case err != nil: // a dropped or renamed table must not stop the others
+		r.sink.Logger.Warn().Err(explain(err)).Msg("cannot update the source's tables")
+	}
+	switch {
+	case have[1] != "t" && r.revision != 0:
+		return errLost(r.feed)
+	case have[1] != "t":
+		if _, err := s.query(ctx, "CREATE_REPLICATION_SLOT "+name+" LOGICAL pgoutput NOEXPORT_SNAPSHOT"); err != nil {
+			return err
+		}
+	}
+	if r.revision == 0 {
+		return r.commit(ctx)
+	}
+	return nil
+}
+
+// copy reads the slot until ctx is done or something fails.
+func (r *copier) copy(ctx context.Context, s session) error {
+	defer context.AfterFunc(ctx, func() { _ = s.Conn().Close() })()
+	heard, report := time.Now(), time.Now()
+	var flush time.Time // when pending is due
+	for {
+		now, due := time.Now(), report
+		if len(r.pending) == 0 {
+			r.confirmed, flush = r.read, now.Add(linger)
+		} else if due = flush; r.size >= maxPending || now.After(flush) {
+			if err := r.commit(ctx); err != nil {
+				return err
+			}
+			continue
+		}
+		if now.Sub(heard) > silence {
+			return fmt.Errorf("the server has sent nothing for %v", silence)
+		}
+		if now.After(report) {
+			_ = s.Conn().SetWriteDeadline(now.Add(silence))
+			status := pglogrepl.StandbyStatusUpdate{WALWritePosition: r.confirmed, ReplyRequested: true}
+			if err := pglogrepl.SendStandbyStatusUpdate(ctx, s.PgConn, status); err != nil {
+				return err
+			}
+			report = now.Add(reportInterval)
+			continue
+		}
+		_ = s.Conn().SetReadDeadline(due) // a context for each message would cost more than decoding it
+		message, err := s.ReceiveMessage(context.Background())
+		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
+			continue
+		} else if err != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+		heard = time.Now()
+		switch m := message.(type) {
+		case *pgproto3.ErrorResponse:
+			return pgconn.ErrorResponseToPgError(m)
+		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
+			return errors.New("the server has ended the replication")
+		case *pgproto3.CopyData:
+			urgent, err := r.receive(ctx, m.Data)
+			if err != nil {
+				return err
+			} else if urgent {
+				report = heard
+			}
+		}
+	}
+}
+
+// receive handles one message of the replication protocol, and reports whether the server wants an answer now.
+func (r *copier) receive(ctx context.Context, data []byte) (urgent bool, err error) {
+	defer func() { // the library indexes its input without checking its length
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("the server sent a malformed message: %s", fmt.Sprint(cause))
+		}
+	}()
+	if data[0] == pglogrepl.PrimaryKeepaliveMessageByteID {
+		alive, err := pglogrepl.ParsePrimaryKeepaliveMessage(data[1:])
+		if err == nil && !r.open { // changes to other tables must not pile up behind the slot
+			r.read = max(r.read, alive.ServerWALEnd)
+		}
+		return alive.ReplyRequested, err
+	}
+	record, err := pglogrepl.ParseXLogData(data[1:])
+	if err != nil {
+		return false, err
+	}
+	message, err := pglogrepl.Parse(record.WALData)
+	if err != nil {
+		return false, err
+	}
+	var changes []*change
+	switch m := message.(type) {
+	case *pglogrepl.BeginMessage:
+		r.at, r.began, r.open = position{commit: m.FinalLSN}, m.CommitTime, true
+	case *pglogrepl.CommitMessage:
+		r.read, r.open = max(r.read, m.TransactionEndLSN), false
+	case *pglogrepl.RelationMessage:
+		r.tables[m.RelationID], err = r.client.describe(ctx, m)
+	case *pglogrepl.InsertMessage:
+		changes = r.tables[m.RelationID].changes("insert", nil, m.Tuple)
+	case *pglogrepl.UpdateMessage:
+		changes = r.tables[m.RelationID].changes("update", m.OldTuple, m.NewTuple)
+	case *pglogrepl.DeleteMessage:
+		changes = r.tables[m.RelationID].changes("delete", m.OldTuple, nil)
+	case *pglogrepl.TruncateMessage:
+		for _, id := range m.RelationIDs {
+			changes = append(changes, r.tables[id].changes("truncate", nil, nil)...)
+		}
+	}
+	if len(changes) > 0 {
+		// The changes of one message share a position, so that it does not depend on the table's key.
+		if r.at.event++; r.at.after(r.stored) {
+			err = r.add(changes)
+		}
+	}
+	return false, err
+}
+
+// add makes changes pending.
+func (r *copier) add(changes []*change) error {
+	for i, c := range changes {
+		m := c.message(fmt.Sprintf("%016X-%d-%d", uint64(r.at.commit), r.at.event, i), r.at.commit, r.began)
+		if len(m.GetBody()) > events.MaxInlineBody {
+			digest, size, err := r.sink.Blobs.Put(r.writeCtx, bytes.NewReader(m.GetBody()))
+			if err != nil {
+				return fmt.Errorf("store a large row: %w", err)
+			}
+			m.Body, m.Blob, m.BlobBytes = nil, digest, size
+		}
+		a := &eventspb.Append{Stream: r.feed.Name, Message: events.Encode(m)}
+		r.pending, r.size = append(r.pending, a), r.size+len(a.GetMessage())+len(r.feed.Name)+events.EntryOverhead
+	}
+	r.last = r.at
+	return nil
+}
+
+// commit makes the pending events durable. After an unknown outcome, the next copier finds
+// out from the position.
+func (r *copier) commit(ctx context.Context) error {
+	key := r.feed.Group
+	outcome, err := r.sink.Store.Commit(r.writeCtx, &eventspb.Txn{
+		Conditions: []*eventspb.Condition{{Keyspace: r.feed.Name, Key: key, Test: &eventspb.Condition_Revision{Revision: r.revision}}},
+		Puts:       []*eventspb.Put{{Keyspace: r.feed.Name, Key: key, Value: fmt.Appendf(nil, "%d %d", uint64(r.last.commit), r.last.event)}},
+		Appends:    r.pending,
+	})
+	if err != nil {
+		return fmt.Errorf("store changes: %w", err)
+	}
+	r.write.End()
+	r.writeCtx, r.write = events.BeginWrite(ctx, r.feed.App)
+	r.stored, r.revision, r.pending, r.size = r.last, outcome.GetRevision(), nil, 0
+	return nil
+}
