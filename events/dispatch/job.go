@@ -41,7 +41,7 @@ func (j *job) setAll(o outcome) {
 func (j *job) run(ctx context.Context) {
 	ctx, hold := j.d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.Event, Name: j.rule.App})
 	defer hold.Release()
-	var indexes []int // indexes of the tasks to deliver
+	indexes := make([]int, 0, len(j.tasks)) // of the tasks to deliver
 	for i, t := range j.tasks {
 		if o, ok := j.admit(ctx, t); ok {
 			indexes = append(indexes, i)
@@ -99,6 +99,9 @@ func (s keySet) add(key string) { s[key] = key != "" }
 // holdBack holds back those of the given tasks that follow an unfinished one with the same
 // key, and returns the rest.
 func (j *job) holdBack(indexes []int) (rest []int) {
+	if len(indexes) == len(j.tasks) {
+		return indexes
+	}
 	waiting := keySet{}
 	for i, t := range j.tasks {
 		_, given := slices.BinarySearch(indexes, i)

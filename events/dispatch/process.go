@@ -39,14 +39,16 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 		}
 		verdicts[at] = c.settle
 	}
-	counts := map[eventspb.Verdict]float64{}
+	var counts [eventspb.Verdict_VERDICT_DEAD + 1]float64
 	for _, s := range verdicts {
 		if s != nil {
 			counts[s.GetVerdict()]++
 		}
 	}
 	for verdict, n := range counts {
-		d.metrics.settled.WithLabelValues(w.Queue, verdictName(verdict)).Add(n)
+		if n > 0 {
+			d.metrics.settled.WithLabelValues(w.Queue, verdictName(eventspb.Verdict(verdict))).Add(n)
+		}
 	}
 	return verdicts, nil
 }

@@ -32,7 +32,7 @@ type settlement struct {
 
 // settlements returns a settlement for each task whose lease is still valid.
 func (j *job) settlements(ctx context.Context) []settlement {
-	var all []settlement
+	all := make([]settlement, 0, len(j.tasks))
 	waiting := keySet{}
 	for i, t := range j.tasks {
 		o, key := &j.outcomes[i], t.GetMessage().GetKey()
@@ -127,10 +127,17 @@ func (j *job) followUpWithRetry(ctx context.Context, c *settlement, t *events.Ta
 // followUp adds the writes for a finished message: its result, callback and destination
 // record.
 func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery, o *outcome) error {
-	now := j.d.cfg.Clock.Now()
 	if o.next != nil {
 		c.appends = append(c.appends, o.next)
 	}
+	url, to := t.GetMessage().GetAttributes()[attrCallback], j.rule.OnFailure
+	if o.kind == succeeded {
+		to = j.rule.OnSuccess
+	}
+	if url == "" && to == nil && j.rule.ResultRetention <= 0 {
+		return nil // most events end here, without reading the clock
+	}
+	now := j.d.cfg.Clock.Now()
 	if j.rule.ResultRetention > 0 {
 		put, err := j.result(ctx, t, o, now)
 		if err != nil {
@@ -141,16 +148,12 @@ func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery,
 	if o.kind == cancelled || depthOf(t.GetMessage()) > plugins.MaxDepth {
 		return nil // a destination record could continue the loop
 	}
-	if url := t.GetMessage().GetAttributes()[attrCallback]; url != "" {
+	if url != "" {
 		m, err := j.callback(ctx, url, t, o, now)
 		if err != nil {
 			return err
 		}
 		c.appends = append(c.appends, m)
-	}
-	to := j.rule.OnFailure
-	if o.kind == succeeded {
-		to = j.rule.OnSuccess
 	}
 	if to == nil {
 		return nil

@@ -148,16 +148,11 @@ func (p *partition) process(ctx context.Context, records []*kgo.Record) bool {
 }
 
 func (p *partition) tasksOf(records []*kgo.Record) []*events.Task {
-	all := make([]struct { // one allocation for the batch
-		task     events.Task
-		delivery eventspb.Delivery
-		lease    eventspb.Lease
-	}, len(records))
-	tasks := make([]*events.Task, 0, len(records))
+	all, tasks := make([]parts, len(records)), make([]*events.Task, 0, len(records))
 	for i, r := range records {
 		if one := &all[i]; !r.Attrs.IsControl() {
 			one.lease.Queue, one.lease.Seq, one.lease.Attempt = p.feed.Name, uint64(r.Offset)+1, 1
-			one.delivery.Lease, one.delivery.Message = &one.lease, messageOf(p.feed, r)
+			one.delivery.Lease, one.delivery.Message = &one.lease, one.messageOf(p.feed, r)
 			one.task = events.Task{Delivery: &one.delivery, Revoked: p.revocation}
 			tasks = append(tasks, &one.task)
 		}

@@ -68,16 +68,28 @@ func recordOf(topic string, m *eventspb.Message) *kgo.Record {
 	return r
 }
 
+// parts holds a task and all that it points to, so that a batch takes one allocation.
+type parts struct {
+	task     events.Task
+	delivery eventspb.Delivery
+	lease    eventspb.Lease
+	message  eventspb.Message
+	kafka    eventspb.KafkaRecord
+}
+
 // messageOf is the inverse of recordOf, and also takes the records of other producers.
-func messageOf(f *connector.Feed, r *kgo.Record) *eventspb.Message {
-	m := &eventspb.Message{Key: attribute(r.Key).Value, Body: r.Value, TimeUnixMs: r.Timestamp.UnixMilli()}
+func (p *parts) messageOf(f *connector.Feed, r *kgo.Record) *eventspb.Message {
+	m, k := &p.message, &p.kafka
+	m.Key, m.Body, m.TimeUnixMs = attribute(r.Key).Value, r.Value, r.Timestamp.UnixMilli()
 	headers := r.Headers
 	ours := len(headers) >= 2 && headers[0].Key == headerID && headers[1].Key == headerContentType
 	if ours {
 		m.Id, m.ContentType, headers = attribute(headers[0].Value).Value, attribute(headers[1].Value).Value, headers[2:]
 	}
 	if m.Id == "" {
-		m.Id = r.Topic[:min(len(r.Topic), maxIDTopic)] + "-" + strconv.Itoa(int(r.Partition)) + "-" + strconv.FormatInt(r.Offset, 10)
+		id := append(make([]byte, 0, 2*maxIDTopic), r.Topic[:min(len(r.Topic), maxIDTopic)]...)
+		id = strconv.AppendInt(append(id, '-'), int64(r.Partition), 10)
+		m.Id = string(strconv.AppendInt(append(id, '-'), r.Offset, 10))
 	}
 	if len(headers) > 0 {
 		m.Attributes = make(map[string]string, len(headers))
@@ -94,9 +106,10 @@ func messageOf(f *connector.Feed, r *kgo.Record) *eventspb.Message {
 		}
 	}
 	if f.Source == nil { // a stream's events do not show where it lives
-		m.Kafka = &eventspb.KafkaRecord{Partition: r.Partition, Offset: r.Offset, Key: r.Key, LogAppendTime: r.Attrs.TimestampType() == 1, Tombstone: r.Value == nil}
+		k.Partition, k.Offset, k.Key, k.LogAppendTime, k.Tombstone = r.Partition, r.Offset, r.Key, r.Attrs.TimestampType() == 1, r.Value == nil
+		m.Kafka = k
 		for _, h := range r.Headers {
-			m.Kafka.Headers = append(m.Kafka.Headers, &eventspb.KafkaHeader{Name: strings.ToValidUTF8(h.Key, "?"), Value: h.Value})
+			k.Headers = append(k.Headers, &eventspb.KafkaHeader{Name: strings.ToValidUTF8(h.Key, "?"), Value: h.Value})
 		}
 	}
 	return m

@@ -22,14 +22,14 @@ func TestAMessageSurvivesATopicWithoutItsPrivileges(t *testing.T) {
 	events.SetAttribute(want.Attributes, headerID, events.Attribute{Type: "Number", Value: "7"})
 	sent := proto.CloneOf(want)
 	sent.Attributes[events.AttrCaller], sent.Attributes["covey-callback"] = "admin", "http://example.com"
-	if got := messageOf(&connector.Feed{Source: new(clusterpb.Source)}, recordOf("t", sent)); !proto.Equal(got, want) {
+	if got := new(parts).messageOf(&connector.Feed{Source: new(clusterpb.Source)}, recordOf("t", sent)); !proto.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
 func TestForeignHeadersAreOnlyAttributes(t *testing.T) {
 	t.Parallel()
-	m := messageOf(new(connector.Feed), &kgo.Record{Topic: "t", Partition: 2, Offset: 9, Key: []byte{255}, Headers: []kgo.RecordHeader{
+	m := new(parts).messageOf(new(connector.Feed), &kgo.Record{Topic: "t", Partition: 2, Offset: 9, Key: []byte{255}, Headers: []kgo.RecordHeader{
 		{Key: "depth", Value: []byte("300")}, {Key: "Content-Type", Value: []byte("text/csv")}, {Key: "raw", Value: []byte{255}},
 	}})
 	want := map[string]events.Attribute{"depth": {Type: "String", Value: "300"}, "raw": {Type: "Binary", Value: "/w=="}}
