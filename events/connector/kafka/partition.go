@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -133,7 +132,9 @@ func (p *partition) process(ctx context.Context, records []*kgo.Record) bool {
 			if failures == 0 {
 				p.sink.Logger.Warn().Err(err).Int32("partition", p.id).Msg("cannot finish a batch; its partition waits")
 			}
-			p.countFailure(tasks, err)
+			for _, t := range tasks { // so that the function is not called forever
+				t.Lease.Attempt++
+			}
 			delay, failures = backoff.Exponential(minStoreBackoff, maxStoreBackoff, failures), failures+1
 		}
 		if len(tasks) > 0 {
@@ -190,18 +191,6 @@ func unfinished(tasks []*events.Task, verdicts []*eventspb.Settle) (rest []*even
 		rest, delay = append(rest, t), max(delay, time.Duration(v.GetDelayMs())*time.Millisecond)
 	}
 	return rest, delay
-}
-
-// countFailure counts an attempt whose results could not be stored, so that the function is not
-// called forever. A record that is too large for a dead letter finally loses its key and headers.
-func (p *partition) countFailure(tasks []*events.Task, err error) {
-	for _, t := range tasks {
-		t.Lease.Attempt++
-		m := t.GetMessage()
-		if errors.Is(err, events.ErrInvalid) && int(t.Lease.Attempt) > p.sink.Policy().Attempts && len(events.Encode(m))-len(m.GetBody()) > events.MaxInlineBody {
-			t.Message = &eventspb.Message{Id: attribute([]byte(m.GetId()[:min(len(m.GetId()), 128)])).Value, Body: m.GetBody(), TimeUnixMs: m.GetTimeUnixMs()}
-		}
-	}
 }
 
 // mark lets the client commit the offset of the next record to process.
