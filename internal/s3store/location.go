@@ -39,7 +39,7 @@ func Parse(text string) (Location, error) {
 	switch {
 	case err != nil:
 		return l, fmt.Errorf("read the URL's options: %w", err)
-	case strings.Contains(text, "@"):
+	case strings.Contains(text, "@"), strings.Contains(query.Get("endpoint"), "@"):
 		return l, errors.New("the URL must not contain credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	case s3utils.CheckValidBucketName(l.Bucket) != nil || strings.Contains(l.Bucket, ":"):
 		return l, fmt.Errorf("%q is not a bucket name; the server's address goes in ?endpoint=https://HOST:PORT", l.Bucket)
@@ -49,9 +49,10 @@ func Parse(text string) (Location, error) {
 		case "region":
 			l.region = value
 		case "endpoint":
-			l.endpoint, err = url.Parse(strings.TrimSuffix(value, "/"))
-			if err != nil || l.endpoint.Host == "" || l.endpoint.Path != "" || l.endpoint.Scheme != "http" && l.endpoint.Scheme != "https" {
-				return l, fmt.Errorf("endpoint %q must be https://HOST[:PORT] or http://HOST[:PORT]", value)
+			value = strings.TrimSuffix(value, "/")
+			l.endpoint, err = url.Parse(value)
+			if err != nil || l.endpoint.Host == "" || value != "http://"+l.endpoint.Host && value != "https://"+l.endpoint.Host {
+				return l, errors.New("the endpoint must be https://HOST[:PORT] or http://HOST[:PORT]")
 			}
 		case "timeout":
 			if l.timeout, err = time.ParseDuration(value); err != nil || l.timeout <= 0 {
