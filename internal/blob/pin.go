@@ -72,8 +72,8 @@ func (s *Store) renewLoop(ctx context.Context) {
 				byNode[node] = append(byNode[node], d)
 			}
 		}
-		if len(pinned) > 0 && s.usesRemote() {
-			byNode = map[string][]Digest{s.collector(): pinned}
+		if len(pinned) > 0 && s.usesRemote() { // the owners still matter until they have migrated
+			byNode[s.collector()] = pinned
 			delete(byNode, s.cfg.Self)
 		}
 		for node, digests := range byNode {

@@ -67,6 +67,8 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 	for d, e := range s.entries {
 		switch {
 		case named[d]:
+			// A deploy can name an old digest without uploading it, after the remote copies are collected.
+			e.remote = e.remote && e.unreferenced.IsZero()
 			e.unreferenced = time.Time{}
 		case e.unreferenced.IsZero():
 			e.unreferenced = now

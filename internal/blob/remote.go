@@ -213,6 +213,9 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 		size       int64
 		superseded bool
 	}
+	if begun.Sub(s.collected) > max(grace, time.Hour) {
+		s.garbage = nil // it may have been referenced while this node did not look
+	}
 	var due []object
 	var newest object
 	garbage := map[copyID]time.Time{}
@@ -238,7 +241,7 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 	if err != nil {
 		return 0, s.remoteError(ctx, err)
 	}
-	if s.garbage = garbage; len(due) == 0 {
+	if s.garbage, s.collected = garbage, time.Now(); len(due) == 0 {
 		return 0, nil
 	}
 	if named, err = s.referenced(ctx); err != nil { // a listing can take long

@@ -260,3 +260,35 @@ func TestRemoteCollectionCannotHitAConcurrentPut(t *testing.T) {
 		mustRead(t, b.use(newCluster(t, "c"), "c"), d, data)
 	})
 }
+
+func TestRemoteCollectionForgetsGarbageAfterAGap(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newBucket().use(newCluster(t, "a"), "a")
+		mustPut(t, s, content(1, 9))
+		mustCollect(t, s, 0)
+		pass(2 * time.Hour) // another node collects, and the blob may be in use until the last moment
+		mustCollect(t, s, 0)
+		pass(time.Hour)
+		mustCollect(t, s, 1)
+	})
+}
+
+func TestCachedGarbageThatIsReferencedAgainIsUploadedAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, b, data := newCluster(t, "a", "b"), newBucket(), content(1, 9)
+		collector, cache := b.use(c, "a"), b.use(c, "b")
+		d := mustPut(t, cache, data)
+		mustCollect(t, collector, 0)
+		pass(time.Hour)
+		mustCollect(t, collector, 1)
+		_, before := cache.Collect(t.Context())
+		c.reference(d)
+		_, after := cache.Collect(t.Context())
+		if err := errors.Join(before, after, cache.Migrate(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		mustRead(t, b.use(newCluster(t, "c"), "c"), d, data)
+	})
+}

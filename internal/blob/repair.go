@@ -43,7 +43,7 @@ func (s *Store) Repair(ctx context.Context) error {
 	s.trackUnreachable(time.Now())
 	var errs []error
 	for d := range named {
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || s.usesRemote() { // a node that was behind has only just learned of it
 			return ctx.Err()
 		}
 		if s.present(d) || !s.owns(d) {

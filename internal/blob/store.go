@@ -35,9 +35,10 @@ type Store struct {
 	// evicting serializes evictions.
 	evicting sync.Mutex
 	// collecting serializes remote collections and guards garbage, which records when each
-	// remote copy was first found to be garbage.
+	// remote copy was first found to be garbage, and collected, the end of the last listing.
 	collecting sync.Mutex
 	garbage    map[copyID]time.Time
+	collected  time.Time
 
 	mu sync.Mutex
 	// held counts the calls that are about to open each blob.
