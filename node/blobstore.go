@@ -91,7 +91,7 @@ func claimBlobStore(ctx context.Context, url string, id state.ClusterID) (*clust
 // configureBlobStore completes the blob store's configuration. A node starts even if the
 // store that its cluster already uses is down, because it can run cached functions.
 func (n *Node) configureBlobStore(ctx context.Context, cfg *blob.Config) error {
-	cfg.Remote, cfg.UsesRemote, cfg.Keep, cfg.CacheMax = n.connectBlobStore, n.usesBlobStore, n.blobsInUse, n.cfg.BlobCache
+	cfg.Remote, cfg.UsesRemote, cfg.Keep, cfg.CacheMax = n.liveBlobStore, n.usesBlobStore, n.blobsInUse, n.cfg.BlobCache
 	cfg.MayCollect = n.announceCollection
 	n.onClose("S3 store", func() error {
 		if s := n.blobStore.client.Load(); s != nil {
@@ -125,7 +125,16 @@ func (n *Node) blobsInUse() iter.Seq[blob.Digest] {
 	return parseDigests(slices.Values(digests))
 }
 
-// connectBlobStore implements blob.Config.Remote.
+// liveBlobStore implements blob.Config.Remote. It fails at once while the store hangs. Otherwise
+// each retry of a write would wait for the timeout, as would each read from another node's cache.
+func (n *Node) liveBlobStore(ctx context.Context) (blob.Remote, error) {
+	if err := n.blobStore.problem.Load(); err != nil && errors.Is(*err, s3store.ErrStalled) {
+		return nil, *err
+	}
+	return n.connectBlobStore(ctx)
+}
+
+// connectBlobStore returns the client, and dials if there is none yet.
 func (n *Node) connectBlobStore(ctx context.Context) (blob.Remote, error) {
 	for {
 		if s := n.blobStore.client.Load(); s != nil {

@@ -36,7 +36,8 @@ const (
 	partSize, partsPerSize = 16 << 20, 1250
 )
 
-var errStalled = errors.New("the request stalled")
+// ErrStalled means that a request made no progress for the location's timeout.
+var ErrStalled = errors.New("the request stalled")
 
 // Store reads and writes the objects below a location. Names are relative to it, and the
 // empty name is the location itself. It is safe for concurrent use.
@@ -200,7 +201,7 @@ func (s *Store) watch(ctx context.Context, verb, name string) *watchdog {
 		w.key = s.at.Join(name).Path
 	}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	w.timer = time.AfterFunc(s.at.timeout, func() { w.cancel(errStalled) })
+	w.timer = time.AfterFunc(s.at.timeout, func() { w.cancel(ErrStalled) })
 	return w
 }
 
@@ -225,8 +226,8 @@ func (w *watchdog) explain(err error) error {
 	response, _ := errors.AsType[minio.ErrorResponse](err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	switch code := response.Code; {
-	case errors.Is(context.Cause(w.ctx), errStalled):
-		err = fmt.Errorf("%w for %v", errStalled, w.at.timeout)
+	case errors.Is(context.Cause(w.ctx), ErrStalled):
+		err = fmt.Errorf("%w for %v", ErrStalled, w.at.timeout)
 	case w.ctx.Err() != nil:
 		return w.ctx.Err()
 	case code == "NoSuchKey":

@@ -65,7 +65,7 @@ func TestRequestsFailWhenTheStoreHangs(t *testing.T) {
 		_ = body.Close()
 	}
 	for i, err := range []error{s.Test(t.Context()), upload, read, s.List(t.Context(), "x", nil), s.Delete(t.Context(), "x")} {
-		if !errors.Is(err, errStalled) {
+		if !errors.Is(err, ErrStalled) {
 			t.Errorf("request %d: %v", i, err)
 		}
 	}
