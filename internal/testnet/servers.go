@@ -77,5 +77,5 @@ func (n *Net) serve(cmd *exec.Cmd, probe ...string) {
 			n.t.Logf("%s: %v\n%s", cmd.Path, err, &log)
 		}
 	})
-	testenv.Eventually(n.t, cmd.Path+" is ready", func() error { return exec.Command(probe[0], probe[1:]...).Run() })
+	testenv.Within(n.t, 3*testenv.Timeout, cmd.Path+" is ready", func() error { return exec.Command(probe[0], probe[1:]...).Run() })
 }
