@@ -24,7 +24,7 @@ func engines() []connector.Engine {
 func (n *Node) openConnections(out *egress.Client) (err error) {
 	n.connected.Builtin = n.events
 	n.connected.Manager, err = connector.New(connector.Config{
-		Engines: engines(), View: n.cluster.View, Changed: n.cluster.Changed, Secret: n.secrets.Value,
+		Engines: engines(), View: n.cluster.View, Self: n.cluster.ID, Changed: n.cluster.Changed, Secret: n.secrets.Value,
 		Consuming: func(view *state.View) bool {
 			self := view.Member(n.cluster.ID())
 			return self != nil && !self.Draining

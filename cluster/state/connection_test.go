@@ -38,6 +38,7 @@ func TestConnectionsOutliveTheirUsers(t *testing.T) {
 	l.ok(putConnection("bus"))
 	l.ok(trigger)
 	l.ok(queue)
+	l.no(putSource(QueueSource, "backed", backedBy("bus"), func(s *clusterpb.Source) { s.DelayMs = 1 }), codeInvalid, "delay")
 	l.no(deleteConnection("bus"), clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "queue/backed, trigger/a")
 	l.ok(deleteTrigger("a"))
 	l.ok(deleteSource(QueueSource, "backed", false))

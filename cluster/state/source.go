@@ -63,6 +63,7 @@ func validateSource(s *clusterpb.Source) error {
 	p.check(slices.Contains(SourceKinds(), kind), "kind %q is not a kind of source", clip(s.GetKind()))
 	p.add(checkApp(s.GetApp()))
 	p.add(CheckSourceName(s.GetName()))
+	p.check(s.GetConnection() == "" || s.GetDelayMs() == 0, "delay is not supported for a queue with a connection")
 	p.text("description", s.GetDescription())
 	return p.err()
 }

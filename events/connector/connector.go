@@ -64,6 +64,8 @@ type Sink struct {
 	Policy func() events.Policy
 	// Nodes returns the number of nodes that share that limit.
 	Nodes func() int
+	// Node is this node's ID, for Policy.Slots.
+	Node string
 	// Store and Blobs are the built-in stores.
 	Store  events.Store
 	Blobs  dispatch.Blobs

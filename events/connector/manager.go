@@ -33,6 +33,8 @@ const (
 type Config struct {
 	Engines []Engine
 	View    func() *state.View
+	// Self returns this node's ID.
+	Self func() state.NodeID
 	// Changed returns a channel that is closed at the next change of the view.
 	Changed func() <-chan struct{}
 	// Consuming reports whether this node should consume. A drained node should not.
@@ -287,22 +289,72 @@ func (m *Manager) Lead(ctx context.Context) {
 	})
 }
 
-// release deletes a feed's position on its server. Its consumers may take a moment to leave.
+// release deletes a feed's position on its server.
 func (m *Manager) release(ctx context.Context, c *clusterpb.Connection, f *Feed) {
 	_, client, err := m.open(ctx, c)
 	if err == nil {
 		defer client.Close()
-		for n := range releaseAttempts {
-			attempt, cancel := context.WithTimeout(ctx, checkTimeout)
-			err = client.Release(attempt, f)
-			if cancel(); err == nil || !backoff.Sleep(ctx, backoff.Exponential(minRestart, maxRestart, n)) {
-				break
-			}
-		}
+		err = retryRelease(ctx, client, f)
 	}
-	if err != nil {
+	if err != nil && m.cfg.View().Connection(state.AppName(f.App), f.Connection) != nil { // otherwise see Deleting
 		m.log.Warn().Err(err).Str("feed", f.Name).Str("group", f.Group).Msg("cannot delete the position of a deleted feed; delete it on the server")
 	}
+}
+
+// retryRelease releases a feed, whose consumers may take a moment to leave.
+func retryRelease(ctx context.Context, client Client, f *Feed) (err error) {
+	for n := range releaseAttempts {
+		attempt, cancel := context.WithTimeout(ctx, checkTimeout)
+		err = client.Release(attempt, f)
+		if cancel(); err == nil || !backoff.Sleep(ctx, backoff.Exponential(minRestart, maxRestart, n)) {
+			break
+		}
+	}
+	return err
+}
+
+// ErrNotReleased means that a deleted source still makes its server retain data.
+var ErrNotReleased = errors.New("it is deleted, but a replication slot is left and will fill the server's disk")
+
+// Deleting calls remove, which must delete the app's feed with that name, or all its feeds if
+// name is empty, and then releases them. The leader tries that too, but it may change, or find the
+// app's secrets gone. Deleting reports only the failures of engines that copy.
+func (m *Manager) Deleting(ctx context.Context, view *state.View, app, name string, remove func() error) error {
+	clients, failures := map[*Feed]Client{}, map[*Feed]error{}
+	for _, f := range m.feeds(view, app) {
+		if name != "" && f.Name != name {
+			continue
+		}
+		if _, client, err := m.open(ctx, view.Connection(state.AppName(app), f.Connection)); err != nil {
+			failures[f] = err
+		} else {
+			defer client.Close()
+			clients[f] = client
+		}
+	}
+	if err := remove(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
+	defer cancel()
+	var work sync.WaitGroup
+	var mu sync.Mutex
+	for f, client := range clients {
+		work.Go(func() {
+			err := retryRelease(ctx, client, f)
+			mu.Lock()
+			defer mu.Unlock()
+			failures[f] = err
+		})
+	}
+	work.Wait()
+	var left []error
+	for f, err := range failures {
+		if engine := m.engineOf(view, f); err != nil && engine != nil && engine.Copies {
+			left = append(left, fmt.Errorf("%w; run SELECT pg_drop_replication_slot('%s') there (%w)", ErrNotReleased, f.Group, err))
+		}
+	}
+	return errors.Join(left...)
 }
 
 // consumer is one run of a feed, which restarts if anything that it depends on changes.
@@ -360,6 +412,7 @@ func (m *Manager) sink(ctx context.Context, f *Feed) Sink {
 		Process: func(w *events.Work) ([]*eventspb.Settle, error) { return m.cfg.Process(ctx, w) },
 		Policy:  func() events.Policy { return m.cfg.Policy(f.Name) },
 		Nodes:   func() int { return max(m.cfg.View().MemberCount(), 1) },
+		Node:    string(m.cfg.Self()),
 		Store:   m.cfg.Store, Blobs: m.cfg.Blobs, Logger: m.log.With().Str("feed", f.Name).Str("connection", f.Connection).Logger(),
 	}
 }

@@ -115,7 +115,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		calls,
 		domains,
 		management.Audit{},
-		&management.Apps{Control: cfg.Control, Storage: cfg.Storage},
+		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Connector: cfg.Connector},
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Operations: cfg.Operations, Events: cfg.Events,
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,

@@ -32,6 +32,8 @@ const (
 	maxPending = 100_000
 )
 
+var errLost = errors.New("the connection is lost; check that nats-server runs")
+
 // Engine describes NATS JetStream.
 func Engine() connector.Engine {
 	return connector.Engine{Name: "nats", Port: 4222, Kinds: []string{"jetstream", "queue"}, Open: open}
@@ -82,6 +84,7 @@ func (c *client) connect(ctx context.Context) (jetstream.JetStream, error) {
 	options := []nats.Option{
 		nats.Name("covey"), nats.SetCustomDialer(d), nats.SkipHostLookup(), nats.Timeout(dialTimeout), nats.PingInterval(pingInterval),
 		nats.MaxReconnects(-1), nats.ReconnectWait(250 * time.Millisecond), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}),
+		nats.FlusherTimeout(dialTimeout), nats.ReconnectOnFlusherError(), // a blocked write holds up every other use
 	}
 	switch {
 	case strings.Contains(s.Password, "NATS USER JWT"):
@@ -137,12 +140,10 @@ func (c *client) Check(ctx context.Context, f *connector.Feed) error {
 	case err != nil:
 		return err
 	case !js.Conn().IsConnected():
-		return errors.New("the connection is lost; check that nats-server runs")
+		return errLost
 	case f == nil:
 		_, err := js.AccountInfo(ctx)
 		return explain(err)
-	case f.Source.GetDelayMs() > 0:
-		return fmt.Errorf("delay is %w by JetStream", connector.ErrRefused)
 	}
 	stream, err := js.Stream(ctx, f.Remote)
 	if errors.Is(err, jetstream.ErrStreamNotFound) && f.Source != nil {

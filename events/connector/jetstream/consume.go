@@ -8,7 +8,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
@@ -17,7 +16,7 @@ import (
 )
 
 const (
-	// maxHeld bounds the payloads that a node holds for one feed, and again those of one pull.
+	// maxHeld is how many bytes a node may hold for one feed and still pull. It also bounds one pull.
 	maxHeld = 32 << 20
 	// pullWait is how long a pull stays open, which also delays the end of a consumer.
 	pullWait = time.Second
@@ -30,13 +29,14 @@ const (
 
 // consumption is one node's share of a feed.
 type consumption struct {
+	conn  *nats.Conn
 	feed  *connector.Feed
 	sink  connector.Sink
-	bytes *semaphore.Weighted
 	freed chan struct{} // capacity 1; signals that held has shrunk
 
-	mu   sync.Mutex
-	held map[jetstream.Msg]bool // received and not yet settled; guarded by mu
+	mu    sync.Mutex
+	held  map[jetstream.Msg]bool // received and not yet settled; guarded by mu
+	bytes int                    // of held; guarded by mu
 }
 
 // Consume implements connector.Client.
@@ -50,7 +50,7 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 		return err
 	}
 	defer func() { _ = js.Conn().FlushTimeout(dialTimeout) }() // a lost acknowledgment repeats its message
-	r := &consumption{feed: f, sink: sink, bytes: semaphore.NewWeighted(maxHeld), freed: make(chan struct{}, 1), held: map[jetstream.Msg]bool{}}
+	r := &consumption{conn: js.Conn(), feed: f, sink: sink, freed: make(chan struct{}, 1), held: map[jetstream.Msg]bool{}}
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var progress, work sync.WaitGroup
 	defer progress.Wait()
@@ -67,16 +67,15 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	return err
 }
 
-// pull asks for messages while this node has room, at most perPull at a time.
+// pull asks for messages while this node has room, at most perPull at a time. It takes all that
+// arrive at once, because the server would repeat those whose progress is not reported.
 func (r *consumption) pull(ctx context.Context, consumer jetstream.Consumer, to chan<- jetstream.Msg, perPull int) error {
 	for ctx.Err() == nil {
-		policy := r.sink.Policy()
-		r.mu.Lock()
-		room := max(policy.MaxInFlight/r.sink.Nodes(), policy.Batch, 1) - len(r.held)
-		r.mu.Unlock()
+		room := r.room()
 		if room <= 0 {
 			select {
 			case <-r.freed:
+			case <-time.After(pullWait): // the policy may have changed
 			case <-ctx.Done():
 			}
 			continue
@@ -86,14 +85,14 @@ func (r *consumption) pull(ctx context.Context, consumer jetstream.Consumer, to 
 			return explain(err)
 		}
 		for m := range pulled.Messages() {
-			r.mu.Lock()
-			r.held[m] = true
-			r.mu.Unlock()
-			if r.bytes.Acquire(ctx, weight(m)) != nil {
-				_ = m.Nak() // otherwise ackWait returns it
-			} else {
-				to <- m
+			if ctx.Err() != nil && !r.sink.Policy().Serve {
+				_ = giveBack(m) // otherwise ackWait returns it
+				continue
 			}
+			r.mu.Lock()
+			r.held[m], r.bytes = true, r.bytes+weight(m)
+			r.mu.Unlock()
+			to <- m
 		}
 		// A pull times out while the library reconnects.
 		if err := pulled.Error(); err != nil && !errors.Is(err, nats.ErrTimeout) {
@@ -103,7 +102,26 @@ func (r *consumption) pull(ctx context.Context, consumer jetstream.Consumer, to 
 	return nil
 }
 
-func weight(m jetstream.Msg) int64 { return min(int64(len(m.Data())), maxHeld) }
+// room returns how many more messages this node may take.
+func (r *consumption) room() int {
+	policy := r.sink.Policy()
+	share := max(policy.MaxInFlight/r.sink.Nodes(), policy.Batch, 1)
+	if policy.Slots != nil { // a job runs on the node that takes it
+		share = policy.Slots(r.sink.Node)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.bytes >= maxHeld {
+		return 0
+	}
+	return share - len(r.held)
+}
+
+func weight(m jetstream.Msg) int { return (&nats.Msg{Header: m.Headers(), Data: m.Data()}).Size() }
+
+// giveBack returns a message once the pulls of the consumers that are ending have closed. It
+// would otherwise bounce between them, and each delivery counts as an attempt.
+func giveBack(m jetstream.Msg) error { return m.NakWithDelay(2 * pullWait) }
 
 // batch groups messages by the trigger's size and window, and processes each group in work.
 func (r *consumption) batch(ctx context.Context, received <-chan jetstream.Msg, work *sync.WaitGroup) {
@@ -128,15 +146,21 @@ func (r *consumption) batch(ctx context.Context, received <-chan jetstream.Msg, 
 // start waits here instead of going back.
 func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 	for len(batch) > 0 {
-		w := &events.Work{Queue: r.feed.Name}
+		w, exclusive := &events.Work{Queue: r.feed.Name}, r.sink.Policy().Exclusive
+		revoked, stop := context.Background(), func() {}
+		if exclusive {
+			revoked, stop = r.fence(batch[0])
+		}
 		for _, m := range batch {
 			d := delivery(r.feed, m)
 			if attempts := r.feed.Trigger.GetRetry().GetAttempts(); d.Lease.Attempt <= attempts+spareDeliveries {
 				d.Lease.Attempt = min(d.Lease.Attempt, attempts)
 			}
-			w.Tasks = append(w.Tasks, &events.Task{Delivery: d})
+			d.Lease.Exclusive = exclusive
+			w.Tasks = append(w.Tasks, &events.Task{Delivery: d, Revoked: revoked})
 		}
 		verdicts, err := r.sink.Process(w)
+		stop()
 		if err != nil {
 			r.sink.Logger.Warn().Err(err).Msg("events could not be settled")
 			verdicts = make([]*eventspb.Settle, len(batch))
@@ -152,15 +176,44 @@ func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 			case eventspb.Verdict_VERDICT_RELEASE:
 				again, wait = append(again, m), max(wait, delay)
 			default:
-				again, wait = append(again, m), max(wait, ackWait)
+				if revoked.Err() != nil { // another node may have it by now
+					r.release(m, func() error { return nil })
+				} else {
+					again, wait = append(again, m), max(wait, ackWait)
+				}
 			}
 		}
 		if batch = again; len(batch) > 0 && !backoff.Sleep(ctx, wait) {
 			for _, m := range batch {
-				r.release(m, m.Nak)
+				r.release(m, func() error { return giveBack(m) })
 			}
 			return
 		}
+	}
+}
+
+// fence returns a context that ends if the server stops confirming the progress of m, before the
+// server would give m to another node. That keeps a job from running twice at once.
+func (r *consumption) fence(m jetstream.Msg) (revoked context.Context, stop func()) {
+	const grace = ackWait * 2 / 3
+	revoked, revoke := context.WithCancelCause(context.Background())
+	timer := time.AfterFunc(grace, func() { revoke(events.ErrLeaseLost) })
+	ctx, cancel := context.WithCancel(revoked)
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		for backoff.Sleep(ctx, ackWait/8) {
+			attempt, cancel := context.WithTimeout(ctx, ackWait/4)
+			sent := time.Now()
+			if _, err := r.conn.RequestWithContext(attempt, m.Reply(), []byte("+WPI")); err == nil {
+				timer.Reset(grace - time.Since(sent))
+			}
+			cancel()
+		}
+	})
+	return revoked, func() {
+		cancel()
+		renewing.Wait()
+		timer.Stop()
 	}
 }
 
@@ -168,9 +221,9 @@ func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 func (r *consumption) release(m jetstream.Msg, answer func() error) {
 	r.mu.Lock()
 	delete(r.held, m)
+	r.bytes -= weight(m)
 	r.mu.Unlock()
 	_ = answer()
-	r.bytes.Release(weight(m))
 	select {
 	case r.freed <- struct{}{}:
 	default:

@@ -29,27 +29,31 @@ const envelopeHeader = "Covey-Envelope"
 func message(f *connector.Feed, subject string, header nats.Header, data []byte, seq uint64, stored time.Time) *eventspb.Message {
 	m := new(eventspb.Message)
 	envelope, _ := base64.RawStdEncoding.DecodeString(header.Get(envelopeHeader))
-	if proto.Unmarshal(envelope, m) != nil || m.GetId() == "" || len(m.GetId())+len(m.GetKey()) > maxID {
-		m = &eventspb.Message{
-			Id: fmt.Sprintf("%s-%d-%d", f.Remote[:min(len(f.Remote), 64)], stored.Unix(), seq), TimeUnixMs: stored.UnixMilli(),
-			ContentType: header.Get("Content-Type"), Attributes: map[string]string{},
+	if proto.Unmarshal(envelope, m) == nil && m.GetId() != "" && max(len(m.GetId()), len(m.GetKey())) <= maxID {
+		// Anyone who can publish can write an envelope, so it must not name a blob or steer the delivery.
+		maps.DeleteFunc(m.Attributes, func(name, _ string) bool { return !events.Portable(name) })
+		return &eventspb.Message{
+			Id: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(), TimeUnixMs: m.GetTimeUnixMs(), Body: data,
 		}
-		for name := range header {
-			if !strings.HasPrefix(name, "Nats-") && name != "Content-Type" {
-				m.Attributes[name] = header.Get(name)
-			}
-		}
-		m.Attributes = events.ExternalAttributes("connection/"+f.Connection, m.Attributes)
-		m.Attributes[events.AttrSubject] = subject
 	}
-	// Anyone who can publish can write an envelope, so it must not name a blob or a callback.
-	maps.DeleteFunc(m.Attributes, func(name, _ string) bool { return strings.HasPrefix(name, events.ReservedPrefix+"callback") })
-	m.Body, m.Blob, m.BlobBytes = data, "", 0
+	m = &eventspb.Message{
+		Id: fmt.Sprintf("%.64s-%d-%d", f.Remote, stored.Unix(), seq), TimeUnixMs: stored.UnixMilli(), Body: data,
+		Attributes: map[string]string{events.AttrSubject: text(subject), events.AttrCaller: "connection/" + f.Connection},
+	}
+	for name := range header {
+		if value := text(header.Get(name)); strings.EqualFold(name, "Content-Type") {
+			m.ContentType = value
+		} else if !strings.HasPrefix(name, "Nats-") {
+			events.SetAttribute(m.Attributes, text(name), events.Attribute{Type: "String", Value: value})
+		}
+	}
 	return m
 }
 
-// maxID leaves room for a dead letter's ID and key.
-const maxID = 256
+func text(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+
+// maxID is the store's limit on an ID and a key.
+const maxID = 4 << 10
 
 func delivery(f *connector.Feed, m jetstream.Msg) *eventspb.Delivery {
 	meta, err := m.Metadata()
@@ -68,6 +72,9 @@ func (c *client) Append(ctx context.Context, f *connector.Feed, appends []*event
 	js, err := c.connect(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if !js.Conn().IsConnected() {
+		return nil, errLost
 	}
 	subject, err := c.subject(ctx, js, f)
 	if err != nil {
@@ -187,7 +194,9 @@ func (c *client) Settle(ctx context.Context, f *connector.Feed, s *eventspb.Sett
 	case eventspb.Verdict_VERDICT_RETRY, eventspb.Verdict_VERDICT_RELEASE:
 		return c.Extend(ctx, f, s.GetLease(), time.Duration(s.GetDelayMs())*time.Millisecond)
 	case eventspb.Verdict_VERDICT_DEAD:
-		if err := c.bury(ctx, f, s, sink); err != nil {
+		if !granted(f, s.GetLease()) {
+			return events.ErrLeaseLost
+		} else if err := c.bury(ctx, f, s, sink); err != nil {
 			return err
 		}
 	}
@@ -219,11 +228,21 @@ func (c *client) bury(ctx context.Context, f *connector.Feed, s *eventspb.Settle
 	return err
 }
 
-// answer sends a reply for a delivery and waits for the server. A client supplies the subject,
-// so it must be one of this feed's consumer.
-func (c *client) answer(ctx context.Context, f *connector.Feed, lease *eventspb.Lease, reply string) error {
+// granted reports whether a lease's token, which a client supplies, is the subject that answers
+// for that message of the feed's consumer.
+func granted(f *connector.Feed, lease *eventspb.Lease) bool {
 	subject := lease.GetToken()
-	if !strings.HasPrefix(subject, "$JS.ACK.") || !strings.Contains(subject, "."+f.Remote+"."+f.Group+".") || strings.ContainsAny(subject, " \t\r\n") {
+	meta, err := (&nats.Msg{Reply: subject, Sub: new(nats.Subscription)}).Metadata()
+	return err == nil && meta.Stream == f.Remote && meta.Consumer == f.Group && meta.Sequence.Stream == lease.GetSeq() &&
+		len(subject) <= maxToken && !strings.ContainsAny(subject, " \t\r\n")
+}
+
+// maxToken is well below the length of a line at which the server closes the connection.
+const maxToken = 1 << 10
+
+// answer sends a reply for a delivery and waits for the server.
+func (c *client) answer(ctx context.Context, f *connector.Feed, lease *eventspb.Lease, reply string) error {
+	if !granted(f, lease) {
 		return events.ErrLeaseLost
 	}
 	js, err := c.connect(ctx)
@@ -232,7 +251,7 @@ func (c *client) answer(ctx context.Context, f *connector.Feed, lease *eventspb.
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	if _, err := js.Conn().RequestWithContext(ctx, subject, []byte(reply)); err != nil {
+	if _, err := js.Conn().RequestWithContext(ctx, lease.GetToken(), []byte(reply)); err != nil {
 		return fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, explain(err))
 	}
 	return nil

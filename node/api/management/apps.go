@@ -31,6 +31,8 @@ type Storage interface {
 type Apps struct {
 	Control rest.Control
 	Storage Storage
+	// Connector is nil if the node has no events.
+	Connector Connector
 }
 
 // Routes lists the endpoints that s serves.
@@ -139,7 +141,13 @@ func (s *Apps) remove(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	commands := deletions(view, app)
+	if err := releasing(c, s.Connector, view, "", func() error { return s.removeAll(c, app, deletions(view, app)) }); err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+func (s *Apps) removeAll(c *rest.Request, app state.AppName, commands []*clusterpb.Command) error {
 	c.AuditDetail("with all its data")
 	for _, cmd := range commands {
 		if _, err := c.Propose(cmd); err != nil && rest.FailureOf(err).Code != wire.CodeNotFound {
@@ -153,7 +161,7 @@ func (s *Apps) remove(c *rest.Request) error {
 	if !found {
 		return rest.NotFound("there is no app " + string(app))
 	}
-	return c.NoContent()
+	return nil
 }
 
 // deletions returns the commands that delete an app. Tokens go first, so that their

@@ -2,6 +2,7 @@ package management
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
@@ -18,6 +19,7 @@ type Connector interface {
 	Check(ctx context.Context, c *clusterpb.Connection) error
 	CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *clusterpb.Source) error
 	AwaitSource(ctx context.Context, key state.SourceKey, revision uint64) error
+	Deleting(ctx context.Context, view *state.View, app, name string, remove func() error) error
 	Statuses(ctx context.Context, app string) []connector.Status
 }
 
@@ -108,4 +110,17 @@ func (s *Triggers) checkFeed(c *rest.Request, t *clusterpb.Trigger, source *clus
 		return rest.BadRequest(err.Error())
 	}
 	return nil
+}
+
+// releasing calls remove, and then deletes what servers keep for the request's app, or only for
+// the feed with that name.
+func releasing(c *rest.Request, engines Connector, view *state.View, name string, remove func() error) error {
+	if engines == nil {
+		return remove()
+	}
+	err := engines.Deleting(c.R.Context(), view, string(rest.AppOf(c.R)), name, remove)
+	if errors.Is(err, connector.ErrNotReleased) {
+		return rest.Error(http.StatusConflict, wire.CodeConflict, err.Error())
+	}
+	return err
 }

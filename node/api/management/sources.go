@@ -109,6 +109,19 @@ func (s *Triggers) putSource(c *rest.Request) error {
 // triggers, the request needs ?triggers=true and deletes them too.
 func (s *Triggers) deleteSource(c *rest.Request) error {
 	key := rest.SourceKey(c)
+	var err error
+	if key.Kind == state.PostgresSource {
+		err = releasing(c, s.Connector, s.Control.View(), key.String(), func() error { return s.removeSource(c, key) })
+	} else {
+		err = s.removeSource(c, key)
+	}
+	if err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+func (s *Triggers) removeSource(c *rest.Request, key state.SourceKey) error {
 	triggers := slices.Collect(s.Control.View().SourceTriggers(key))
 	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
 		Kind: string(key.Kind), App: string(key.App), Name: key.Name, WithTriggers: withTriggers(c),
@@ -123,5 +136,5 @@ func (s *Triggers) deleteSource(c *rest.Request) error {
 			s.Logger.Warn().Err(err).Msg("the bucket's unfinished uploads stay until they expire")
 		}
 	}
-	return c.NoContent()
+	return nil
 }

@@ -160,7 +160,9 @@ func (s service) delete(ctx context.Context, q queue, receipt string) error {
 		return err
 	}
 	err = s.broker.Settle(ctx, &eventspb.Settle{Lease: lease, Verdict: eventspb.Verdict_VERDICT_DONE})
-	if errors.Is(err, events.ErrLeaseLost) { // a purge spares leased messages
+	if errors.Is(err, events.ErrLeaseLost) && lease.GetToken() != "" { // its number is an engine's
+		return nil
+	} else if errors.Is(err, events.ErrLeaseLost) { // a purge spares leased messages
 		_, err = s.broker.Commit(ctx, &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: lease.GetQueue(), Seqs: []uint64{lease.GetSeq()}}}})
 	}
 	return err
