@@ -217,6 +217,8 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 	connectPostgres(o, db, sql)
 	testRowChanges(o, sql)
 	testBackedQueue(o)
+	testJobFromJetStream(o, js)
+	testAppDeletion(o, db, sql)
 
 	// Events flow from both servers while the leader dies, a node joins and the servers restart.
 	messages, changes := deployRelay(o, "messages"), deployRelay(o, "changes")
@@ -361,4 +363,34 @@ func testBackedQueue(o operator) {
 		}
 		return nil
 	})
+}
+
+func testJobFromJetStream(o operator, js jetstream.JetStream) {
+	got := deployRelay(o, "job --job")
+	_, err := js.CreateStream(o.t.Context(), jetstream.StreamConfig{Name: "JOBS"})
+	if err == nil {
+		_, err = js.Publish(o.t.Context(), "JOBS", []byte(`{"job":true}`))
+	}
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	o.do("trigger create job job --jetstream bus/JOBS --start all")
+	got.await(o.t, 0, `{"job": true}`)
+	o.do("trigger delete job --yes")
+}
+
+// testAppDeletion checks that a slot is dropped although its password is deleted with it.
+func testAppDeletion(o operator, db *engine, sql func(string) string) {
+	sql("SET ROLE ann; CREATE TABLE brief (); ALTER TABLE brief REPLICA IDENTITY FULL")
+	o.do("secret set brief/GOOD --from-file %s/value", folder(o.t, "value", "quail"))
+	o.do("connection create brief/db postgres://ann@%s/postgres --password-secret GOOD", db.addr)
+	o.do("postgres create brief/rows --connection db --tables brief")
+	sql("DROP TABLE brief; CREATE TABLE brief (); ALTER TABLE brief REPLICA IDENTITY FULL")
+	testenv.Until(o.t, "the new table is reported", func() bool {
+		return strings.Contains(o.do("connection list --app brief"), "table brief are being missed")
+	})
+	o.do("app delete brief --yes")
+	if left := sql("SELECT slot_name FROM pg_replication_slots WHERE slot_name LIKE 'covey_brief%'"); left != "" {
+		o.t.Errorf("slot %s is left", left)
+	}
 }

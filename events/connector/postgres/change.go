@@ -36,8 +36,8 @@ func (c client) describe(ctx context.Context, m *pglogrepl.RelationMessage) (*ta
 	defer cancel()
 	t := &table{RelationMessage: m}
 	return t, c.with(ctx, false, func(s session) error {
-		rows, err := s.query(ctx, `SELECT attname FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
-			WHERE indisprimary AND indrelid = %s`, strconv.FormatUint(uint64(m.RelationID), 10))
+		rows, err := s.query(ctx, `SELECT attname FROM pg_constraint JOIN pg_attribute ON attrelid = conrelid AND attnum = ANY (conkey)
+			WHERE contype = 'p' AND conrelid = %s`, strconv.FormatUint(uint64(m.RelationID), 10))
 		t.key = slices.Concat(rows...)
 		return err
 	})

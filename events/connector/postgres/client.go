@@ -102,6 +102,7 @@ var remedies = map[string]string{
 	"28000": "allow the nodes in pg_hba.conf, or use postgres+tls:// if the server wants TLS",
 	"3D000": "check the database in the URL",
 	"42501": "the user needs GRANT CREATE ON DATABASE, and the role that owns the tables",
+	"42602": `write each table as in SQL, such as orders or shop."Order lines"`,
 	"53300": "raise max_wal_senders or max_connections",
 	"53400": "raise max_replication_slots",
 }
@@ -178,8 +179,9 @@ func (c client) Check(ctx context.Context, f *connector.Feed) error {
 func (s session) tables(ctx context.Context, f *connector.Feed) (string, error) {
 	var quoted []string
 	for _, name := range f.Source.GetTables() {
-		row, err := s.first(ctx, 2, `SELECT t::text, (SELECT min(oid::regclass::text) FROM pg_class WHERE relkind = 'r' AND relreplident <> 'f'
-			AND (oid = t OR oid IN (SELECT relid FROM pg_partition_tree(t)))) FROM to_regclass(%s) t WHERE t IS NOT NULL`, name)
+		row, err := s.first(ctx, 2, `WITH RECURSIVE family(member) AS (SELECT to_regclass(%s)::oid UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = member)
+			SELECT t::text, (SELECT min(oid::regclass::text) FROM pg_class JOIN family ON oid = member WHERE relkind = 'r' AND relreplident <> 'f')
+			FROM to_regclass(%[1]s) t WHERE t IS NOT NULL`, name)
 		switch {
 		case row == nil:
 			return "", cmp.Or(err, fmt.Errorf("there is no table %s; write SCHEMA.TABLE if it is not on the user's search path", name))
@@ -207,9 +209,24 @@ func (c client) Lag(ctx context.Context, f *connector.Feed) (retained uint64, _ 
 		case row[2] != "t":
 			return fmt.Errorf("no node reads slot %s, which holds back %d MiB of write-ahead log; see the leader's log", f.Group, retained>>20)
 		}
-		return nil
+		return s.published(ctx, f)
 	})
 	return retained, err
+}
+
+// published verifies that the changes of every table reach the slot. A table that was dropped and
+// created again has silently left the publication.
+func (s session) published(ctx context.Context, f *connector.Feed) error {
+	if _, err := s.tables(ctx, f); err != nil {
+		return err
+	}
+	for _, name := range f.Source.GetTables() {
+		row, err := s.first(ctx, 1, "SELECT 1 FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = %s AND prrelid = to_regclass(%s)", f.Group, name)
+		if row == nil {
+			return cmp.Or(err, fmt.Errorf("the changes of table %s are being missed; run ALTER PUBLICATION %s ADD TABLE %[1]s", name, f.Group))
+		}
+	}
+	return nil
 }
 
 func errLost(f *connector.Feed) error {
