@@ -119,7 +119,7 @@ func startPostgres(t *testing.T) (*engine, func(string) string) {
 // relay is a function that reports each batch to the test, and returns the test's answer.
 const relay = `import json, os, urllib.request
 def handler(event, context):
-    batch = {"events": event, "ids": context.attributes["event-ids"].split(",")}
+    batch = {"events": event if isinstance(event, list) else [event], "ids": context.attributes.get("event-ids", "").split(",")}
     return json.load(urllib.request.urlopen(os.environ["TO"], json.dumps(batch).encode()))
 `
 
