@@ -104,6 +104,7 @@ func TestIntegrationKafka(t *testing.T) {
 		{"connections", k.connections},
 		{"lambda event", k.lambdaEvent},
 		{"backed stream", k.backedStream},
+		{"hostile records", k.hostileRecords},
 		{"stuck partition", k.stuckPartition},
 		{"faults", k.faults}, // this one kills a node
 	} {
@@ -153,20 +154,30 @@ func (k *kafkaRig) succeed(t *testing.T, format string, args ...any) {
 	k.shows(t, true, "", format, args...)
 }
 
+// topic creates a topic, or adds partitions to it.
 func (k *kafkaRig) topic(t *testing.T, name string, partitions int32) {
 	t.Helper()
 	testenv.Within(t, kafkaWait, "the topic exists", func() error {
 		_, _ = k.admin.CreateTopic(t.Context(), partitions, 1, nil, name) // an earlier attempt may have succeeded
 		ends, err := k.admin.ListEndOffsets(t.Context(), name)
+		if err == nil && len(ends[name]) < int(partitions) {
+			_, err = k.admin.UpdatePartitions(t.Context(), int(partitions), name)
+			return errors.Join(errors.New("it has too few partitions"), err)
+		}
 		return errors.Join(err, ends.Error())
 	})
 }
 
 func (k *kafkaRig) produce(t *testing.T, records ...*kgo.Record) {
 	t.Helper()
+	k.produceWith(t, k.kafka, records...)
+}
+
+func (k *kafkaRig) produceWith(t *testing.T, writer *kgo.Client, records ...*kgo.Record) {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), kafkaWait)
 	defer cancel()
-	if err := k.kafka.ProduceSync(ctx, records...).FirstErr(); err != nil {
+	if err := writer.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -189,6 +200,35 @@ func (k *kafkaRig) lags(t *testing.T, trigger string, lag uint64) (group string)
 		return errors.Join(fmt.Errorf("%+v", all), err)
 	})
 	return group
+}
+
+// exports waits until a node, which is the leader, has a line among its metrics.
+func (k *kafkaRig) exports(t *testing.T, line string) {
+	t.Helper()
+	testenv.Within(t, kafkaWait, "the metrics show "+line, func() error {
+		for _, n := range k.nodes {
+			if strings.Contains(k.page(t, n, "/metrics"), line+"\n") {
+				return nil
+			}
+		}
+		return errors.New("no node has it")
+	})
+}
+
+// page returns what a node answers, or nothing if it is down.
+func (k *kafkaRig) page(t *testing.T, n *node, path string) string {
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.api+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Authorization", "Bearer "+k.token)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, _ := io.ReadAll(resp.Body)
+	return string(body)
 }
 
 // shares waits until the members of a group have these numbers of partitions.
@@ -254,7 +294,7 @@ func (k *kafkaRig) connections(t *testing.T) {
 		"kafka://" + k.sasl:              "or a user (kafka://USER@HOST",
 		"kafka://" + k.tls:               "may want TLS",
 		"kafka+tls://" + k.plain:         "use kafka:// if the listener has no TLS",
-		"kafka+tls://" + k.tls:           "pass the broker's CA",
+		"kafka+tls://" + k.tls:           "CA with --server-ca",
 		trusting:                         "--client-cert",
 		"kafka://127.0.0.1:1":            "check the address",
 		"kafka://" + k.hiddenAt:          "advertises 127.0.0.1:1",
@@ -277,7 +317,7 @@ func (k *kafkaRig) lambdaEvent(t *testing.T) {
 		}
 		return nil
 	})
-	k.succeed(t, "trigger create orders relay --kafka k/orders --format lambda --batch 2 --window 5m --max-concurrency 2 --attempts 2 --min-backoff 10ms --disabled")
+	k.succeed(t, "trigger create orders relay --kafka k/orders --format lambda --batch 2 --window 1s --max-concurrency 2 --attempts 2 --min-backoff 10ms --disabled")
 	at := time.Now().Add(time.Minute).Truncate(time.Millisecond)
 	k.produce(t,
 		&kgo.Record{Topic: "orders", Key: []byte{255}, Value: []byte("first"), Timestamp: at, Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{1, 200}}, {Key: "h", Value: []byte("2")}}},
@@ -317,9 +357,7 @@ func (k *kafkaRig) lambdaEvent(t *testing.T) {
 	receive(want[1:])
 
 	// Only one node fits within the limit, and it skips aborted records.
-	if _, err := k.admin.CreatePartitions(t.Context(), 2, "orders"); err != nil {
-		t.Fatal(err)
-	}
+	k.topic(t, "orders", 3)
 	writer, err := kgo.NewClient(kgo.SeedBrokers(k.plain), kgo.TransactionalID("writer"), kgo.TransactionTimeout(kafkaWait), kgo.RetryTimeout(kafkaWait), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		t.Fatal(err)
@@ -372,6 +410,9 @@ func (k *kafkaRig) backedStream(t *testing.T) {
 		k.succeed(t, "trigger create compare relay --stream %s --start all", stream)
 		publish(stream, 1)
 		call := nextCall(t, calls)
+		for !strings.Contains(string(call.Event), "roof") { // a late call of the previous subtest
+			call = nextCall(t, calls)
+		}
 		call.Node = ""
 		seen = append(seen, call)
 		k.succeed(t, "trigger delete compare --yes")
@@ -394,6 +435,59 @@ func (k *kafkaRig) backedStream(t *testing.T) {
 	k.succeed(t, "function delete sensor-totals --triggers --yes")
 }
 
+// hostileRecords must not block their partition, and neither must replacing the topic.
+func (k *kafkaRig) hostileRecords(t *testing.T) {
+	k.topic(t, "hostile", 1)
+	large := strings.Repeat("\xff\n", 400<<10)
+	records := []*kgo.Record{
+		{},
+		{Key: []byte(large)},
+		{Value: []byte(large)},
+		{Headers: []kgo.RecordHeader{{Key: large}}},
+		{Headers: []kgo.RecordHeader{{}, {Key: "\xff\r\n", Value: []byte("\x00\r\n")}, {Key: "content-type", Value: []byte("\r\n")}}},
+		{Headers: []kgo.RecordHeader{{Key: "covey-id", Value: []byte(large)}, {Key: "covey-content-type"}}},
+	}
+	for range 24 { // one fetch holds more than a poll decompresses
+		records = append(records, &kgo.Record{Value: fmt.Appendf(nil, "%-900000d", 0)})
+	}
+	last := func(text string) *kgo.Record {
+		return &kgo.Record{Topic: "hostile", Value: fmt.Appendf(nil, `{"last":%q}`, text)}
+	}
+	produce := func(records ...*kgo.Record) { // with a new client, which knows only the current topic
+		writer, err := kgo.NewClient(kgo.SeedBrokers(k.plain), kgo.DefaultProduceTopic("hostile"), kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.UnknownTopicRetries(-1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer writer.Close()
+		k.produceWith(t, writer, records...)
+	}
+	produce(append(records, last("old"))...)
+	calls := make(chan relayed, 100) // never blocks
+	k.handle(func(_ context.Context, call relayed) any {
+		if strings.Contains(string(call.Event), "last") {
+			calls <- call
+		}
+		return nil
+	})
+	k.succeed(t, "trigger create hostile relay --kafka k/hostile --start all --attempts 20 --min-backoff 10ms --max-backoff 10ms")
+	nextCall(t, calls)
+	k.lags(t, "hostile", 0)
+	testenv.Within(t, kafkaWait, "the topic is deleted", func() error {
+		_, _ = k.admin.DeleteTopic(t.Context(), "hostile") // an earlier attempt may have succeeded
+		topics, err := k.admin.ListTopics(t.Context())
+		if topics.Has("hostile") {
+			return errors.New("it exists")
+		}
+		return err
+	})
+	k.topic(t, "hostile", 1)
+	produce(last("new"))
+	for !strings.Contains(string(nextCall(t, calls).Event), "new") {
+		t.Log("a record of the old topic came again")
+	}
+	k.succeed(t, "trigger delete hostile --yes")
+}
+
 // stuckPartition blocks one partition, with more behind it than a node reads ahead.
 func (k *kafkaRig) stuckPartition(t *testing.T) {
 	const partitions, each = 6, 50
@@ -414,7 +508,7 @@ func (k *kafkaRig) stuckPartition(t *testing.T) {
 		}
 		return nil
 	})
-	k.succeed(t, "trigger create slow relay --kafka k/slow --start all --batch 10")
+	k.succeed(t, "trigger create slow relay --kafka k/slow --start all --batch 10 --attempts 100 --min-backoff 1s --max-backoff 1s")
 	testenv.Within(t, kafkaWait, "the lag scales the function out", func() error {
 		if n := waiting.Load(); n < partitions {
 			return fmt.Errorf("%d calls run", n)
@@ -424,6 +518,7 @@ func (k *kafkaRig) stuckPartition(t *testing.T) {
 	close(others)
 	k.shares(t, k.lags(t, "slow", each), 2, 2, 2)
 	k.shows(t, true, "trigger/default/slow", "connection list")
+	k.exports(t, `covey_connection_lag_events{queue="trigger/default/slow"} 50`)
 	if _, err := k.api.Purge(t.Context(), "default", "trigger", "slow", wire.Selection{}); !strings.Contains(fmt.Sprint(err), "on the server of its connection") {
 		t.Errorf("purging the backlog: %v", err)
 	}
@@ -475,7 +570,7 @@ func (k *kafkaRig) faults(t *testing.T) {
 		}
 		return failures(ids...)
 	})
-	k.succeed(t, "trigger create numbers relay --kafka k/numbers --start all --batch %d --attempts 5 --min-backoff 10ms --max-backoff 10ms", testenv.Size(20, 100))
+	k.succeed(t, "trigger create numbers relay --kafka k/numbers --start all --batch %d --attempts 20 --min-backoff 10ms --max-backoff 10ms", testenv.Size(20, 100))
 	group := k.lags(t, "numbers", 0)
 	k.shares(t, group, 4, 4, 4)
 	k.awaitHealthy(3, kafkaWait)
@@ -487,12 +582,15 @@ func (k *kafkaRig) faults(t *testing.T) {
 			t.Logf("the partitions of the killed node moved after %v", time.Since(began))
 		},
 		func() {
-			newNode(t, "node-4").start("--runtimes", "python", "--join", k.joinToken())
+			joined := newNode(t, "node-4")
+			joined.start("--runtimes", "python", "--join", k.joinToken())
+			k.nodes = append(k.nodes, joined) // it may become the leader
 			k.shares(t, group, 4, 4, 4)
 		},
 		func() {
 			k.stopBroker(syscall.SIGKILL)
 			k.shows(t, true, "broker", "connection list")
+			k.exports(t, `covey_connection_up{app="default",connection="k"} 0`)
 			k.startBroker(t)
 		},
 		func() {},

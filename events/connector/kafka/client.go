@@ -99,6 +99,7 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 		}
 		cl, err := kgo.NewClient(append([]kgo.Opt{
 			kgo.RetryTimeout(retryTimeout), kgo.ProducerLinger(0), kgo.MaxBufferedBytes(maxUnsent), kgo.AllowIdempotentProduceCancellation(),
+			kgo.MaxDecompressBatchBytes(maxInflated), // consumers borrow the decompressor
 		}, options...)...)
 		if err != nil {
 			return nil, fmt.Errorf("configure the Kafka client: %w", err)

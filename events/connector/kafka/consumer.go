@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -25,11 +26,15 @@ const (
 	// revokeGrace is how long a call may delay a rebalance before it is cancelled.
 	revokeGrace = 10 * time.Second
 	// commitInterval bounds the finished work that a dead node's successor repeats.
-	commitInterval = 500 * time.Millisecond
+	commitInterval = 250 * time.Millisecond
+	// maxUncommitted is how long a partition goes on without a commit. Its work may be repeated.
+	maxUncommitted = 2 * commitInterval
 	// These bound a fetch before decompression. A broker exceeds them for a single large batch.
 	maxFetch, maxPartitionFetch = 1 << 20, 128 << 10
 	// maxInflated bounds one batch of records after decompression.
 	maxInflated = 64 << 20
+	// pollBudget is how much one poll decompresses before it leaves the rest for the next.
+	pollBudget = 16 << 20
 	// pauseAfter is how long a full partition may delay the next poll. Pausing it at once would
 	// discard the fetch that is under way. It is also how long a resumed partition may wait for a fetch.
 	pauseAfter = 250 * time.Millisecond
@@ -49,6 +54,7 @@ type consumer struct {
 
 	mu         sync.Mutex
 	partitions map[int32]*partition // guarded by mu
+	committed  time.Time            // of the last commit; guarded by mu
 }
 
 // Consume implements [connector.Client].
@@ -61,26 +67,39 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 		return c.explainTopic(f, err)
 	}
 	g := &consumer{feed: f, sink: sink, calls: semaphore.NewWeighted(allCalls), room: make(chan struct{}, 1), partitions: map[int32]*partition{}}
+	inflater := &inflater{Decompressor: s.OptValue(kgo.WithDecompressor).(kgo.Decompressor)}
+	alive, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
 	g.kafka, err = kgo.NewClient(append([]kgo.Opt{
+		kgo.WithContext(alive), kgo.AutoCommitCallback(g.afterCommit),
 		kgo.ConsumerGroup(f.Group), kgo.ConsumeTopics(f.Remote), kgo.Balancers(limitedBalancer{kgo.CooperativeStickyBalancer(), g.maxMembers()}),
 		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(time.Second), kgo.BlockRebalanceOnPoll(),
 		kgo.AutoCommitMarks(), kgo.AutoCommitInterval(commitInterval), kgo.OnPartitionsRevoked(g.revoked), kgo.OnPartitionsLost(g.lost),
 		// The offset must also pass the markers of transactions, or the lag would never reach 0.
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
-		kgo.FetchMaxBytes(maxFetch), kgo.FetchMaxPartitionBytes(maxPartitionFetch), kgo.MaxDecompressBatchBytes(maxInflated), kgo.FetchMaxWait(pauseAfter),
+		kgo.FetchMaxBytes(maxFetch), kgo.FetchMaxPartitionBytes(maxPartitionFetch), kgo.WithDecompressor(inflater), kgo.FetchMaxWait(pauseAfter),
 	}, s.options...)...)
 	if err != nil {
 		return fmt.Errorf("configure the Kafka consumer: %w", err)
 	}
+	ctx, restart := context.WithCancelCause(ctx)
+	defer restart(nil)
 	var logged time.Time
 	for ctx.Err() == nil {
 		fetches := g.kafka.PollFetches(ctx)
+		inflater.used.Store(0)
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) { g.add(ctx, p.Partition, p.Records) })
 		g.kafka.AllowRebalance()
-		if err := fetches.Err(); err != nil && ctx.Err() == nil && time.Since(logged) > time.Minute { // the client retries
-			logged = time.Now()
-			sink.Logger.Warn().Err(c.explainTopic(f, err)).Msg("cannot consume from Kafka")
-		}
+		fetches.EachError(func(_ string, _ int32, err error) {
+			switch {
+			case ctx.Err() != nil, errors.Is(err, errNextPoll):
+			case errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.TopicAuthorizationFailed):
+				restart(c.explainTopic(f, err)) // the client would not notice a new topic or permission
+			case errors.Is(err, kgo.ErrMaxDecompress), time.Since(logged) > time.Minute: // the client repeats the others
+				logged = time.Now()
+				sink.Logger.Warn().Err(c.explainTopic(f, err)).Msg("cannot consume from Kafka")
+			}
+		})
 		g.awaitRoom(ctx)
 	}
 	g.mu.Lock()
@@ -91,8 +110,37 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	}
 	leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*retryTimeout)
 	defer cancel()
-	defer g.kafka.Close()
-	return g.kafka.LeaveGroupContext(leaving) // commits, through revoked
+	err = g.kafka.LeaveGroupContext(leaving) // commits, through revoked
+	abort()                                  // or Close would wait for a rebalance or a silent broker
+	g.kafka.Close()
+	return cmp.Or(err, context.Cause(ctx))
+}
+
+var errNextPoll = errors.New("left for the next poll")
+
+// inflater bounds a poll after decompression, when a small fetch may hold gigabytes. The client
+// keeps the records before a refused batch, and fetches that batch again.
+type inflater struct {
+	kgo.Decompressor
+	used atomic.Int64
+}
+
+// Decompress implements [kgo.Decompressor].
+func (i *inflater) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if i.used.Load() >= pollBudget {
+		return nil, errNextPoll
+	}
+	out, err := i.Decompressor.Decompress(src, codec)
+	i.used.Add(int64(len(out)))
+	return out, err
+}
+
+func (g *consumer) afterCommit(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if err == nil {
+		g.committed = time.Now()
+	}
 }
 
 // commitStart gives a fresh group its offsets before it has members. A partition without an

@@ -35,11 +35,11 @@ func (c *client) explain(err error) error {
 	dial, dialing := errors.AsType[dialError](err)
 	_, answered := errors.AsType[*kerr.Error](err)
 	_, lost := errors.AsType[*kgo.ErrDataLoss](err)
-	_, inflated := errors.AsType[*kgo.ErrDecompressTooLarge](err)
+	batch, inflated := errors.AsType[*kgo.ErrDecompressTooLarge](err)
 	var fix string
 	switch {
 	case dialing:
-		err, fix = dial, dial.fix
+		return connector.Explain(dial, dial.fix)
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		fix = "check the user in the URL and the password in --password-secret; without TLS, PLAIN needs ?mechanism=plain"
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
@@ -47,7 +47,8 @@ func (c *client) explain(err error) error {
 	case errors.Is(err, kerr.IllegalSaslState):
 		fix = "the listener has no SASL, so remove the user and the password"
 	case inflated:
-		fix = "the partition waits; delete these records with kafka-delete-records.sh, and produce smaller batches"
+		return fmt.Errorf("partition %d waits at a batch that decompresses to over %d MiB; disable the trigger, "+
+			"move its group to offset %d with kafka-consumer-groups.sh --reset-offsets, and enable it", batch.Partition, maxInflated>>20, batch.NextOffset)
 	case err == nil, answered, lost, errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, context.DeadlineExceeded):

@@ -31,6 +31,8 @@ type partition struct {
 	stop, revoke  context.CancelFunc
 	revocation    context.Context
 	arrived, done chan struct{}
+	// marked is when the oldest work that awaits a commit finished, if it is after consumer.committed.
+	marked time.Time
 
 	// These are guarded by consumer.mu.
 	waiting []*kgo.Record
@@ -49,10 +51,30 @@ func (g *consumer) start(ctx context.Context, id int32) *partition {
 	go func() {
 		defer close(p.done)
 		for records := p.take(ctx); records != nil && p.process(ctx, records); {
+			p.awaitCommit(ctx)
 			records = p.take(ctx)
 		}
 	}()
 	return p
+}
+
+// awaitCommit follows a batch. It waits while commits fail, because the group will probably
+// resume from the last one, and repeat all that this node has finished since.
+func (p *partition) awaitCommit(ctx context.Context) {
+	committed := func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return !p.marked.After(p.committed)
+	}
+	finished := time.Now()
+	for !committed() {
+		if time.Since(p.marked) < maxUncommitted {
+			return
+		} else if len(p.kafka.MarkedOffsets()) == 0 || !backoff.Sleep(ctx, commitInterval/10) {
+			break
+		}
+	}
+	p.marked = finished
 }
 
 func sizeOf(r *kgo.Record) int {
