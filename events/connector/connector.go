@@ -35,6 +35,8 @@ type Engine struct {
 	// Copies means that the leader copies the server's events into the source's built-in
 	// stream. Otherwise every node consumes for the source's triggers.
 	Copies bool
+	// NoJobs means that the server can take an event from a node at any time, which a job cannot bear.
+	NoJobs bool
 	// Open returns a client. It need not connect yet.
 	Open func(*Server) (Client, error)
 }

@@ -188,6 +188,8 @@ func (m *Manager) CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *cluste
 		return fmt.Errorf("connection %s is to %s, which does not serve %s", f.Connection, engine.Name, f.Kind)
 	} else if engine != nil && engine.Copies && t != nil {
 		return nil
+	} else if v, err := view.Resolve(state.AppName(f.App), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err == nil && v.Config.GetJob() && engine != nil && engine.NoJobs {
+		return fmt.Errorf("starting a job from %s is %w; let a function pass the work to a queue", engine.Name, ErrRefused)
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

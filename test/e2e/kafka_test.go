@@ -304,6 +304,9 @@ func (k *kafkaRig) connections(t *testing.T) {
 	}
 	k.succeed(t, "connection delete other --yes")
 	k.shows(t, false, `has no topic "nowhere"`, "trigger create lost relay --kafka k/nowhere")
+	k.succeed(t, "deploy nightly %s --runtime python", folder(t, "main.py", relaySource, "covey.yaml", "{job: true}"))
+	k.shows(t, false, "starting a job from kafka is not supported", "trigger create lost nightly --kafka k/nowhere")
+	k.succeed(t, "function delete nightly --yes")
 }
 
 func (k *kafkaRig) lambdaEvent(t *testing.T) {

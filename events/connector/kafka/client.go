@@ -40,7 +40,7 @@ const (
 
 // Engine returns the engine for kafka:// URLs.
 func Engine() connector.Engine {
-	return connector.Engine{Name: "kafka", Port: 9092, Kinds: []string{"kafka", "stream"}, Open: open}
+	return connector.Engine{Name: "kafka", Port: 9092, Kinds: []string{"kafka", "stream"}, NoJobs: true, Open: open}
 }
 
 // client implements [connector.Client] and [connector.Producer].
