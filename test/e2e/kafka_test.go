@@ -475,6 +475,10 @@ func (k *kafkaRig) hostileRecords(t *testing.T) {
 	k.succeed(t, "trigger create hostile relay --kafka k/hostile --start all --attempts 20 --min-backoff 10ms --max-backoff 10ms")
 	nextCall(t, calls)
 	k.lags(t, "hostile", 0)
+	defer k.succeed(t, "trigger delete hostile --yes")
+	if !testenv.Soak() { // the client needs half a minute to give up on the old topic
+		return
+	}
 	testenv.Within(t, kafkaWait, "the topic is deleted", func() error {
 		_, _ = k.admin.DeleteTopic(t.Context(), "hostile") // an earlier attempt may have succeeded
 		topics, err := k.admin.ListTopics(t.Context())
@@ -488,7 +492,6 @@ func (k *kafkaRig) hostileRecords(t *testing.T) {
 	for !strings.Contains(string(nextCall(t, calls).Event), "new") {
 		t.Log("a record of the old topic came again")
 	}
-	k.succeed(t, "trigger delete hostile --yes")
 }
 
 // stuckPartition blocks one partition, with more behind it than a node reads ahead.

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -29,6 +30,8 @@ const (
 	commitInterval = 250 * time.Millisecond
 	// maxUncommitted is how long a partition goes on without a commit. Its work may be repeated.
 	maxUncommitted = 2 * commitInterval
+	// maxOutage is how long a node that has lost its partitions tries to commit, before it joins again.
+	maxOutage = 2 * time.Minute
 	// These bound a fetch before decompression. A broker exceeds them for a single large batch.
 	maxFetch, maxPartitionFetch = 1 << 20, 128 << 10
 	// maxInflated bounds one batch of records after decompression.
@@ -70,11 +73,14 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	inflater := &inflater{Decompressor: s.OptValue(kgo.WithDecompressor).(kgo.Decompressor)}
 	alive, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
+	ctx, restart := context.WithCancelCause(ctx)
+	defer restart(nil)
 	g.kafka, err = kgo.NewClient(append([]kgo.Opt{
 		kgo.WithContext(alive), kgo.AutoCommitCallback(g.afterCommit),
 		kgo.ConsumerGroup(f.Group), kgo.ConsumeTopics(f.Remote), kgo.Balancers(limitedBalancer{kgo.CooperativeStickyBalancer(), g.maxMembers()}),
 		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(time.Second), kgo.BlockRebalanceOnPoll(),
-		kgo.AutoCommitMarks(), kgo.AutoCommitInterval(commitInterval), kgo.OnPartitionsRevoked(g.revoked), kgo.OnPartitionsLost(g.lost),
+		kgo.AutoCommitMarks(), kgo.AutoCommitInterval(commitInterval), kgo.OnPartitionsRevoked(g.revoked),
+		kgo.OnPartitionsLost(func(_ context.Context, cl *kgo.Client, ids map[string][]int32) { g.lost(ctx, cl, ids) }),
 		// The offset must also pass the markers of transactions, or the lag would never reach 0.
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
 		kgo.FetchMaxBytes(maxFetch), kgo.FetchMaxPartitionBytes(maxPartitionFetch), kgo.WithDecompressor(inflater), kgo.FetchMaxWait(pauseAfter),
@@ -82,8 +88,6 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	if err != nil {
 		return fmt.Errorf("configure the Kafka consumer: %w", err)
 	}
-	ctx, restart := context.WithCancelCause(ctx)
-	defer restart(nil)
 	var logged time.Time
 	for ctx.Err() == nil {
 		fetches := g.kafka.PollFetches(ctx)
@@ -214,8 +218,17 @@ func (g *consumer) revoked(ctx context.Context, cl *kgo.Client, ids map[string][
 }
 
 // lost cancels the calls in process, because another node may already have their partitions.
-func (g *consumer) lost(_ context.Context, _ *kgo.Client, ids map[string][]int32) {
+// It then commits until Kafka answers. A restarted coordinator still knows this member, and
+// accepts offsets that the client is about to forget.
+func (g *consumer) lost(ctx context.Context, cl *kgo.Client, ids map[string][]int32) {
 	g.stop(ids[g.feed.Remote], 0)
+	for began, again := time.Now(), true; again && time.Since(began) < maxOutage; {
+		attempt, cancel := context.WithTimeout(ctx, retryTimeout)
+		err := cl.CommitMarkedOffsets(attempt)
+		cancel()
+		answer, answered := errors.AsType[*kerr.Error](err)
+		again = err != nil && (!answered || answer.Retriable) && backoff.Sleep(ctx, commitInterval)
+	}
 }
 
 func (g *consumer) stop(ids []int32, grace time.Duration) {
