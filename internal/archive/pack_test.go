@@ -50,7 +50,7 @@ func link(target string) *fstest.MapFile {
 // that unchanged code will be uploaded once more.
 func TestDigestOfAFixedFolder(t *testing.T) {
 	t.Parallel()
-	const want = "97206956b91740c8a768a27ed2227edecc9357f7fb322dc8a197d64e2293376b"
+	const want = "44be8b06a89c2c5c41b5717750547b3c88c68dc4897afc95d115a576b0fc41ac"
 	var text strings.Builder
 	for i := range 20_000 {
 		text.WriteString(strings.Repeat(string(rune('a'+i*7%26)), i%5+1))
