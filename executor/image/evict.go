@@ -2,6 +2,7 @@ package image
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -24,14 +25,16 @@ const (
 	collectEvery = 30 * time.Second
 )
 
-// collect evicts unused layers until the store is closed.
-func (s *Store) collect() {
+// Run evicts unused layers until ctx is done or the store is closed.
+func (s *Store) Run(ctx context.Context) {
 	tick := time.NewTicker(collectEvery)
 	defer tick.Stop()
 	for {
 		select {
 		case <-s.released:
 		case <-tick.C:
+		case <-ctx.Done():
+			return
 		case <-s.ctx.Done():
 			return
 		}

@@ -36,7 +36,7 @@ func newFixture(t testing.TB) *fixture {
 }
 
 func (f *fixture) open(dir string) {
-	s, err := newStore(Config{Dir: dir, Logger: zerolog.Nop(), Blob: f.blob})
+	s, err := Open(Config{Dir: dir, Logger: zerolog.Nop(), Blob: f.blob})
 	must(f.t, err)
 	s.free = func() (int64, int64) { return 1 << 50, 1 << 50 }
 	f.t.Cleanup(s.Close)

@@ -86,16 +86,12 @@ type layer struct {
 
 // Open returns a store with the complete layers that cfg.Dir holds from this boot of the
 // machine. It deletes the rest in the background. The caller must close the store.
-func Open(cfg Config) (*Store, error) {
-	s, err := newStore(cfg)
-	if err != nil {
-		return nil, fmt.Errorf("open image store: %w", err)
-	}
-	s.work.Go(s.collect)
-	return s, nil
-}
-
-func newStore(cfg Config) (s *Store, err error) {
+func Open(cfg Config) (s *Store, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("open image store: %w", err)
+		}
+	}()
 	if cfg.Dir == "" || cfg.Blob == nil {
 		return nil, errors.New("Config.Dir and Config.Blob are required")
 	}

@@ -175,7 +175,7 @@ func TestFullDiskEvictsUnusedLayers(t *testing.T) {
 		t.Errorf("got %v for more than half of the spare space", err)
 	}
 	f.free = disk(0, 1e6)
-	f.work.Go(f.collect)
+	f.work.Go(func() { f.Run(t.Context()) })
 	held.Release()
 	testenv.Until(t, "the released layer is evicted", func() bool { return !f.has(held) })
 }
@@ -184,7 +184,7 @@ func TestImagesInUseStayWhileOthersAreEvicted(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.limits.unusedBytes = 0
-	f.work.Go(f.collect)
+	f.work.Go(func() { f.Run(t.Context()) })
 	var wg sync.WaitGroup
 	for i := range 4 {
 		config, layers := f.image("base", fmt.Sprint("top", i/2))

@@ -83,7 +83,7 @@ func New(cfg Config) (*Pool, error) {
 	return p, err
 }
 
-// Run prewarms the wanted runtimes until ctx is done, then kills the unused processes.
+// Run prewarms the wanted runtimes and evicts layers until ctx is done, then kills the unused processes.
 // Hosts returned by Take belong to the caller.
 func (p *Pool) Run(ctx context.Context) {
 	var keepers sync.WaitGroup
@@ -92,7 +92,7 @@ func (p *Pool) Run(ctx context.Context) {
 			keepers.Go(func() { s.maintain(ctx) })
 		}
 	}
-	<-ctx.Done()
+	p.images.Run(ctx)
 	keepers.Wait()
 	p.cancel()
 	p.work.Wait()
