@@ -32,6 +32,9 @@ func (b *bench) images(ctx context.Context, here *member) error {
 		fmt.Fprint(os.Stderr, " (no images here)")
 		return err
 	}
+	if err := b.largeImage(ctx, here); err != nil { // first, while the node's heap is small
+		return err
+	}
 	zip, err := b.pack(subject{runtime: "http", file: "server", code: file(os.Args[0])})
 	if err != nil {
 		return err
@@ -44,21 +47,21 @@ func (b *bench) images(ctx context.Context, here *member) error {
 	if _, err := b.deployImage(ctx, images[0], 0, "1", "2", "3"); err != nil {
 		return err
 	}
-	versions, err := b.cluster.client.Versions(ctx, "default", images[0])
-	if err != nil {
-		return err
-	}
-	spec.Handler, spec.Artifacts = "/server hello $PORT", versions[0].Spec.Artifacts
-	for _, name := range images {
-		if _, err := b.cluster.client.Deploy(ctx, "default", name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true}); err != nil {
-			return err
-		}
-	}
 	node, err := b.cluster.clientOf(here)
 	if err != nil {
 		return err
 	}
 	defer node.Close()
+	versions, err := node.Versions(ctx, "default", images[0])
+	if err != nil {
+		return err
+	}
+	spec.Handler, spec.Artifacts = "/server hello $PORT", versions[0].Spec.Artifacts
+	for _, name := range images {
+		if _, err := node.Deploy(ctx, "default", name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true}); err != nil {
+			return err
+		}
+	}
 	samples, err := measureColds(ctx, node, images, func() (float64, error) {
 		defer func() { zips = zips[1:] }()
 		first, again, err := coldStart(ctx, node, zips[0])
@@ -69,13 +72,10 @@ func (b *bench) images(ctx context.Context, here *member) error {
 	}
 	b.report.add(samples.rows("cold_start_zip", "cold_start_image", "the same web server from a zip")...)
 	cpu := func() time.Duration { return treeCPU(here.pid()) }
-	if err := b.compare(ctx, []target{
+	return b.compare(ctx, []target{
 		{name: "web_zip", run: b.http(here.api, "/function/"+names("zip", 1)[0]+"/"), cpu: cpu},
 		{name: "web_image", run: b.http(here.api, "/function/"+images[0]+"/"), cpu: cpu},
-	}, 64, 100); err != nil {
-		return err
-	}
-	return b.largeImage(ctx, here)
+	}, 64, 100)
 }
 
 // largeImage deploys an image of 1 GiB, and then one with another top layer.
@@ -83,7 +83,7 @@ func (b *bench) largeImage(ctx context.Context, here *member) error {
 	_, before := memory(here.pid())
 	deployed := make(chan error, 1)
 	go func() { // ends with the deploy
-		_, err := b.deployImage(ctx, "large", 1<<30, "1")
+		_, err := b.deployImage(ctx, "large", 1<<30, "old")
 		deployed <- err
 	}()
 	for peak := before; ; {
@@ -95,7 +95,7 @@ func (b *bench) largeImage(ctx context.Context, here *member) error {
 			if err != nil {
 				return err
 			}
-			progress, err := b.deployImage(ctx, "large", 1<<30, "2")
+			progress, err := b.deployImage(ctx, "large", 1<<30, "new")
 			b.report.add(
 				row{Name: "image_1gib_node_growth", Unit: "MiB", Value: (peak - before) / 1024, note: "peak RSS of the node that stores, unpacks and starts it"},
 				row{Name: "image_layers_sent_again", Unit: "of 3", Value: float64(strings.Count(progress, ": uploaded")), note: "after a change of the top layer"},
