@@ -10,9 +10,9 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v3"
-	"pgregory.net/rapid"
 
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 const schemaFile = "../scaffold/covey.schema.json"
@@ -34,7 +34,8 @@ func document(t interface{ Fatal(args ...any) }, text string) any {
 	return out
 }
 
-// TestSchemaAndParserAgree generates files from valid and invalid values.
+// TestSchemaAndParserAgree tries every key with valid and invalid values, then every
+// pair of keys with valid ones.
 func TestSchemaAndParserAgree(t *testing.T) {
 	t.Parallel()
 	schema, err := jsonschema.NewCompiler().Compile(schemaFile)
@@ -49,31 +50,32 @@ func TestSchemaAndParserAgree(t *testing.T) {
 		"../x", "a/../b", "/x", "a/b", "a..b", "ä",
 	}
 	keys := slices.Sorted(maps.Keys(fileSchema()["properties"].(setting.Schema)))
-	check := func(t *rapid.T, text string) {
+	accepts := func(text string) bool {
 		_, parsed := Parse("f", []byte(text))
 		valid := schema.Validate(document(t, text))
-		if (parsed == nil) != (valid == nil) {
-			t.Fatalf("%s\nparser: %v\nschema: %v", text, parsed, valid)
+		if (parsed == nil) != (valid == nil) && !tooSmall.MatchString(text) {
+			t.Errorf("%s\nparser: %v\nschema: %v", text, parsed, valid)
 		}
+		return parsed == nil || valid == nil
 	}
-	rapid.Check(t, func(t *rapid.T) {
-		chosen := rapid.SliceOfNDistinct(rapid.SampledFrom(append(keys, "other")), 1, 3, rapid.ID).Draw(t, "keys")
-		var b strings.Builder
-		for _, key := range chosen {
-			b.WriteString(key + ": " + rapid.SampledFrom(values).Draw(t, "value") + "\n")
-		}
-		if strings.Contains(b.String(), "min:") && strings.Contains(b.String(), "max:") || tooSmall.MatchString(b.String()) {
-			t.Skip("no schema can compare two numbers")
-		}
-		check(t, b.String())
-	})
-	// Also try every key with every value.
-	for _, key := range keys {
+	lines := map[string][]string{"burst": {"burst: 5\n"}} // invalid without a rate
+	for _, key := range append(keys, "other") {
 		for _, value := range values {
-			_, parsed := Parse("f", []byte(key+": "+value+"\n"))
-			valid := schema.Validate(document(t, key+": "+value+"\n"))
-			if (parsed == nil) != (valid == nil) && !tooSmall.MatchString(key+": "+value) {
-				t.Errorf("%s: %s\nparser: %v\nschema: %v", key, value, parsed, valid)
+			if line := key + ": " + value + "\n"; accepts(line) {
+				lines[key] = append(lines[key], line)
+			}
+		}
+		lines[key] = lines[key][:min(len(lines[key]), testenv.Size(1, len(values)))]
+	}
+	for i, first := range keys {
+		for _, second := range keys[:i] {
+			if first == "min" && second == "max" {
+				continue // a schema cannot compare two numbers
+			}
+			for _, a := range lines[first] {
+				for _, b := range lines[second] {
+					accepts(a + b)
+				}
 			}
 		}
 	}
