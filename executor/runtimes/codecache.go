@@ -130,13 +130,14 @@ func (ts *codeCache) fill(ctx context.Context, t *codeDir) {
 	ctx, cancel := context.WithTimeout(ctx, unpackTimeout)
 	defer cancel()
 	t.size, t.err = ts.unpack(ctx, t)
+	ts.mu.Lock()
 	if t.err != nil {
-		ts.mu.Lock()
 		delete(ts.all, t.digest)
-		ts.mu.Unlock()
 	}
+	ts.releaseLocked(t) // before the waiters wake, so that their releases decide the LRU order
 	close(t.ready)
-	ts.release(t)
+	ts.mu.Unlock()
+	ts.trim()
 }
 
 func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
@@ -201,11 +202,15 @@ func scanDir(dir string) (size int64, programs []string, err error) {
 // release drops a reference from acquire.
 func (ts *codeCache) release(t *codeDir) {
 	ts.mu.Lock()
+	ts.releaseLocked(t)
+	ts.mu.Unlock()
+	ts.trim()
+}
+
+func (ts *codeCache) releaseLocked(t *codeDir) {
 	ts.clock++
 	t.refs--
 	t.used = ts.clock
-	ts.mu.Unlock()
-	ts.trim()
 }
 
 // trim deletes unused directories in LRU order until the rest fit in maxUnusedBytes

@@ -110,6 +110,7 @@ func TestTrimKeepsCodeInUse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer ts.work.Wait()
 	held := map[string]*codeDir{}
 	for d := range dirs {
 		if held[d], err = ts.acquire(t.Context(), d); err != nil {
