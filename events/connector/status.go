@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// statusAge is how long a Status is reused.
-	statusAge = time.Second
+	// statusAge is how long a Status is reused, and maxStandIn how long it may stand in for a late one.
+	statusAge, maxStandIn = time.Second, time.Minute
 	// statusTimeout bounds asking a server for one, and statusWait how long a caller waits
 	// before it takes the previous one.
 	statusTimeout, statusWait = 5 * time.Second, 750 * time.Millisecond
@@ -72,7 +72,7 @@ func (o *monitor) register(r prometheus.Registerer) error {
 }
 
 // Statuses returns the state of an app's connections, or of all if app is empty. It blocks for
-// under a second; a slower server's previous status stands in.
+// under a second; a slower server's previous status stands in, if it is recent.
 func (m *Manager) Statuses(ctx context.Context, app string) []Status {
 	view, o := m.cfg.View(), &m.monitor
 	connections := view.Connections(state.AppName(app))
@@ -87,7 +87,7 @@ func (m *Manager) Statuses(ctx context.Context, app string) []Status {
 		key := c.GetApp() + "/" + c.GetName()
 		if old := o.latest[key]; old == nil || !old.finished.IsZero() && time.Since(old.finished) > statusAge {
 			q := &inquiry{status: Status{Connection: c}, done: make(chan struct{})}
-			if o.latest[key] = q; old != nil {
+			if o.latest[key] = q; old != nil && time.Since(old.finished) < maxStandIn {
 				q.status = old.status
 			}
 			go m.inquire(view, q, c) // ends within statusTimeout

@@ -616,19 +616,23 @@ func (k *kafkaRig) faults(t *testing.T) {
 		})
 		fault()
 	}
-	k.lags(t, "numbers", 0)
+	// A lag of 0 would not prove that the work is done, because a status may be a few seconds old.
 	var dead *wire.StoredEvents
-	testenv.Within(t, kafkaWait, "the dead letters are listed", func() (err error) {
-		dead, err = k.api.Browse(t.Context(), "default", "trigger", "numbers", client.BrowseQuery{Dead: true})
-		return err
+	testenv.Within(t, testenv.Size(kafkaWait, 4*kafkaWait), "every event has succeeded or is a dead letter", func() (err error) {
+		if dead, err = k.api.Browse(t.Context(), "default", "trigger", "numbers", client.BrowseQuery{Dead: true}); err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for n := range total {
+			if !reached[n] && !slices.ContainsFunc(dead.Items, func(m wire.StoredEvent) bool { return string(m.Content()) == fmt.Sprint(n) }) {
+				return fmt.Errorf("event %d is missing", n)
+			}
+		}
+		return nil
 	})
+	k.lags(t, "numbers", 0)
 	mu.Lock()
 	defer mu.Unlock()
-	for n := range total {
-		isDead := slices.ContainsFunc(dead.Items, func(m wire.StoredEvent) bool { return string(m.Content()) == fmt.Sprint(n) })
-		if !reached[n] && !isDead {
-			t.Fatalf("event %d neither succeeded nor is a dead letter", n)
-		}
-	}
 	t.Logf("%d events: %d succeeded, %d dead letters, %d duplicates", total, len(reached), len(dead.Items), duplicates)
 }
