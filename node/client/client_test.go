@@ -213,7 +213,7 @@ func TestUnknownOutcomeIsLeftToTheCluster(t *testing.T) {
 			}
 		}
 	})
-	t.Run("nobody left to ask", func(t *testing.T) {
+	t.Run("no node left", func(t *testing.T) {
 		t.Parallel()
 		lost := serve(t, hangUp)
 		c := connect(t, func(c *client.Config) { c.MaxAttempts = 3 }, lost.URL)
@@ -296,7 +296,7 @@ func TestErrorsAreTyped(t *testing.T) {
 			t.Errorf("%s: %v after %d attempts", tc.code, err, len(n.asked()))
 		}
 	}
-	t.Run("somebody else's answer", func(t *testing.T) {
+	t.Run("response of another server", func(t *testing.T) {
 		t.Parallel()
 		n := serve(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
 			w.Header().Set("Content-Type", "application/problem+json")
@@ -308,6 +308,19 @@ func TestErrorsAreTyped(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	})
+}
+
+func TestInterruptedBackupPointsToTheLog(t *testing.T) {
+	t.Parallel()
+	n := serve(t, func(w http.ResponseWriter, r *http.Request, nth int) {
+		_, _ = io.WriteString(w, "first part")
+		_ = http.NewResponseController(w).Flush()
+		hangUp(w, r, nth)
+	})
+	_, err := connect(t, nil, n.URL).Backup(t.Context(), io.Discard)
+	if asked := n.asked(); !errors.Is(err, io.ErrUnexpectedEOF) || len(asked) != 1 || !strings.Contains(fmt.Sprint(err), asked[0].id) {
+		t.Errorf("%v after %+v", err, asked)
+	}
 }
 
 func TestStatusOfAFunctionIsNoError(t *testing.T) {

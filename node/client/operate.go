@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -164,7 +165,9 @@ func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) (header h
 		if resp.StatusCode/100 != 2 {
 			return readProblem(resp, resp.Request.URL.Host)
 		}
-		if _, err := io.Copy(w, resp.Body); err != nil {
+		if _, err := io.Copy(w, resp.Body); errors.Is(err, io.ErrUnexpectedEOF) {
+			return &callerError{err: fmt.Errorf("%s interrupted the download (%w); look for request %s in that node's log", resp.Request.URL.Host, err, req.id)}
+		} else if err != nil {
 			return &callerError{err: fmt.Errorf("download: %w", err)}
 		}
 		return nil
