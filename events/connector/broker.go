@@ -19,8 +19,9 @@ import (
 // Producer is a Client whose server can back a queue or a stream.
 type Producer interface {
 	// Append returns once the server has stored the messages, which hold their payloads. After
-	// an error, it may have stored some. appends and messages are parallel.
-	Append(ctx context.Context, f *Feed, appends []*eventspb.Append, messages []*eventspb.Message) ([]*eventspb.Receipt, error)
+	// an error, it may have stored some. txn has only appends, which are parallel to messages.
+	// Its Dedup is the same if a client repeats the request.
+	Append(ctx context.Context, f *Feed, txn *eventspb.Txn, messages []*eventspb.Message) ([]*eventspb.Receipt, error)
 }
 
 // Reader is a Producer whose streams clients can read.
@@ -108,7 +109,7 @@ func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 		return b.Builtin.Commit(ctx, txn)
 	}
 	appends, rest := txn.GetAppends(), proto.CloneOf(txn)
-	rest.Appends, rest.Dedup = nil, "" // a repeated request publishes again
+	rest.Appends, rest.Dedup = nil, "" // the built-in store would remember only some receipts
 	receipts, byName := make([]*eventspb.Receipt, len(appends)), map[string][]int{}
 	var local []int
 	for i, a := range appends {
@@ -119,12 +120,12 @@ func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 		}
 	}
 	for name, indexes := range byName {
-		some := new(eventspb.Txn)
+		some := &eventspb.Txn{Dedup: txn.GetDedup()}
 		for _, i := range indexes {
 			some.Appends = append(some.Appends, proto.CloneOf(appends[i]))
 		}
 		events.AddCause(ctx, some)
-		stored, err := b.publish(ctx, b.backing(name), some.GetAppends())
+		stored, err := b.publish(ctx, b.backing(name), some)
 		if err != nil {
 			return nil, err
 		}
@@ -147,12 +148,12 @@ func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 }
 
 // publish sends messages to an engine, with the payloads that are in the blob store.
-func (b Broker) publish(ctx context.Context, f *Feed, appends []*eventspb.Append) (receipts []*eventspb.Receipt, err error) {
+func (b Broker) publish(ctx context.Context, f *Feed, txn *eventspb.Txn) (receipts []*eventspb.Receipt, err error) {
 	if f == nil {
 		return nil, fmt.Errorf("%w: the source has just changed", events.ErrOverloaded)
 	}
-	messages := make([]*eventspb.Message, len(appends))
-	for i, a := range appends {
+	messages := make([]*eventspb.Message, len(txn.GetAppends()))
+	for i, a := range txn.GetAppends() {
 		m := new(eventspb.Message)
 		if err := proto.Unmarshal(a.GetMessage(), m); err != nil {
 			return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
@@ -172,7 +173,7 @@ func (b Broker) publish(ctx context.Context, f *Feed, appends []*eventspb.Append
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	err = with(ctx, b, f, "store messages", func(p Producer) (err error) {
-		receipts, err = p.Append(ctx, f, appends, messages)
+		receipts, err = p.Append(ctx, f, txn, messages)
 		return err
 	})
 	if err != nil && !errors.Is(err, events.ErrInvalid) {

@@ -217,6 +217,7 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 	connectPostgres(o, db, sql)
 	testRowChanges(o, sql)
 	testBackedQueue(o)
+	testRepeatedPublish(o, c, js)
 	testJobFromJetStream(o, js)
 	testAppDeletion(o, db, sql)
 
@@ -363,6 +364,25 @@ func testBackedQueue(o operator) {
 		}
 		return nil
 	})
+}
+
+// testRepeatedPublish sends one request through every node, as a client does that gets no response.
+func testRepeatedPublish(o operator, c *cluster, js jetstream.JetStream) {
+	o.do("queue create once --connection bus --remote ONCE")
+	for _, n := range c.nodes {
+		testenv.Until(o.t, n.name+" accepts the events", func() bool {
+			return sendRequest(o.t, n, "POST /v1/apps/default/sources/queue/once/events/batch", `{"events":[{"text":"1"},{"text":"2"}]}`,
+				withBearer(c.token), wire.HeaderRequestID, "repeated") == http.StatusAccepted
+		})
+	}
+	stream, err := js.Stream(o.t.Context(), "ONCE")
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	if stored := stream.CachedInfo().State.Msgs; stored != 2 {
+		o.t.Errorf("the stream has %d messages, want 2", stored)
+	}
+	o.do("queue delete once --yes")
 }
 
 func testJobFromJetStream(o operator, js jetstream.JetStream) {

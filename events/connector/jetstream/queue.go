@@ -68,7 +68,7 @@ func delivery(f *connector.Feed, m jetstream.Msg) *eventspb.Delivery {
 }
 
 // Append implements connector.Producer.
-func (c *client) Append(ctx context.Context, f *connector.Feed, appends []*eventspb.Append, messages []*eventspb.Message) ([]*eventspb.Receipt, error) {
+func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Txn, messages []*eventspb.Message) ([]*eventspb.Receipt, error) {
 	js, err := c.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -81,11 +81,13 @@ func (c *client) Append(ctx context.Context, f *connector.Feed, appends []*event
 		return nil, err
 	}
 	all := make([]*nats.Msg, len(messages))
+	appends, request := txn.GetAppends(), cmp.Or(txn.GetDedup(), rand.Text())
 	for i, m := range messages {
 		all[i] = &nats.Msg{Subject: subject, Data: m.GetBody(), Header: nats.Header{}}
 		m.Body = nil
 		all[i].Header.Set(envelopeHeader, base64.RawStdEncoding.EncodeToString(events.Encode(m)))
-		all[i].Header.Set(jetstream.MsgIDHeader, base64.RawStdEncoding.EncodeToString([]byte(cmp.Or(appends[i].GetDedup(), rand.Text()))))
+		dedup := cmp.Or(appends[i].GetDedup(), fmt.Sprintf("%s#%d", request, i))
+		all[i].Header.Set(jetstream.MsgIDHeader, base64.RawStdEncoding.EncodeToString([]byte(dedup)))
 		switch limit := js.Conn().MaxPayload(); {
 		case appends[i].GetDelayMs() > 0:
 			return nil, fmt.Errorf("a delay is %w by JetStream", connector.ErrRefused)

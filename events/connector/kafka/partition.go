@@ -17,8 +17,8 @@ const (
 	readAhead = 256 << 10
 	// maxBatchBytes ends a batch early.
 	maxBatchBytes = 4 << 20
-	// recordOverhead is about the memory of an empty record.
-	recordOverhead = 200
+	// These are about the memory of an empty record, and of an empty header with its copies in a message.
+	recordOverhead, headerOverhead = 200, 160
 	// These bound the delay after a dead letter could not be stored.
 	minStoreBackoff, maxStoreBackoff = time.Second, 30 * time.Second
 )
@@ -80,7 +80,7 @@ func (p *partition) awaitCommit(ctx context.Context) {
 func sizeOf(r *kgo.Record) int {
 	n := recordOverhead + len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {
-		n += len(h.Key) + len(h.Value)
+		n += headerOverhead + len(h.Key) + len(h.Value)
 	}
 	return n
 }

@@ -30,10 +30,10 @@ const maxIDTopic = 32
 var _ connector.Producer = (*client)(nil)
 
 // Append implements [connector.Producer]. A receipt has the offset in the record's partition, plus 1.
-func (c *client) Append(ctx context.Context, f *connector.Feed, appends []*eventspb.Append, messages []*eventspb.Message) ([]*eventspb.Receipt, error) {
+func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Txn, messages []*eventspb.Message) ([]*eventspb.Receipt, error) {
 	records := make([]*kgo.Record, len(messages))
 	for i, m := range messages {
-		if appends[i].GetDedup() != "" {
+		if txn.GetAppends()[i].GetDedup() != "" {
 			return nil, fmt.Errorf("a deduplication key is %w for %s, which is in Kafka; let the consumer skip repeated IDs", connector.ErrRefused, f.Name)
 		}
 		records[i] = recordOf(f.Remote, m)
