@@ -50,7 +50,7 @@ func TestAsynchronousCallsRunAndCallBack(t *testing.T) {
 			t.Errorf("called back with %q", got)
 		}
 	case <-ctx.Done():
-		t.Error("nobody called back")
+		t.Error("the callback did not arrive")
 	}
 	record, err := cl.Explain(ctx, id)
 	if err != nil || record.Queue != "async/default/echo" {

@@ -20,7 +20,7 @@ import (
 //
 // Images expect to be root and to switch to users of their own. If the daemon is root, the
 // instance gets a user namespace in which root is the instance's uid and the other 65,535
-// users have ids that nobody else has. An id-mapped mount shows the layers with those ids.
+// users have ids that no other instance has. An id-mapped mount shows the layers with those ids.
 // That namespace owns none of the others, so its capabilities apply only to the
 // instance's files and processes. Any other daemon has only one id to map, and the
 // system call filter pretends that changes of user and owner succeed.

@@ -348,7 +348,7 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 		c.response()
 		c.closed()
 	})
-	t.Run("answer that nobody reads", func(t *testing.T) {
+	t.Run("unread response", func(t *testing.T) {
 		t.Parallel()
 		n := newFakeNode(t)
 		ended := make(chan error, 1)

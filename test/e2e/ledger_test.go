@@ -186,7 +186,7 @@ func (a *audit) problems() []string {
 	}
 	for id, ran := range a.books {
 		if !known[id] {
-			problem("nobody called %s, which ran: %+v", id, ran)
+			problem("%s ran but was never called: %+v", id, ran)
 		}
 	}
 	return found
@@ -268,7 +268,7 @@ func TestAuditFindsWhatIsWrong(t *testing.T) {
 		{name: "was on its way to the killed node", entry: entry{function: "once", err: errors.New("lost"), start: at(9), end: at(12)}, sent: []string{"a"}},
 		{name: "other node executed", entry: entry{function: "once", err: errors.New("lost"), start: at(9), end: at(12)}, ran: ran("b"), bad: true},
 		{name: "failed and ran twice", entry: entry{function: "once", err: lost, start: at(9), end: at(12)}, ran: ran("a", "b"), bad: true},
-		{name: "nobody called it", entry: entry{id: "other", function: "again"}, ran: ran("a"), bad: true},
+		{name: "never called", entry: entry{id: "other", function: "again"}, ran: ran("a"), bad: true},
 	} {
 		a := audit{
 			entries: []entry{tc.entry}, books: map[string][]ledger.Execution{}, kills: kills,

@@ -63,7 +63,7 @@ func TestEachBrokenRuleIsFound(t *testing.T) {
 		{name: "given up too late", h: History{Sent: sent("1", "2"), Arrivals: came("2", "1!"), Dead: []Letter{{Subscriber: "a", ID: "1"}}}, want: []Rule{Reordered}},
 		{name: "unknown and absent", h: History{Sent: unknown, Arrivals: came("2", "3")}},
 		{name: "unknown and late", h: History{Sent: unknown, Arrivals: came("2", "1", "3")}},
-		{name: "nobody sent it", h: History{Sent: sent("1"), Arrivals: came("1", "2")}, want: []Rule{Invented}},
+		{name: "never sent", h: History{Sent: sent("1"), Arrivals: came("1", "2")}, want: []Rule{Invented}},
 		{name: "it was not for this one", h: History{Sent: sent("1"), Arrivals: append(came("1"), elsewhere...)}, want: []Rule{Invented}},
 		{name: "repeated", h: History{Sent: sent("1", "2"), Arrivals: came("1!", "1", "1", "2", "1")}},
 		{name: "in the wrong order", h: History{Sent: sent("1", "2"), Arrivals: came("2", "1")}, want: []Rule{Reordered, Reordered}},
