@@ -109,8 +109,8 @@ func New(cfg Config) *History {
 func (h *History) Run(ctx context.Context) error {
 	h.load()
 	for running := true; running; {
-		now := h.cfg.Now()
-		running = backoff.Sleep(ctx, now.Truncate(time.Minute).Add(time.Minute).Sub(now))
+		// The open minute may have ended while the node started. Only this goroutine writes h.start.
+		running = backoff.Sleep(ctx, min(h.start.Add(time.Minute).Sub(h.cfg.Now()), time.Minute))
 		if err := h.endMinute(); err != nil {
 			h.cfg.Logger.Warn().Err(err).Msg("cannot save the history of calls")
 		}
