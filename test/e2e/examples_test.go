@@ -44,10 +44,10 @@ func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	c.covey("deploy", "thumbnail", examples+"thumbnail", "--permissions", "bucket/photos: get", "--data-dir", node.dir)
+	c.covey("deploy", "thumbnail", examples+"thumbnail", "--permissions", "bucket/photos: get", "--start-timeout", "1m", "--data-dir", node.dir)
 	names := []string{"invoice", "parcel", "stock", "sensor-totals", "price-alert", "nightly-report", "github-webhook", "photo-thumbnail"}
 	for _, name := range names {
-		c.covey("deploy", examples+"events/"+name, "--data-dir", node.dir)
+		c.covey("deploy", examples+"events/"+name, "--start-timeout", "1m", "--data-dir", node.dir)
 	}
 	put := func(table, key, value string) {
 		t.Helper()
@@ -81,10 +81,6 @@ func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 		}
 	}
 	push(ctx, t, node, mustRead(t, examples+"events/testdata/push.json"))
-	soon := time.Now().Add(2 * time.Second).UTC().Format("2006-01-02T15:04:05")
-	if _, err := cl.PutTrigger(ctx, "default", "tonight", wire.TriggerSpec{Function: "nightly-report", Schedule: "at(" + soon + ")"}, 0); err != nil {
-		t.Fatal(err)
-	}
 
 	object := func(bucket, key, part string) func() error {
 		return func() error {
@@ -114,10 +110,17 @@ func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 			return err
 		}
 	}
+	// The report runs once, and lists the nest boxes only after the order has made them scarce.
+	await(t, 2*time.Minute, "stock", item("stock", "nest box", `"left":8`))
+	var soon string
+	testenv.Poll(t, func() error { // a time that has passed is refused
+		soon = time.Now().Add(2 * time.Second).UTC().Format("2006-01-02T15:04:05")
+		_, err := cl.PutTrigger(ctx, "default", "tonight", wire.TriggerSpec{Function: "nightly-report", Schedule: "at(" + soon + ")"}, 0)
+		return err
+	})
 	for what, check := range map[string]func() error{
 		"invoice":   object("invoices", "A-1007.txt", "61.95"),
 		"parcel":    queued("shipping", "A-1007"),
-		"stock":     item("stock", "nest box", `"left":8`),
 		"totals":    item("sensors", "roof", `"sum":150`),
 		"build":     queued("builds", "birds/nest"),
 		"report":    object("reports", "stock/"+soon[:10]+".csv", "nest box,"),
