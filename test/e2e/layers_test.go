@@ -50,12 +50,12 @@ func TestIntegrationClusterProvidesAWSSDKs(t *testing.T) {
 		_, err := covey("deploy", "f", python, "--no-check", "--data-dir", o.dir)
 		return err
 	})
-	const deploy = "deploy f %s --start-timeout 1m --runtime %s"
+	const deploy = "deploy f %s --start-timeout 1m --timeout 2m --runtime %s"
 	o.expect(false, "covey aws-sdk install", deploy, python, "python")
 	o.expect(false, "covey aws-sdk install", deploy, module, "lambda")
 
 	o.expect(true, "boto3", "aws-sdk install %s", sdk)
-	for _, f := range [][3]string{
+	for i, f := range [][3]string{
 		{python, "python", "000000000000/var/runtime/"},
 		{python, "lambda --handler main.handler", "000000000000/var/runtime/"},
 		{module, "nodejs", "cluster"},
@@ -63,7 +63,8 @@ func TestIntegrationClusterProvidesAWSSDKs(t *testing.T) {
 		{folder(t, "main.py", "import boto3\ndef handler(e, c): return boto3.own", "boto3.py", "own = 'mine'"), "python", "mine"},
 	} {
 		o.do(deploy, f[0], f[1])
-		operator{t, c.nodes[1].dir}.expect(true, f[2], "invoke f -d {}")
+		// The second node may still think that the previous version is live.
+		operator{t, c.nodes[1].dir}.expect(true, f[2], "invoke f:%d -d {}", i+2)
 	}
 	o.do("aws-sdk install %s", sdk)
 	java := filepath.Join(t.TempDir(), "java.zip")
