@@ -50,7 +50,8 @@ func newJobCluster(t *testing.T, labels ...string) jobCluster {
 
 func (c jobCluster) deployJob(description string) {
 	c.deploy("work", wire.FunctionSpec{
-		Job: true, TimeoutMS: 24 * 3600 * 1000, MemoryBytes: 64 << 20, NodeSelector: map[string]string{"jobs": "yes"}, Description: description,
+		Job: true, StartTimeoutMS: 60_000, TimeoutMS: 24 * 3600 * 1000, MemoryBytes: 64 << 20,
+		NodeSelector: map[string]string{"jobs": "yes"}, Description: description,
 	}, c.up()...)
 }
 
@@ -194,7 +195,14 @@ func TestJobFinishesOnceThroughLeaderChanges(t *testing.T) {
 	}
 	c.awaitWhole()
 	<-time.After(time.Until(first.Began.Add(length)))
-	op.expect(true, "long", "invocation list --jobs --running")
+	// If the worker won an election, it hands over. The next leader must first hear of the lease.
+	testenv.Within(t, jobTime, "the job is listed", func() error {
+		out, err := covey("invocation", "list", "--jobs", "--running", "--data-dir", worker.dir)
+		if err == nil && !strings.Contains(out, "long") {
+			err = errors.New(out)
+		}
+		return err
+	})
 
 	drained := make(chan error, 1)
 	go func() {
@@ -275,7 +283,7 @@ func TestIntegrationJobsOfEveryRuntimeAndTrigger(t *testing.T) {
 	testenv.Program(t, "/usr/bin/node")
 	c := jobCluster{newCluster(t, 1)}
 	op := operator{t, c.nodes[0].dir}
-	const once = "job: true\ntimeout: 24h\ntriggers:\n  once:\n    async: true\n    attempts: 1\n"
+	const once = "job: true\nstartTimeout: 1m\ntimeout: 24h\ntriggers:\n  once:\n    async: true\n    attempts: 1\n"
 	for name, files := range map[string][]string{
 		"exec":   {"covey.yaml", once + "runtime: exec\ncommand: ./run", "run", "#!/bin/sh\nexit 3"},
 		"python": {"covey.yaml", once + "runtime: python\nhandler: f.h", "f.py", "import os\ndef h(e, c): os._exit(3)"},
@@ -295,7 +303,7 @@ os._exit(3)`},
 
 	dir := folder(t, "run", "#!/bin/sh\necho started $COVEY_REQUEST_ID\nexec sleep 3600")
 	op.expect(false, "job: true", "deploy slow %s --runtime exec --command ./run --timeout 45m", dir)
-	op.do("deploy slow %s --runtime exec --command ./run --timeout 45m --job", dir)
+	op.do("deploy slow %s --runtime exec --command ./run --timeout 45m --start-timeout 1m --job", dir)
 	cl := c.client()
 	if _, err := cl.Invoke(t.Context(), &client.Call{Function: "slow"}); err == nil || problem(err).Code != wire.CodeAsyncOnly {
 		t.Errorf("a synchronous call returned %v", err)
