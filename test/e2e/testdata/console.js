@@ -46,7 +46,10 @@ async function operate(page) {
 	const link = await covey('console');
 	const open = (path) => page.goto(new URL(`/console/${path}`, link).href);
 	const see = (selector, text) => page.locator(selector, { hasText: text }).first().waitFor();
-	const click = (role, name) => page.getByRole(role, { name }).first().click();
+	const click = async (role, name) => {
+		await page.getByRole(role, { name }).first().click();
+		await page.mouse.move(0, 0); // a page does not refresh while the pointer is on a chart or a log
+	};
 	const counts = async () => {
 		await see('#total-Calls', new RegExp(`^${sent.calls}$`));
 		await see('#total-Errors', new RegExp(`^${sent.errors}$`));
@@ -89,9 +92,11 @@ async function operate(page) {
 	await see('h1', '0 messages waiting, and 0 dead letters');
 	// The cluster decides how often a message is delivered, so from here on only errors are compared.
 	await open('');
-	await see('#total-Errors', /^[1-9]/);
-	const errors = Number(await page.innerText('#total-Errors'));
 	const failed = sent.errors;
+	const errors = await (await page.waitForFunction((least) => { // a total leaves out the nodes that are late
+		const total = Number(document.getElementById('total-Errors')?.textContent);
+		return total >= least && total;
+	}, failed)).jsonValue();
 	await load(10);
 	await see('h1', /All is well|Everything works/);
 	await see('#total-Errors', new RegExp(`^${errors}$`));
