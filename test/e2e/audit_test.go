@@ -109,7 +109,7 @@ func TestAuditCoversEveryWayIn(t *testing.T) {
 		return token
 	}
 	ci, key, weak := create(wire.KindAPI, "deploy", "ci"), create(wire.KindAWSKey, "deploy", "key"), create(wire.KindAWSKey, "read", "weak")
-	o.do("deploy shop/cart %s --env PASSWORD=hunter2", functionBin)
+	o.do("deploy shop/cart %s --start-timeout 1m --env PASSWORD=hunter2", functionBin)
 	o.do("queue create bank/payments")
 	o.do("backup %s", filepath.Join(t.TempDir(), "backup"))
 	o.do("node drain node-1")

@@ -134,7 +134,7 @@ Image.frombytes('RGB', ($2, $2), os.urandom(3 * $2 * $2)).save('$3/photo.jpg', q
 	s.deploy("boto", "--memory 128MiB")
 	s.deploy("python", "--memory 128MiB --runtime python")
 	s.deploy("nodejs", "--memory 128MiB --runtime nodejs")
-	s.do("deploy shop/go %s/copier --memory 128MiB --timeout 10m", dir)
+	s.do("deploy shop/go %s/copier --memory 128MiB --start-timeout 1m --timeout 10m", dir)
 	limit := testenv.Size(size>>20, 64) // in MiB; the short run allows for a late garbage collection
 	medium, large := s.putNoise("medium", 7e6), s.putNoise("large", size)
 	for _, name := range []string{"boto", "python", "nodejs", "go"} {
