@@ -68,18 +68,24 @@ func await[T any](t *testing.T, c *collector, what string, items *[]T, match fun
 	return found
 }
 
-// child waits for a span with the given parent and name.
+// child waits for a span with the given parent and name. It ignores refused calls, which the
+// client repeats under the same parent.
 func (c *collector) child(t *testing.T, parent *tracepb.Span, name string) *tracepb.Span {
 	t.Helper()
 	return await(t, c, name+" under "+parent.GetName(), &c.spans, func(s *tracepb.Span) bool {
-		return s.GetName() == name && bytes.Equal(s.GetTraceId(), parent.GetTraceId()) && bytes.Equal(s.GetParentSpanId(), parent.GetSpanId())
+		return !hasAttribute(s.GetAttributes(), "error.type", "throttled") && !hasAttribute(s.GetAttributes(), "error.type", "platform_error") &&
+			s.GetName() == name && bytes.Equal(s.GetTraceId(), parent.GetTraceId()) && bytes.Equal(s.GetParentSpanId(), parent.GetSpanId())
 	})
+}
+
+func hasAttribute(all []*commonpb.KeyValue, key, value string) bool {
+	return slices.ContainsFunc(all, func(a *commonpb.KeyValue) bool { return a.GetKey() == key && a.GetValue().GetStringValue() == value })
 }
 
 func wantAttributes(t *testing.T, all []*commonpb.KeyValue, want map[string]string) {
 	t.Helper()
 	for key, value := range want {
-		if !slices.ContainsFunc(all, func(a *commonpb.KeyValue) bool { return a.GetKey() == key && a.GetValue().GetStringValue() == value }) {
+		if !hasAttribute(all, key, value) {
 			t.Errorf("no %s=%s in %v", key, value, all)
 		}
 	}
