@@ -68,7 +68,7 @@ func TestTransferLeadership(t *testing.T) {
 	w := newVoters(t, 3, stableLeader)
 	from := w.leader()
 	to := w.others(from)[1]
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	err := from.group.TransferLeadership(ctx, to.id)
 	for err != nil && ctx.Err() == nil { // Raft's timeout can be too short on a busy machine
@@ -123,11 +123,11 @@ func TestProposalErrorsSayWhatHappened(t *testing.T) {
 
 	// A canceled proposal holds its slot until the entry completes.
 	gate := make(chan struct{})
+	ctx, leave := context.WithCancel(t.Context())
+	defer leave()
 	nd.fsm.mu.Lock()
-	nd.fsm.before = func() { <-gate }
+	nd.fsm.before = func() { leave(); <-gate }
 	nd.fsm.mu.Unlock()
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
 	if _, _, err := nd.group.Propose(ctx, []byte("a=1")); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("proposal that outlasts its caller: %v", err)
 	}

@@ -58,14 +58,14 @@ func listen(t *testing.T, m *Mux, proto string, policy PeerPolicy) net.Listener 
 // server refused its certificate.
 func dialAnd(t *testing.T, m *Mux, addr, proto string, want NodeID) (PeerConn, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	c, err := m.Dial(ctx, addr, proto, want)
 	if err != nil {
 		return nil, err
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	_ = c.SetReadDeadline(time.Now().Add(5 * time.Second))
+	_ = c.SetReadDeadline(time.Now().Add(testenv.Timeout))
 	_, err = io.ReadFull(c, make([]byte, 1))
 	return c, err
 }
@@ -90,7 +90,7 @@ func TestMuxTellsProtocolsApart(t *testing.T) {
 		go greet(listen(t, server, proto, MembersOnly)) // exits when the mux closes
 	}
 	for _, proto := range []string{"beta", "alpha"} {
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		defer cancel()
 		c, err := client.Dial(ctx, server.Addr().String(), proto, "s")
 		if err != nil {
