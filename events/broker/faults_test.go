@@ -211,11 +211,12 @@ func (f *testCluster) anyMember() *member {
 func (f *testCluster) work(t *testing.T, do func()) *ledger {
 	t.Helper()
 	l := newLedger()
-	if _, err := f.broker(f.Up()[0]).Commit(t.Context(), &eventspb.Txn{Subscribes: []*eventspb.Subscribe{
-		{Stream: news, Queue: pending}, {Stream: news, Queue: alarms},
-	}}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Eventually(t, "subscribe", func() error { // an election leaves the outcome unknown
+		_, err := f.broker(f.Up()[0]).Commit(t.Context(), &eventspb.Txn{Subscribes: []*eventspb.Subscribe{
+			{Stream: news, Queue: pending}, {Stream: news, Queue: alarms},
+		}})
+		return err
+	})
 	producing, stop := context.WithCancel(t.Context())
 	consuming, finish := context.WithCancel(t.Context())
 	var producers, consumers sync.WaitGroup
