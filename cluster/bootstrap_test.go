@@ -22,7 +22,7 @@ func TestConcurrentJoinsFormOneCluster(t *testing.T) {
 	for range testenv.Size(1, 100) {
 		fleet := clustertest.New(t)
 		first := fleet.Bootstrap()
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 0)
 		if err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestOnlyInitCreatesACluster(t *testing.T) {
 	fleet, foreign := clustertest.New(t), clustertest.New(t)
 	first := fleet.Bootstrap()
 	other := foreign.Bootstrap()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 0)
 	if err != nil {
@@ -91,7 +91,7 @@ func TestJoinRejectsForeignCluster(t *testing.T) {
 	t.Parallel()
 	ours, theirs := clustertest.New(t), clustertest.New(t)
 	a, b := ours.Bootstrap(), theirs.Bootstrap()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	token, err := a.Cluster().CreateJoinToken(ctx, time.Hour, 0)
 	if err != nil {
@@ -116,7 +116,7 @@ func TestJoinTokensAreBounded(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.New(t)
 	first := fleet.Bootstrap()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	once, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 1)
 	if err != nil {

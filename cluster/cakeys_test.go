@@ -99,7 +99,7 @@ func TestCertificatesRenewThemselves(t *testing.T) {
 		}
 		return nil
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	if err := clustertest.PutLimits(ctx, fleet.Nodes()[1], "renewed", 1); err != nil {
 		t.Error(err)
@@ -118,7 +118,7 @@ func TestClusterReturnsAfterTwoMonthsOff(t *testing.T) {
 	for _, n := range fleet.Nodes() {
 		n.Start()
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	if err := clustertest.PutLimits(ctx, fleet.Nodes()[1], "back", 1); err != nil {
 		t.Fatal(err)

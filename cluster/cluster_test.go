@@ -3,18 +3,20 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"os"
 	"testing"
-	"time"
 
 	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/internal/testenv/leak"
 )
 
-func TestMain(m *testing.M) { clustertest.RunMain(m) }
+func TestMain(m *testing.M) { os.Exit(leak.RunMain(m)) }
 
 func TestThreeNodesFormAClusterAndAgree(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	for i, n := range fleet.Nodes() {
 		app := fmt.Sprintf("app-%d", i)

@@ -123,7 +123,7 @@ func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 	fleet.OnOpen(func(c *cluster.Cluster) { c.RegisterService(whoDesc(), who{}) })
 	fleet.Bootstrap()
 	fleet.Join()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	a, b := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1].Cluster()
 	conn, err := a.Conn(ctx, b.ID())
@@ -173,7 +173,7 @@ func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 func TestMembersCannotBeImpersonated(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 2)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	a, b := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1].Cluster()
 	token, err := a.CreateJoinToken(ctx, time.Hour, 0)
@@ -300,7 +300,7 @@ func TestInterruptedJoinKeepsNodeID(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.New(t)
 	first := fleet.Bootstrap()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 1)
 	if err != nil {

@@ -215,7 +215,7 @@ func TestLeaderWithSkewedClockStepsDown(t *testing.T) {
 		}
 		return nil
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	// Its writes carry the leader's time.
 	before := fleet.Leader().Cluster().View().Time()

@@ -51,6 +51,7 @@ func TestConfigReportsAllProblemsByField(t *testing.T) {
 func TestNodeThatIsClosedBeforeRunLeavesNothing(t *testing.T) {
 	t.Parallel()
 	cfg := config(t)
+	cfg.API = loopback.Address(t) // another test could take an ephemeral port
 	n, err := node.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)

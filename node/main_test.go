@@ -1,14 +1,14 @@
 package node_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 
-	"go.uber.org/goleak"
-
+	"github.com/covey-dev/covey/internal/testenv/leak"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -28,15 +28,15 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	functions = dir
-	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		_ = os.RemoveAll(dir)
-		os.Exit(code)
-	}))
+	code := leak.RunMain(m)
+	_ = os.RemoveAll(dir)
+	os.Exit(code)
 }
 
 // deploy deploys one of the functions.
 func deploy(t testing.TB, c *nodetest.Cluster, name, function string, spec wire.FunctionSpec) *wire.Version {
 	t.Helper()
+	spec.StartTimeoutMS = cmp.Or(spec.StartTimeoutMS, 120_000) // functions starve on a busy machine
 	cl := c.Client()
 	defer cl.Close()
 	return nodetest.Deploy(t, cl, name, filepath.Join(functions, function), spec)

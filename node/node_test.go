@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -17,7 +18,7 @@ func TestOneNodeDeploysAndInvokes(t *testing.T) {
 	cl := c.Client()
 	defer cl.Close()
 	deploy(t, c, "echo", "echo", wire.FunctionSpec{})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	for i := range 3 {
 		reply, err := cl.Invoke(ctx, &client.Call{Function: "echo", Body: []byte("hello")})

@@ -40,7 +40,7 @@ func TestVoterThatWasReplacedReturnsWithItsID(t *testing.T) {
 	}
 	off.Stop()
 	gone := time.Now()
-	testenv.Within(t, 30*time.Second+absence, "the absence ends", func() error {
+	testenv.Within(t, testenv.Timeout+absence, "the absence ends", func() error {
 		view := rest[0].Cluster().View()
 		voters := 0
 		for _, m := range view.Members() {

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
-	"go.uber.org/goleak"
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -119,7 +118,7 @@ func (f *Fleet) Join() *Node {
 		return err
 	})
 	n := f.add()
-	ctx, cancel := context.WithTimeout(f.t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(f.t.Context(), testenv.Timeout)
 	defer cancel()
 	if err := cluster.Join(ctx, n.Config(), token); err != nil {
 		f.t.Fatalf("join node %d: %v", n.Number, err)
@@ -298,26 +297,4 @@ func LimitOf(view *state.View, app string) uint32 {
 		return 0
 	}
 	return a.Limits.GetFunctions()
-}
-
-// leakTimeout is how long goroutines may take to exit after the last test. memberlist
-// cannot wait for its own, and a running probe lasts until its timeout, which a poor
-// health score extends.
-const leakTimeout = 15 * time.Second
-
-// RunMain runs a package's tests and fails if they leak a goroutine. Call it from
-// TestMain.
-func RunMain(m *testing.M) {
-	code := m.Run()
-	for start := time.Now(); code == 0; {
-		err := goleak.Find()
-		if err == nil {
-			break
-		}
-		if time.Since(start) > leakTimeout {
-			fmt.Fprintf(os.Stderr, "leaked goroutines: %v\n", err)
-			code = 1
-		}
-	}
-	os.Exit(code)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/loopback"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // Node is one machine in a fleet: a data directory and, while running, a daemon.
@@ -139,7 +140,7 @@ func (n *Node) Err() error {
 	select {
 	case <-n.Done():
 		return n.err
-	case <-time.After(20 * time.Second):
+	case <-time.After(testenv.Timeout):
 		return errors.New("node is still running")
 	}
 }

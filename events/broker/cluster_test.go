@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -19,9 +20,10 @@ import (
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/internal/testenv/leak"
 )
 
-func TestMain(m *testing.M) { clustertest.RunMain(m) }
+func TestMain(m *testing.M) { os.Exit(leak.RunMain(m)) }
 
 // testCluster is a cluster with a broker on each node.
 type testCluster struct {
