@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -53,6 +54,9 @@ func Address(t testing.TB) string {
 
 // free reports whether address can be bound.
 func free(address string) bool {
+	// A child that is forked meanwhile would keep the port bound until it calls exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	tcp, err := net.Listen("tcp", address)
 	if err != nil {
 		return false
