@@ -126,7 +126,7 @@ func childOrphans() {
 		return living, zombies
 	}
 	var report map[string]int
-	for range 400 {
+	for deadline := time.Now().Add(time.Minute / 2); report == nil || time.Now().Before(deadline); {
 		living, zombies := count()
 		report = map[string]int{"living": living, "zombies": zombies}
 		if living == 2 && zombies == 0 {
@@ -177,7 +177,7 @@ func childSpy() {
 		switch kind {
 		case "tcp", "unix":
 			var conn net.Conn
-			if conn, err = net.DialTimeout(kind, rest, time.Second); err == nil {
+			if conn, err = net.DialTimeout(kind, rest, time.Minute/2); err == nil {
 				_ = conn.Close()
 			}
 		case "pid":

@@ -25,10 +25,8 @@ import (
 // daemonConfig is the Config of a child acting as the daemon. Its arguments give the
 // data directory and mode index.
 func daemonConfig() (Config, []mode) {
-	cfg := DefaultConfig()
-	cfg.DataDir = os.Args[1]
 	i, _ := strconv.Atoi(os.Args[2])
-	return cfg, modesFor(os.Geteuid())[i:]
+	return testConfig(os.Args[1]), modesFor(os.Geteuid())[i:]
 }
 
 // must exits a child program on error.
@@ -111,9 +109,7 @@ func TestIntegrationNothingSurvivesKillOfDaemon(t *testing.T) {
 				testenv.Poll(t, noneWithToken(token))
 			}
 			// Without a pid namespace, the next daemon kills the survivors.
-			cfg := DefaultConfig()
-			cfg.DataDir = dataDir
-			s, err := newWith(cfg, []mode{m})
+			s, err := newWith(testConfig(dataDir), []mode{m})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -170,6 +170,8 @@ func TestKillProcessesSparesOthers(t *testing.T) {
 	}
 	mark := "SANDBOX_TEST_MARK=" + filepath.Base(t.TempDir()) + t.Name()
 	marked, other := start(mark+":1/"), start(mark+"x")
+	// Start returns during exec, before the kernel has set up the environment.
+	testenv.Until(t, "both have their marks", func() bool { return hasEnv(marked.Process.Pid, mark) && hasEnv(other.Process.Pid, mark) })
 	if !killProcesses(func(pid int) bool { return hasEnv(pid, mark+":") }) {
 		t.Error("found nothing to end")
 	}

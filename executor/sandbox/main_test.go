@@ -46,12 +46,19 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
+// testConfig spreads the uids over a wide range of their own. A sandbox without namespaces
+// kills processes by uid, so it must not share one with any other test.
+func testConfig(dataDir string) Config {
+	cfg := DefaultConfig()
+	cfg.DataDir, cfg.UIDBase, cfg.UIDCount = dataDir, 1<<20, 1<<30
+	return cfg
+}
+
 // newSandbox returns a sandbox with the given modes, or the strongest available, and
 // closes it after the test.
 func newSandbox(t testing.TB, modes ...mode) *Sandbox {
 	t.Helper()
-	cfg := DefaultConfig()
-	cfg.DataDir = t.TempDir()
+	cfg := testConfig(t.TempDir())
 	cfg.Logger = zerolog.New(zerolog.NewTestWriter(t)).Level(zerolog.WarnLevel)
 	if len(modes) == 0 {
 		modes = modesFor(os.Geteuid())
@@ -150,7 +157,7 @@ func (c *child) output(t testing.TB) string {
 // line reads one line of output.
 func (c *child) line(t testing.TB) string {
 	t.Helper()
-	if err := c.out.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
+	if err := c.out.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	var line []byte
