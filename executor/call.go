@@ -287,7 +287,7 @@ func (s *slot) abandon(err error) {
 		settled = c.Settled()
 	}
 	wait := func() {
-		timer := time.NewTimer(cancelGrace)
+		timer := time.NewTimer(p.e.cancelGrace)
 		defer timer.Stop()
 		select {
 		case <-settled:

@@ -43,6 +43,8 @@ type Executor struct {
 	m      *metrics
 	log    zerolog.Logger
 
+	cancelGrace time.Duration // tests with real processes raise it
+
 	phase atomic.Int32
 
 	// pools is copy-on-write under mu, so that a warm call finds its pool without
@@ -101,14 +103,15 @@ func newExecutor(cfg Config, launch launcher) (*Executor, error) {
 		return nil, err
 	}
 	e := &Executor{
-		cfg:        cfg,
-		launch:     launch,
-		logs:       logs,
-		log:        cfg.Logger.With().Str("component", "executor").Logger(),
-		memory:     &memoryBudget{budget: cfg.Memory, apps: map[string]int{}},
-		startSlots: startLimiter{limit: startlimit.NewLimit(cfg.Starts)},
-		boot:       bootID(),
-		wake:       make(chan struct{}, 1),
+		cfg:         cfg,
+		launch:      launch,
+		logs:        logs,
+		log:         cfg.Logger.With().Str("component", "executor").Logger(),
+		memory:      &memoryBudget{budget: cfg.Memory, apps: map[string]int{}},
+		startSlots:  startLimiter{limit: startlimit.NewLimit(cfg.Starts)},
+		boot:        bootID(),
+		cancelGrace: cancelGrace,
+		wake:        make(chan struct{}, 1),
 	}
 	e.pools.Store(&map[Key]*pool{})
 	e.ctx, e.cancel = context.WithCancel(context.Background())

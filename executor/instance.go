@@ -89,8 +89,10 @@ const (
 const (
 	// drainGrace is the timeout for a graceful shutdown.
 	drainGrace = time.Second
-	// exitGrace is how long to wait for an exit code after a process disconnects,
-	// before killing it.
+	// disconnectGrace is how long to wait for an exit code after a process disconnects,
+	// before killing it. On a busy node, an exiting process can wait long for a CPU.
+	disconnectGrace = 2 * time.Second
+	// exitGrace is how long to wait for EOF after the processes are gone.
 	exitGrace = 250 * time.Millisecond
 )
 
@@ -247,7 +249,7 @@ func (in *instance) finish(how stopMode, why string) {
 	grace := time.Duration(0)
 	switch {
 	case why == "":
-		grace = exitGrace // it exited or disconnected on its own
+		grace = disconnectGrace // it exited or disconnected on its own
 	case how == stopGraceful:
 		in.plane.Drain()
 		grace = drainGrace

@@ -50,7 +50,7 @@ func newReal(t testing.TB, box *sandbox.Sandbox, change func(*Config)) *Executor
 	t.Helper()
 	cfg := testConfig(t)
 	cfg.Starts = DefaultConfig().Starts
-	cfg.Sandbox = box
+	cfg.Sandbox, cfg.StartTimeout = box, testenv.Timeout
 	cfg.Code = func(_ context.Context, digest string) (*os.File, error) {
 		path, err := examples.build(digest)
 		if err != nil {
@@ -168,22 +168,16 @@ func TestTimeoutEndsARealProcess(t *testing.T) {
 	e := newReal(t, newSandbox(t), nil)
 	binary(t, "conformance")
 	spec := realSpec("conformance", func(s *Spec) { s.Timeout = 300 * time.Millisecond })
-	done := make(chan int, 1)
-	go func() {
-		defer close(done)
-		for t.Context().Err() == nil {
-			if all := e.Instances(); len(all) == 1 && all[0].Pid != 0 {
-				done <- all[0].Pid
-				return
-			}
-			<-time.After(time.Millisecond)
-		}
-	}()
+	if err := e.Warm(spec, 1); err != nil {
+		t.Fatal(err)
+	}
+	var all []InstanceInfo
+	testenv.Until(t, "the instance is ready", func() bool { all = e.Instances(); return len(all) == 1 && all[0].State == StateReady })
 	_, err := e.Invoke(t.Context(), spec, operation(t, "r", program.Input{Op: program.OpHang}))
 	if !errors.Is(err, plugins.ErrTimeout) {
 		t.Fatalf("got %v", err)
 	}
-	pid := <-done
+	pid := all[0].Pid
 	if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("process %d is there when the timeout is reported: %v", pid, err)
 	}
@@ -246,6 +240,7 @@ func TestCancelledCallKeepsItsRealInstance(t *testing.T) {
 	t.Parallel()
 	binary(t, "conformance")
 	e := newReal(t, newSandbox(t), nil)
+	e.cancelGrace = testenv.Timeout
 	spec := realSpec("conformance", func(s *Spec) { s.Max = 1 })
 	warm, err := e.Invoke(t.Context(), spec, operation(t, "warm", program.Input{Op: program.OpEcho}))
 	if err != nil {

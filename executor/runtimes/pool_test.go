@@ -16,7 +16,6 @@ import (
 	"sync"
 	"testing"
 	"testing/fstest"
-	"time"
 
 	"github.com/rs/zerolog"
 
@@ -123,7 +122,7 @@ func load(t *testing.T, h *Host) *plugins.Conn {
 	if err := conn.Setup(&plugins.Setup{Function: "f", Code: h.Code, Cache: h.Cache}); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	if _, err := conn.Ready(ctx); err != nil {
 		t.Fatal(err)
