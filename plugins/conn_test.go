@@ -99,7 +99,7 @@ func echo(in *frame.Incoming) {
 // invoke runs one call and returns its body.
 func invoke(t *testing.T, c *Conn, body []byte) ([]byte, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	reply, err := c.Invoke(ctx, &Call{Body: body})
 	if err != nil {

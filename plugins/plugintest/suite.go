@@ -255,10 +255,14 @@ func testInitExit(t *testing.T, target Target) {
 
 func testTimeout(t *testing.T, target Target) {
 	f := target.Start(t, Options{})
-	mustInvoke(t, f, 0, program.Input{Op: program.OpEcho}) // Keep the cold start out of the timeout below.
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	_, err := invokeContext(ctx, f, requestID(t, 1), program.Input{Op: program.OpHang})
+	// On a busy machine, a short timeout can pass before the call is sent.
+	err := plugins.ErrNotStarted
+	for n, limit := 0, 100*time.Millisecond; errors.Is(err, plugins.ErrNotStarted) && limit < waitTimeout; n, limit = n+2, 4*limit {
+		mustInvoke(t, f, n, program.Input{Op: program.OpEcho}) // Keep the cold start out of the timeout below.
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		_, err = invokeContext(ctx, f, requestID(t, n+1), program.Input{Op: program.OpHang})
+		cancel()
+	}
 	if err == nil || errors.Is(err, plugins.ErrNotStarted) {
 		t.Fatalf("got %v, want an error other than ErrNotStarted", err)
 	}

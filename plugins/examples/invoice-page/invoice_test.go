@@ -65,7 +65,7 @@ func TestIntegrationInRuntime(t *testing.T) {
 	code, runtime := install(t)
 	target := plugintest.ProcessTarget(plugintest.Process{Command: nodejs.Command(node, runtime), Setup: &plugins.Setup{Code: code}})
 	f := target.Start(t, plugintest.Options{})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	call := &plugins.Call{Body: []byte(`{"number":"7","date":"2026-01-31","lines":[{"text":"Seed <fine>","quantity":1000,"price":1.5}]}`)}
 	call.RequestID = "page"

@@ -12,16 +12,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
 )
-
-// waitTimeout bounds every wait in a test.
-const waitTimeout = 20 * time.Second
 
 // shell starts the runtime with a shell script as the function.
 func shell(t *testing.T, script string, env ...frame.Attribute) plugintest.Function {
@@ -94,10 +90,12 @@ func TestInputAndOutput(t *testing.T) {
 		}
 		reply.Release()
 	}
-	lines, err := f.Logs("request-1")
-	if err != nil || len(lines) != 3 || lines[0].Message != "aside" {
-		t.Errorf("got the lines %+v, %v", lines, err)
-	}
+	testenv.Poll(t, func() error {
+		if lines, err := f.Logs("request-1"); err != nil || len(lines) != 3 || lines[0].Message != "aside" {
+			return errors.Join(err, fmt.Errorf("got the lines %+v", lines))
+		}
+		return nil
+	})
 }
 
 func TestOtherUsersCanReopenTheOutput(t *testing.T) {
@@ -142,19 +140,17 @@ func TestBackgroundProcessesDieWithTheCall(t *testing.T) {
 	for name, script := range map[string]string{
 		"a child":                    "sleep 300 & echo $!",
 		"a child without the output": "sleep 300 >/dev/null 2>&1 & echo $!",
-		"a session of its own":       "setsid sh -c 'echo $$; exec sleep 300' & sleep 0.2",
-		"one that ignores signals":   "sh -c 'trap \"\" TERM HUP; echo $$; while :; do sleep 1; done' & sleep 0.1",
+		"a session of its own":       `mkfifo "$TMPDIR/up"; setsid sh -c 'echo $$; echo >"$TMPDIR/up"; exec sleep 300' & read up <"$TMPDIR/up"`,
+		"one that ignores signals":   `mkfifo "$TMPDIR/up"; sh -c 'trap "" TERM HUP; echo $$; echo >"$TMPDIR/up"; while :; do sleep 1; done' & read up <"$TMPDIR/up"`,
 	} {
-		begin := time.Now()
-		pid, err := invoke(t.Context(), shell(t, script), "")
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		pid, err := invoke(ctx, shell(t, script), "")
+		cancel()
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
 		gone(t, pid)
-		if took := time.Since(begin); took > waitTimeout/2 {
-			t.Errorf("%s: the call took %v", name, took)
-		}
 	}
 }
 

@@ -183,8 +183,21 @@ exports.handler = (event, context, callback) => {
 
 func TestIntegrationExitWithoutACallStopsInstance(t *testing.T) {
 	t.Parallel()
-	b := startWith(t, pythonSetup(t, "import os, threading\nthreading.Timer(0.1, os._exit, [5]).start()\ndef handler(event, context):\n    pass\n"))
+	signal := filepath.Join(t.TempDir(), "exit")
+	b := startWith(t, pythonSetup(t, `
+import os, threading, time
+def leave():
+    while not os.path.exists(os.environ["SIGNAL"]):
+        time.sleep(0.01)
+    os._exit(5)
+threading.Thread(target=leave).start()
+def handler(event, context):
+    pass
+`, "SIGNAL="+signal))
 	if _, err := b.conn.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(signal, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	_ = b.cmd.Wait() // A program that exits without serving a call is not restarted.

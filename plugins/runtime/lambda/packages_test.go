@@ -171,9 +171,10 @@ const api = 'http://' + process.env.AWS_LAMBDA_RUNTIME_API + '/2018-06-01/runtim
 	}
 	put("import './missing.node';")
 	b := startWith(t, setup)
-	if got := string(b.invoke(t, "a", nil)); got != `"ours"` || !strings.Contains(b.output.String(), "cannot load aws-lambda-ric") {
+	if got := string(b.invoke(t, "a", nil)); got != `"ours"` {
 		t.Errorf("with a client that does not load: %s", got)
 	}
+	testenv.Until(t, "the failure is logged", func() bool { return strings.Contains(b.output.String(), "cannot load aws-lambda-ric") })
 }
 
 func TestIntegrationPythonRunsConcurrentCalls(t *testing.T) {

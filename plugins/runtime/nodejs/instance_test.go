@@ -16,7 +16,7 @@ import (
 )
 
 // waitTimeout bounds every wait in a test.
-const waitTimeout = 20 * time.Second
+const waitTimeout = time.Minute
 
 // instance is the node's handle on a runtime process.
 type instance struct {

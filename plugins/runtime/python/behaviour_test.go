@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -352,6 +353,9 @@ func TestIntegrationLoggingWritesTheNodesLines(t *testing.T) {
 		lines = lines[:0]
 		long := 0
 		for line := range strings.Lines(f.stderr.String()) {
+			if !strings.HasSuffix(line, "\n") {
+				return errors.New("the last line is incomplete")
+			}
 			l := plugins.ParseLogLine([]byte(line), time.Time{})
 			if l.RequestID != "call-1" || l.Time.IsZero() || len(line) > 16<<10 {
 				t.Fatalf("line of %d bytes %+.200v", len(line), l)
@@ -413,18 +417,30 @@ func TestIntegrationHandlersThatTurnOutToBeAsync(t *testing.T) {
 	t.Parallel()
 	want(t, load(t, "main.hidden", nil, nil).must("null"), `{"id":"call-1","main":false}`)
 	want(t, load(t, "main.hidden_stream", nil, nil).must("null"), "{\"n\":0}\n{\"n\":1}\n{\"n\":2}\n")
-	testCancelled(t, "main.hidden_wait", nil, `["hidden"]`)
+	testCancelled(t, "main.hidden_wait", `["hidden"]`)
 }
 
-// testCancelled cancels a call and waits until the handler notices.
-func testCancelled(t *testing.T, handler string, host plugins.HostHandler, state string) {
+// testCancelled cancels a call once its handler has made a host call or written "waiting",
+// and waits until the handler notices.
+func testCancelled(t *testing.T, handler, state string) {
 	t.Helper()
-	f := load(t, handler, host, func(s *plugins.Setup) { s.Concurrency = 2 })
+	var called atomic.Bool
+	f := load(t, handler, func(ctx context.Context, _ *plugins.HostCall) (*plugins.HostReply, error) {
+		called.Store(true)
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}, func(s *plugins.Setup) { s.Concurrency = 2 })
 	f.must(`"state"`)
 	// Use no deadline, because the function might notice that first.
 	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(50*time.Millisecond, cancel)
-	if _, err := f.invoke(ctx, "", "null"); !errors.Is(err, context.Canceled) {
+	result := make(chan error, 1)
+	go func() {
+		_, err := f.invoke(ctx, "", "null")
+		result <- err
+	}()
+	testenv.Until(t, "the handler waits", func() bool { return called.Load() || strings.Contains(f.stderr.String(), "waiting") })
+	cancel()
+	if err := <-result; !errors.Is(err, context.Canceled) {
 		t.Fatalf("got %v", err)
 	}
 	testenv.Poll(t, func() error {

@@ -237,10 +237,7 @@ func otherFunctionOnce(_ context.Context, call *plugins.HostCall) (*plugins.Host
 
 func TestIntegrationHostCallEndsWithItsCall(t *testing.T) {
 	t.Parallel()
-	testCancelled(t, "main.waits_for_host", func(ctx context.Context, _ *plugins.HostCall) (*plugins.HostReply, error) {
-		<-ctx.Done()
-		return nil, ctx.Err()
-	}, `["Cancelled"]`)
+	testCancelled(t, "main.waits_for_host", `["Cancelled"]`)
 }
 
 // TestIntegrationPreparedBytecodeIsUsed modifies the source after caching it, to see

@@ -187,6 +187,7 @@ async def hidden_wait(event, context):
     if event == "state":
         return closed
     try:
+        os.write(2, b"waiting\n")
         await asyncio.sleep(3600)
     except asyncio.CancelledError:
         closed.append("hidden")
