@@ -71,9 +71,13 @@ func TestRunCountsBadResponsesAsErrors(t *testing.T) {
 
 func TestRunStopsAfterDuration(t *testing.T) {
 	t.Parallel()
-	r, err := Run(t.Context(), Load{Addr: serve(t, echo), WantBody: 0, Callers: 2, Duration: 50 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
+	var r Result
+	// On a busy machine, a short run can end before its first call.
+	for d := 50 * time.Millisecond; r.Calls+r.Errors == 0 && d < time.Minute; d *= 4 {
+		var err error
+		if r, err = Run(t.Context(), Load{Addr: serve(t, echo), WantBody: 0, Callers: 2, Duration: d}); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if r.Calls == 0 || r.Errors != 0 {
 		t.Errorf("%d calls, %d errors (%v)", r.Calls, r.Errors, r.FirstError)

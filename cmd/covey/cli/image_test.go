@@ -126,6 +126,17 @@ func TestDeployImage(t *testing.T) {
 	c.cut = first[1]
 	c.mu.Unlock()
 	c.expect(deploy+":1", "layer 2/2 "+first[1][7:19]+" (10 KiB): uploaded", "runtime http", "no node can run it")
+	served := func(want ...string) {
+		t.Helper()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		pulled := slices.DeleteFunc(c.pulled, func(d string) bool { return !slices.Contains(slices.Concat(first, second), d) })
+		// An upload that the cluster asks to repeat downloads its layer again.
+		if c.pulled, pulled = nil, slices.Compact(pulled); !slices.Equal(pulled, want) {
+			t.Errorf("the registry served the layers %v, want %v", pulled, want)
+		}
+	}
+	served(first...)
 	for _, n := range c.Nodes {
 		for _, digest := range first {
 			_, err := os.Stat(filepath.Join(n.Config.DataDir, "blobs", "objects", digest[7:9], digest[7:]))
@@ -148,12 +159,7 @@ func TestDeployImage(t *testing.T) {
 	dir := t.TempDir()
 	c.must(os.WriteFile(filepath.Join(dir, "covey.yaml"), []byte("name: web\napp: shop\nimage: "+c.repo+":2\n"), 0o600))
 	c.expect("deploy --no-check "+dir, "runtime lambda, because the image has lambda-entrypoint.sh", "changed image: ", "shop/web:2")
-	c.mu.Lock()
-	pulled := slices.DeleteFunc(slices.Clone(c.pulled), func(d string) bool { return !slices.Contains(slices.Concat(first, second), d) })
-	c.mu.Unlock()
-	if want := []string{first[0], first[1], second[1]}; !slices.Equal(pulled, want) {
-		t.Errorf("the registry served the layers %v, want %v", pulled, want)
-	}
+	served(second[1])
 	c.expect("function update shop/web --memory 512MiB --no-check", "shop/web:3")
 	c.expect("function show shop/web", c.repo+":2@sha256:", second[1])
 	c.expect("sbom shop/web", "pkg:pypi/base@1", "pkg:pypi/new@1")
