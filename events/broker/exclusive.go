@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -54,4 +55,23 @@ func (q *queueState) hasSlot(node string) bool {
 		}
 	}
 	return free > 0
+}
+
+// awaitHolders waits until a new leader knows which nodes hold the messages of an exclusive queue,
+// for at most recoverTimeout. A running job would otherwise seem to wait, and a drain would miss it.
+func (l *leader) awaitHolders(ctx context.Context, queue string) error {
+	select {
+	case <-l.recovered:
+		return nil
+	default:
+	}
+	if !l.cfg.policy(queue).Exclusive {
+		return nil
+	}
+	select {
+	case <-l.recovered:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

@@ -40,10 +40,13 @@ type leader struct {
 	leases   *leaseManager
 	fanout   *fanout
 	notifier *notifier
+	// recovered is closed once the nodes have reported their leases from earlier terms.
+	recovered chan struct{}
 }
 
 func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
 	l := &leader{cfg: cfg, store: m, proposer: p, writer: newWriter(stampingProposer{p, cfg.wall, cfg.clock}), notifier: newNotifier()}
+	l.recovered = make(chan struct{})
 	l.leases = newLeaseManager(l)
 	l.fanout = newFanout(l)
 	return l
@@ -64,6 +67,7 @@ func (l *leader) run(ctx context.Context) {
 		})
 	})
 	l.leases.post(l.leases.finishRecovery)
+	close(l.recovered)
 	<-ctx.Done()
 	l.writer.close()
 	tasks.Wait()
@@ -206,6 +210,9 @@ func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Store
 	if found.GetState() == eventspb.State_STATE_DEAD {
 		return found, nil
 	}
+	if err := l.awaitHolders(ctx, found.GetQueue()); err != nil {
+		return nil, err
+	}
 	err = l.leases.do(ctx, func() {
 		l.leases.setState(found)
 		if c := l.leases.queue(found.GetQueue()).leases[found.GetSeq()]; c != nil {
@@ -270,6 +277,11 @@ func (l *leader) inspect(ctx context.Context, prefix string) (*eventspb.InspectR
 	if err != nil {
 		return nil, err
 	}
+	for _, q := range res.GetQueues() {
+		if err := l.awaitHolders(ctx, q.GetQueue()); err != nil {
+			return nil, err
+		}
+	}
 	err = l.leases.do(ctx, func() {
 		for _, q := range res.GetQueues() {
 			if state := l.leases.queues[q.GetQueue()]; state != nil {
@@ -289,6 +301,11 @@ func (l *leader) browse(ctx context.Context, req *eventspb.BrowseRequest) (*even
 	res, err := l.store.Browse(req)
 	if err != nil {
 		return nil, err
+	}
+	for _, s := range res.GetMessages() {
+		if err := l.awaitHolders(ctx, s.GetQueue()); err != nil {
+			return nil, err
+		}
 	}
 	err = l.leases.do(ctx, func() {
 		for _, s := range res.GetMessages() {

@@ -1,0 +1,60 @@
+package broker
+
+import (
+	"context"
+	"path/filepath"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/clock"
+)
+
+func TestNewLeaderShowsARunningJobAsRunning(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const queue = "async/app/job"
+		m, err := store.Open(filepath.Join(t.TempDir(), "events"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer m.Close()
+		disk := &diskProposer{store: m}
+		l := newLeader(leaderConfig{
+			policy: func(string) events.Policy { return events.Policy{Serve: true, Exclusive: true} },
+			wall:   clock.System{}, clock: replicatedClock{at: time.Now()}, log: zerolog.Nop(), counters: newCounters(), term: 2,
+			recover: func(_ context.Context, adopt func(string, []*eventspb.Held)) {
+				<-time.After(time.Second)
+				adopt("worker", []*eventspb.Held{{Lease: &eventspb.Lease{Queue: queue, Seq: 1, Attempt: 1, Exclusive: true}}})
+			},
+		}, m, disk)
+		disk.onApplied = l.onApplied
+		ctx, stop := context.WithCancel(t.Context())
+		var running, asking sync.WaitGroup
+		defer running.Wait()
+		defer stop()
+		running.Go(func() { l.run(ctx) })
+		job := &eventspb.Append{Queue: queue, Message: events.Encode(&eventspb.Message{Id: "long"})}
+		if _, err := l.commit(ctx, []*eventspb.Txn{{Appends: []*eventspb.Append{job}}}); err != nil {
+			t.Fatal(err)
+		}
+
+		asking.Go(func() {
+			if got, err := l.inspect(ctx, queue); len(got.GetQueues()) != 1 || got.GetQueues()[0].GetLeased() != 1 {
+				t.Errorf("inspect: %v, %v", got, err)
+			}
+		})
+		asking.Go(func() {
+			if got, err := l.browse(ctx, &eventspb.BrowseRequest{Queue: queue, Max: 1}); len(got.GetMessages()) != 1 || got.GetMessages()[0].GetNode() != "worker" {
+				t.Errorf("browse: %v, %v", got, err)
+			}
+		})
+		asking.Wait()
+	})
+}
