@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -36,7 +35,6 @@ func TestMain(m *testing.M) {
 // deploy deploys one of the functions.
 func deploy(t testing.TB, c *nodetest.Cluster, name, function string, spec wire.FunctionSpec) *wire.Version {
 	t.Helper()
-	spec.StartTimeoutMS = cmp.Or(spec.StartTimeoutMS, 120_000) // functions starve on a busy machine
 	cl := c.Client()
 	defer cl.Close()
 	return nodetest.Deploy(t, cl, name, filepath.Join(functions, function), spec)

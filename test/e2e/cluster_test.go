@@ -272,7 +272,7 @@ func call(ctx context.Context, cl *client.Client, function string, order ledger.
 // mustCall is like call but has a timeout and fails the test on error.
 func mustCall(t testing.TB, cl *client.Client, function string, order ledger.Order, out any) *client.Reply {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	reply, err := call(ctx, cl, function, order, out)
 	if err != nil {

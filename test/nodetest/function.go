@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -43,6 +44,7 @@ func Deploy(t testing.TB, c *client.Client, name, program string, spec wire.Func
 		t.Fatalf("upload %s: %v", program, err)
 	}
 	spec.Artifacts = []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: uint64(up.Size)}}
+	spec.StartTimeoutMS = cmp.Or(spec.StartTimeoutMS, 120_000) // functions starve on a busy machine
 	app := "default"
 	if before, after, ok := strings.Cut(name, "/"); ok {
 		app, name = before, after
