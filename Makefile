@@ -65,7 +65,7 @@ chaos: ## check that nothing is lost to kills, partitions, damaged files or wron
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos
 
 soak: ## run the tests at full size, then eight hours of chaos (root; COVEY_CHAOS_TIME=1h makes it two)
-	COVEY_SOAK=1 $(GO) test -timeout 24h -count=1 -p 1 ./cluster/... ./events/... ./executor/... ./node/... ./test/e2e
+	COVEY_SOAK=1 RAPID_CHECKS=10000 $(GO) test -timeout 24h -count=1 -p 1 ./cluster/... ./cmd/... ./events/... ./executor/... ./internal/... ./node/... ./scheduler/... ./test/e2e
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4h} $(MAKE) chaos
 
 clean: ## remove what was built

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/covey-dev/covey/internal/integrity"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // logFixture is an entryLog with its expected contents.
@@ -91,9 +92,7 @@ func (s *logFixture) check() {
 
 func TestEntryLogMatchesModel(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Log("seed", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(testenv.Seed(t), 0))
 	s := newLogFixture(t)
 	for range 60 {
 		switch n := len(s.held); {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"sync"
 	"testing"
@@ -241,19 +240,10 @@ func (f *testCluster) work(t *testing.T, do func()) *ledger {
 	return l
 }
 
-// TestNoLossUnderRandomFaults injects faults into a three-node cluster under load. Set
-// COVEY_SEED to reuse a seed.
+// TestNoLossUnderRandomFaults injects faults into a three-node cluster under load.
 func TestNoLossUnderRandomFaults(t *testing.T) {
 	t.Parallel()
-	seed := uint64(time.Now().UnixNano())
-	if text := os.Getenv("COVEY_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("COVEY_SEED=%d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(testenv.Seed(t), 0))
 	f := newTestCluster(t, 3, clusterOptions{policy: ledgerPolicy})
 	f.work(t, func() {
 		for range testenv.Size(5, 500) {

@@ -7,10 +7,13 @@
 package testenv
 
 import (
+	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -85,6 +88,17 @@ func Size[T any](short, full T) T {
 		return full
 	}
 	return short
+}
+
+// Seed returns the seed for a randomized test, and logs it. It is random unless COVEY_SEED is set.
+func Seed(t testing.TB) uint64 {
+	t.Helper()
+	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("COVEY_SEED"), fmt.Sprint(rand.Uint64())), 10, 64)
+	if err != nil {
+		t.Fatalf("COVEY_SEED: %v", err)
+	}
+	t.Logf("COVEY_SEED=%d", seed)
+	return seed
 }
 
 // Soak reports whether tests should run at full size, as they do in `make soak`.

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/events/trigger/cron"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/chaos/history"
@@ -35,21 +35,14 @@ func TestIntegrationThreeNodesLoseNoEvent(t *testing.T) { runChaos(t, 3, 20*time
 func TestSoakFiveNodesLoseNoEvent(t *testing.T) { runChaos(t, 5, 4*time.Minute) }
 
 // settings reads the run's parameters from the environment. The duration excludes
-// cluster formation and recovery; without a duration the run is skipped.
+// cluster formation and recovery.
 func settings(t *testing.T, usual time.Duration) (seed uint64, length time.Duration) {
 	t.Helper()
-	seed, length = rand.Uint64(), usual
-	var errs [2]error
-	if text := os.Getenv("COVEY_CHAOS_SEED"); text != "" {
-		seed, errs[0] = strconv.ParseUint(text, 10, 64)
-	}
-	if text := os.Getenv("COVEY_CHAOS_TIME"); text != "" {
-		length, errs[1] = time.ParseDuration(text)
-	}
-	if err := errors.Join(errs[:]...); err != nil {
+	length, err := time.ParseDuration(cmp.Or(os.Getenv("COVEY_CHAOS_TIME"), usual.String()))
+	if err != nil {
 		t.Fatal(err)
 	}
-	return seed, length
+	return testenv.Seed(t), length
 }
 
 // runChaos injects faults into a cluster, lets it recover and checks the history.
@@ -66,7 +59,7 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	}
 	defer out.Close()
 	j := &journal{out: out, faults: map[string]int{}}
-	t.Logf("COVEY_CHAOS_SEED=%d, for %v, logs in %s", seed, length, logs)
+	t.Logf("for %v, logs in %s", length, logs)
 	t.Cleanup(func() {
 		if !t.Failed() {
 			_ = os.RemoveAll(logs)
