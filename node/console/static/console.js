@@ -63,14 +63,15 @@ function enhance() {
 	plots = [...document.querySelectorAll('[data-chart]')].map(drawChart);
 }
 
-// A refresh would take the focus, the selection or the chart away from the reader.
+// A refresh would take the focus, a click, the selection or the chart away from the reader.
+const reading = () => document.querySelector('#live :focus-visible, #live :active, [data-chart]:hover, .logs:hover') || !getSelection().isCollapsed;
 document.addEventListener('htmx:confirm', (event) => {
-	const reading = document.querySelector('#live :focus-visible, #live :active, [data-chart]:hover, .logs:hover') || !getSelection().isCollapsed;
-	if (document.hidden || reading) event.preventDefault();
+	if (document.hidden || reading()) event.preventDefault();
 });
 document.addEventListener('htmx:afterSwap', enhance);
 document.addEventListener('htmx:beforeSwap', ({ detail }) => {
-	if (!detail.isError) document.querySelector('#stale time').dateTime = new Date().toISOString();
+	if (reading()) detail.shouldSwap = false; // the request was already under way
+	else if (!detail.isError) document.querySelector('#stale time').dateTime = new Date().toISOString();
 	document.getElementById('stale').hidden = !detail.isError;
 });
 for (const failure of ['htmx:sendError', 'htmx:timeout']) {

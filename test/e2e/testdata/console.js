@@ -69,6 +69,9 @@ async function operate(page) {
 	await see('a[href*="/queues/shop/"]', /^3$/);
 	await inspect(page, 'overview');
 	await click('link', /KeyError.*vat_id/);
+	await page.waitForURL(/invocations/);
+	// This page does not refresh itself, and it leaves out the logs of a node that is late.
+	for (let i = 0; i < 20 && !await page.locator('.logs', { hasText: 'Traceback' }).count(); i++) await page.reload();
 	await see('.logs', 'Traceback');
 	await inspect(page, 'invocation');
 	for (const path of ['functions', 'functions/shop/invoice', 'queues', 'queues/shop/queue/orders', 'nodes', 'activity', 'usage']) {
