@@ -331,7 +331,7 @@ func TestIntegrationPreparing(t *testing.T) {
 func TestIntegrationStatsReportUsage(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
-		const until = Date.now() + 20; while (Date.now() < until);
+		const until = Date.now() + 25; while (Date.now() < until);
 		exports.handler = () => { const until = process.cpuUsage().user + 30000; while (process.cpuUsage().user < until); };`))
 	reply, _, err := i.invoke(t, plugins.Call{})
 	if err != nil {
