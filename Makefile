@@ -45,9 +45,9 @@ generate: ## regenerate protobuf code, API types, schemas and the reference
 	@for t in protoc-gen-go protoc-gen-go-grpc; do $(TOOL) -n $$t >/dev/null; done
 	@ln -sf "$$($(TOOL) -n protoc-gen-go)" build/tools/protoc-gen-go
 	@ln -sf "$$($(TOOL) -n protoc-gen-go-grpc)" build/tools/protoc-gen-go-grpc
-	PATH="$(CURDIR)/build/tools:$$PATH" $(TOOL) buf generate
+	PATH="$(CURDIR)/build/tools:$$PATH" $(TOOL) buf generate --config internal/tools/buf.yaml --template internal/tools/buf.gen.yaml
 	$(GO) run ./node/api/aws/gen
-	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger ./cmd/covey/cli/manifest ./cmd/covey/cli
+	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger ./cmd/covey/cli/manifest ./cmd/covey/cli ./internal/repotest
 
 demo: build examples ## three nodes on loopback, a photograph through each, the leader killed (KEEP=1 leaves them running)
 	@KEEP=$(KEEP) scripts/demo

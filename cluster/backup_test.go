@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/integrity"
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestBackupBecomesANewCluster(t *testing.T) {

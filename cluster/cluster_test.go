@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clustertest"
-	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/internal/testenv/leak"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testenv/leak"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.RunMain(m)) }

@@ -20,13 +20,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // The hostile plugin hangs for a day, so a test that finishes proves that the node did not
 // wait for it. TestMain checks that no goroutine is left.
-const hostilePlugin = "testdata/hostile-plugin"
+const hostilePlugin = "hostile-plugin"
 
 // pluginRig runs the hostile plugin in one of its modes.
 type pluginRig struct {

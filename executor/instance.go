@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/executor/keepalive"
 	"github.com/covey-dev/covey/executor/network"
 	"github.com/covey-dev/covey/executor/sandbox"
-	"github.com/covey-dev/covey/internal/keepalive"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/plugins"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/covey-dev/covey/executor/keepalive"
 	"github.com/covey-dev/covey/executor/sandbox"
-	"github.com/covey-dev/covey/internal/keepalive"
 )
 
 const (

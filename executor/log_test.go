@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func testStore(t testing.TB, change func(*Config)) *logStore {

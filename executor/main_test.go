@@ -40,7 +40,11 @@ func (b *exampleBuilder) build(name string) (string, error) {
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
-	cmd := exec.Command("go", "build", "-trimpath", "-o", path, "github.com/covey-dev/covey/plugins/examples/"+name)
+	source := "../test/fixtures/" + name
+	if _, err := os.Stat(source); err != nil {
+		source = "../plugins/examples/" + name
+	}
+	cmd := exec.Command("go", "build", "-trimpath", "-o", path, source)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s: %w\n%s", name, err, out)
 	}

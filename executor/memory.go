@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/executor/keepalive"
 	"github.com/covey-dev/covey/internal/fairshare"
-	"github.com/covey-dev/covey/internal/keepalive"
 )
 
 // memoryBudget divides the node's memory among instances. Each instance reserves its

@@ -3,7 +3,7 @@ package executor
 import (
 	"time"
 
-	"github.com/covey-dev/covey/internal/keepalive"
+	"github.com/covey-dev/covey/executor/keepalive"
 )
 
 // arrivalStats tracks the gaps between a version's calls. It is guarded by pool.mu.

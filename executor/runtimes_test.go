@@ -11,8 +11,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/runtimes"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/plugintest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestIntegrationRuntimesConformance runs the suite against every runtime on the real
@@ -24,7 +24,7 @@ func TestIntegrationRuntimesConformance(t *testing.T) {
 	programs := t.TempDir() // compiled runtimes
 	goBuild(t, filepath.Join(programs, "native/conformance"), "../plugins/runtime/stdio/testdata/conformance")
 	goBuild(t, filepath.Join(programs, "wasm/conformance.wasm"), "../plugins/runtime/stdio/testdata/conformance", "GOOS=wasip1", "GOARCH=wasm")
-	goBuild(t, filepath.Join(programs, "lambda/bootstrap"), "../plugins/examples/lambda-conformance")
+	goBuild(t, filepath.Join(programs, "lambda/bootstrap"), "../test/fixtures/lambda-conformance")
 	invokesOnly := []plugintest.Capability{plugintest.ReachesPlatform}
 	beyondLambda := []plugintest.Capability{
 		plugintest.ServesHostCalls, plugintest.ReachesPlatform, plugintest.PropagatesCancellation, plugintest.ProvidesFullContext,

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // awaitCertificate waits until a node serves a certificate from the cluster's CA that is valid

@@ -18,11 +18,11 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/blob/s3store"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
-	"github.com/covey-dev/covey/internal/blob"
-	"github.com/covey-dev/covey/internal/s3store"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/nodepb"
 )

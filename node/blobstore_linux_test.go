@@ -11,12 +11,12 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"github.com/covey-dev/covey/internal/s3store"
-	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/internal/testnet"
+	"github.com/covey-dev/covey/cluster/blob/s3store"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testnet"
 )
 
 // A cluster, its restored copy and its backup share a prefix. Each cluster deletes an object that

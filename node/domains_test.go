@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/loopback"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // selfSigned returns a certificate whose chain file also contains the key, as HAProxy's do.

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/async"
@@ -22,7 +23,6 @@ import (
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/events/trigger/cron"
-	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/node/quota"

@@ -1,6 +1,6 @@
 package node
 
-import "github.com/covey-dev/covey/internal/blob"
+import "github.com/covey-dev/covey/cluster/blob"
 
 // EventsLeader returns the last known leader of the events group.
 func (n *Node) EventsLeader() string { return n.events.Leader() }

@@ -14,8 +14,8 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/invoke/history"
 	"github.com/covey-dev/covey/node/nodepb"
+	"github.com/covey-dev/covey/node/telemetry/history"
 )
 
 func (n *Node) openHistory(context.Context) error {

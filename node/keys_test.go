@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/loopback"
-	"github.com/covey-dev/covey/internal/testenv"
 	corenode "github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // newKey creates an access key through a node.

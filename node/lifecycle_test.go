@@ -12,8 +12,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/internal/loopback"
 	"github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/nodetest"
 )
 

@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv/leak"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv/leak"
 )
 
 // functions is the directory of the test functions, which are built once per run.
@@ -20,7 +20,7 @@ var functions string
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "covey-node-test-")
 	if err == nil {
-		err = nodetest.Build(dir, "plugins/examples/echo", "plugins/examples/conformance")
+		err = nodetest.Build(dir, "plugins/examples/echo", "test/fixtures/conformance")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

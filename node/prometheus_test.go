@@ -14,11 +14,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/loopback"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 const monitoringDir = "../docs/monitoring"

@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestReinstalledMachineRegainsBothVotes(t *testing.T) {

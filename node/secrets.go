@@ -18,8 +18,8 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/api/rest"
-	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/keys/secrets"
 	"github.com/covey-dev/covey/node/nodepb"
 )
 

@@ -16,11 +16,11 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // steady is a function whose versions all fit in a node's memory and that tolerates a

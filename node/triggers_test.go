@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestEventsReachTheFunctionsThatWantThem sends events to a bus, lets a schedule fire,

@@ -13,8 +13,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/internal/testenv/leak"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testenv/leak"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.RunMain(m)) }

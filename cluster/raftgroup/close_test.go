@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // Proposals and reads hammer the group while it closes. Raft drops queued futures at

@@ -19,7 +19,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/boltfile"
 	"github.com/covey-dev/covey/internal/integrity"
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // These tests inject faults. COVEY_SOAK=1 runs them with larger counts.

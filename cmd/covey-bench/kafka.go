@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/covey-dev/covey/internal/kafkatest"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/kafkatest"
 )
 
 const (

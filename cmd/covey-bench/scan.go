@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/covey-dev/covey/internal/osv/osvtest"
+	"github.com/covey-dev/covey/node/advisory/osv/osvtest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 

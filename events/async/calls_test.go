@@ -24,9 +24,9 @@ import (
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // fixture runs asynchronous calls end to end on a real broker, with one test-defined

@@ -19,8 +19,8 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/internal/clock"
-	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/internal/testenv/leak"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testenv/leak"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.RunMain(m)) }

@@ -9,9 +9,9 @@ import (
 	"io"
 	"sync"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/internal/blob"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/integrity"
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 const filledItems = 300 // enough for a branch page

@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/setting"
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestGeneratedClientTypes generates the API's structs, so that the client does not have

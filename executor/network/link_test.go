@@ -25,8 +25,8 @@ import (
 
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/netpolicy"
-	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/internal/testnet"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testnet"
 )
 
 const public, public6, private = testnet.Public + ":25", "[" + testnet.Public6 + "]:25", testnet.Private + ":25"

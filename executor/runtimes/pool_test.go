@@ -21,9 +21,9 @@ import (
 
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/archive"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // builtRuntime is a runtime written in Go, built once.
@@ -33,7 +33,7 @@ var builtRuntime = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, "runtime")
-	build := exec.Command("go", "build", "-trimpath", "-o", path, "github.com/covey-dev/covey/plugins/examples/conformance")
+	build := exec.Command("go", "build", "-trimpath", "-o", path, "github.com/covey-dev/covey/test/fixtures/conformance")
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w\n%s", err, out)
 	}

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/internal/integrity"
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestUnreadableNoteIsReportedAndHarmless(t *testing.T) {

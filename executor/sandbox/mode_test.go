@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestModesAreOrderedByLevel(t *testing.T) {

@@ -5,13 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 const module = "github.com/covey-dev/covey"
@@ -20,8 +21,11 @@ const module = "github.com/covey-dev/covey"
 // lower layers, never from a neighbor. docs/architecture.md draws the same.
 var layers = [][][]string{
 	{{"test"}, {"cmd"}, {"node"}, {"events", "scheduler", "executor"}, {"cluster", "plugins"}, {"internal"}},
-	{{"node/api"}, {"node/auth", "node/invoke", "node/console"}, {"node/telemetry", "node/client", "node/nodepb"}},
+	{{"node/api"}, {"node/telemetry/history"}, {"node/auth", "node/invoke", "node/console"}, {"node/telemetry", "node/client", "node/nodepb"}},
 }
+
+// testSupport lists the packages that the test helpers of any layer may import.
+var testSupport = []string{"test/testenv", "test/loopback", "test/kafkatest"}
 
 type pkg struct {
 	ImportPath   string
@@ -105,6 +109,9 @@ func TestImportsPointDownwards(t *testing.T) {
 		for _, stack := range layers {
 			upper, home := layerOf(stack, from)
 			for _, to := range imports {
+				if slices.Contains(testSupport, to) {
+					continue
+				}
 				if lower, folder := layerOf(stack, to); lower >= 0 && folder != home && lower <= upper {
 					t.Errorf("%s imports %s, but %s is not below %s", from, to, folder, home)
 				}
@@ -113,24 +120,30 @@ func TestImportsPointDownwards(t *testing.T) {
 	}
 }
 
-func TestEveryPackageDeclaresItsImports(t *testing.T) {
+// TestGeneratedImports keeps the import graph in a file, so that a new edge shows in review.
+func TestGeneratedImports(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("testdata/imports.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	declared := map[string][]string{}
-	for line := range strings.Lines(string(text)) {
-		if from, imports, ok := strings.Cut(line, ":"); ok && !strings.HasPrefix(line, "#") {
-			declared[from] = strings.Fields(imports)
+	var text strings.Builder
+	text.WriteString("# Every package, and the packages of this module that it imports, leaving out internal/.\n" +
+		"# `make generate` writes this file. A new entry is a design decision: see \"Packages\" in docs/architecture.md.\n")
+	all := ownImports(t)
+	for _, from := range slices.Sorted(maps.Keys(all)) {
+		text.WriteString("\n" + from + ":\n")
+		for _, to := range all[from] {
+			if !within(to, "internal") {
+				text.WriteString("\t" + to + "\n")
+			}
 		}
 	}
-	actual := ownImports(t)
-	for from, imports := range actual {
-		actual[from] = slices.DeleteFunc(imports, func(to string) bool { return within(to, "internal") })
-	}
-	if diff := cmp.Diff(declared, actual); diff != "" {
-		t.Errorf("imports differ from testdata/imports.txt (-declared +actual):\n%s", diff)
+	testenv.Generated(t, "testdata/imports.txt", text.String())
+}
+
+func TestTheProductLinksNoTestSupport(t *testing.T) {
+	t.Parallel()
+	for _, dep := range list(t, "./cmd/covey")[0].Deps {
+		if within(dep, module+"/test") {
+			t.Errorf("covey links %s", dep)
+		}
 	}
 }
 
@@ -139,15 +152,15 @@ func TestEveryPackageDeclaresItsImports(t *testing.T) {
 var homes = map[string][]string{
 	"github.com/hashicorp/raft":              {"cluster"},
 	"github.com/hashicorp/memberlist":        {"cluster"},
-	"github.com/hashicorp/go-plugin":         {"plugins", "executor"},
+	"github.com/hashicorp/go-plugin":         {"plugins", "executor", "test/fixtures"},
 	"github.com/spf13/cobra":                 {"cmd/covey/cli", "cmd"},
 	"github.com/knadh/koanf":                 {"cmd/covey/cli"},
 	"github.com/google/go-containerregistry": {"cmd/covey/cli", "cmd/covey-bench", "test"},
-	"github.com/minio/minio-go":              {"internal/s3store"},
+	"github.com/minio/minio-go":              {"cluster/blob/s3store"},
 	"github.com/nats-io":                     {"events/connector/jetstream", "test"},
 	"github.com/jackc":                       {"events/connector/postgres", "test"},
-	"deps.dev/util/semver":                   {"internal/osv"},
-	"github.com/pandatix/go-cvss":            {"internal/osv"},
+	"deps.dev/util/semver":                   {"node/advisory/osv"},
+	"github.com/pandatix/go-cvss":            {"node/advisory/osv"},
 	"github.com/twmb/franz-go":               {"events/connector/kafka", "cmd/covey-bench", "test"},
 	"go.opentelemetry.io":                    {"node/telemetry/otlp"},
 	"go.etcd.io/bbolt":                       {"internal/boltfile", "cluster", "events"},

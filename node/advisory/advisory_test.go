@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/sbom"
+	"github.com/covey-dev/covey/node/advisory/sbom"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/internal/osv"
+	"github.com/covey-dev/covey/node/advisory/osv"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 

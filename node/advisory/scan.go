@@ -11,8 +11,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/osv"
-	"github.com/covey-dev/covey/internal/sbom"
+	"github.com/covey-dev/covey/node/advisory/osv"
+	"github.com/covey-dev/covey/node/advisory/sbom"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 

@@ -19,11 +19,11 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/clock"
-	"github.com/covey-dev/covey/internal/sbom"
+	"github.com/covey-dev/covey/node/advisory/sbom"
 )
 
 const (

@@ -13,10 +13,10 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/budget"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 const livez = "GET /livez HTTP/1.1\r\nHost: x\r\n\r\n"

@@ -22,8 +22,8 @@ import (
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
-	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/certs"
+	"github.com/covey-dev/covey/node/keys/secrets"
 )
 
 // AccessKeys does the work that needs the secrets of access keys.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // socketBulkPool opens bulk connections to an echo server through a main connection, as

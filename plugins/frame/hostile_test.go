@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // frames builds a byte stream.

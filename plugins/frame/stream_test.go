@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // streaming replies with n bytes in chunks of the given size, then optionally fails.

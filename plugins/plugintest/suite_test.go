@@ -28,7 +28,7 @@ func TestGoRuntime(t *testing.T) {
 func conformance(t *testing.T) string {
 	t.Helper()
 	bin := filepath.Join(t.TempDir(), "conformance")
-	build := exec.Command("go", "build", "-trimpath", "-o", bin, "github.com/covey-dev/covey/plugins/examples/conformance")
+	build := exec.Command("go", "build", "-trimpath", "-o", bin, "github.com/covey-dev/covey/test/fixtures/conformance")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the program under test: %v\n%s", err, out)
 	}

@@ -17,12 +17,12 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/events/trigger/cron"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/chaos/history"
 	"github.com/covey-dev/covey/test/chaos/report"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // maxFaults limits concurrent faults. With more, three nodes would rarely have a quorum

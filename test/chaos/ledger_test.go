@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/chaos/history"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // ledger writes one kind of value under new keys, and reads the acknowledged ones back.

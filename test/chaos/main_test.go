@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // insideVariable tells the test binary that it is in namespaces of its own.

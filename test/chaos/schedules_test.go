@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/chaos/history"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // listener is the function that all schedules call.

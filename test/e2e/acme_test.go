@@ -17,8 +17,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/internal/testnet"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testnet"
 )
 
 // writeCertificate writes a certificate that the test network trusts.

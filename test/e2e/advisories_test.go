@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/osv/osvtest"
-	"github.com/covey-dev/covey/internal/sbom"
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/advisory/osv/osvtest"
+	"github.com/covey-dev/covey/node/advisory/sbom"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // The binary contains the markers that the scanner looks for, besides the linker's.

@@ -20,10 +20,10 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/internal/testnet"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testnet"
 )
 
 // faultyStore is a proxy in front of an S3 store.

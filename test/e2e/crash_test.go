@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestEveryCallIsAccountedForWhileNodesAreKilled kills each node in turn under load,

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // On a full disk, functions keep running and changes fail with 507. Once space is

@@ -18,9 +18,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/covey-dev/covey/internal/loopback"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/loopback"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // engine is a server that a test can restart.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/internal/testnet"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testnet"
 )
 
 // Four unchanged apps run on three nodes. Each has its own domain, which resolves to a node

@@ -21,10 +21,10 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/backoff"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // A node with 512 MiB and default flags serves one app while strangers and another app try

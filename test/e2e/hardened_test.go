@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestIntegrationHardenedMachine(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // processesWith returns the other processes whose command line or environment contains

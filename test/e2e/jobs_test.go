@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // jobTime is a hang detector. Some waits include a lease of 40 s and several elections.

@@ -23,11 +23,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/covey-dev/covey/internal/kafkatest"
-	"github.com/covey-dev/covey/internal/loopback"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/kafkatest"
+	"github.com/covey-dev/covey/test/loopback"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // kafkaWait only detects a hang.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // lambdaCase deploys a package and calls it once. want is part of the response, or of the

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // The programs under test, built once before the first test.
@@ -47,7 +47,7 @@ func build() (dir string, err error) {
 	if dir, err = os.MkdirTemp("", "covey-e2e-"); err != nil {
 		return "", err
 	}
-	if err := nodetest.Build(dir, "cmd/covey", "test/e2e/ledger/function", "test/e2e/testdata/greedy", "test/e2e/testdata/webapp", "plugins/examples/echo", "plugins/examples/hello", "plugins/examples/conformance", "plugins/examples/grpc-plugin"); err != nil {
+	if err := nodetest.Build(dir, "cmd/covey", "test/e2e/ledger/function", "test/e2e/testdata/greedy", "test/e2e/testdata/webapp", "plugins/examples/echo", "plugins/examples/hello", "test/fixtures/conformance", "plugins/examples/grpc-plugin"); err != nil {
 		return "", errors.Join(err, os.RemoveAll(dir))
 	}
 	return dir, nil

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/loopback"
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/loopback"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // One event reaches a mail server and two HTTP servers, one of which is down at first.

@@ -21,10 +21,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/internal/testnet"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testnet"
 )
 
 // photoShop is the app "shop" with the bucket "photos" and the queue "jobs".

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // awsOperations reads the supported operations from the source, so that a new one cannot be

@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // pluginCluster drives the example plugins. Package executor tests hostile and misconfigured ones.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/loopback"
+	"github.com/covey-dev/covey/test/loopback"
 )
 
 // node is a simulated machine: a data directory, three ports and possibly a running

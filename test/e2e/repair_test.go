@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 const firstSegment = "raft/events/log/00000000000000000001.log"

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // A killed node that returns on new ports keeps its identity and vote, and takes calls

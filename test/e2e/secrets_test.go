@@ -15,8 +15,8 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // Every secret value in these tests contains the marker.

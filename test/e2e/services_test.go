@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // The same code runs in a function with Debian's boto3, which speaks SQS's query protocol,

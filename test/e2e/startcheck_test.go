@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // folder writes files, given as pairs of name and content, to a new directory.

@@ -25,10 +25,10 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	"golang.org/x/net/websocket"
 
-	"github.com/covey-dev/covey/internal/loopback"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/loopback"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // site is the test server, either by itself or behind one node.

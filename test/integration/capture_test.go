@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // The README's own test puts all machines on loopback, where plain HTTP is allowed. Here each

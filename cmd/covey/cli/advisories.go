@@ -16,8 +16,8 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/internal/osv"
-	"github.com/covey-dev/covey/internal/sbom"
+	"github.com/covey-dev/covey/node/advisory/osv"
+	"github.com/covey-dev/covey/node/advisory/sbom"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )

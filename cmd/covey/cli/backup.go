@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cluster/blob/s3store"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/internal/fsync"
-	"github.com/covey-dev/covey/internal/s3store"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 )

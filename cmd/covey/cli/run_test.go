@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // syncBuffer is a buffer that the command writes while the test reads.

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // screen is a topScreen on a fake terminal.

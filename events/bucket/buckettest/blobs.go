@@ -6,8 +6,8 @@ import (
 	"io"
 	"sync"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/internal/blob"
 )
 
 // Blobs is an in-memory blob store.

@@ -15,16 +15,16 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
-	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
-	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/keys/secrets"
 )
 
 // Code stores uploaded code.

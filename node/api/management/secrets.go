@@ -9,8 +9,8 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
-	"github.com/covey-dev/covey/node/auth/secrets"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/keys/secrets"
 )
 
 // Secrets serves the secrets of apps. No endpoint returns a value.

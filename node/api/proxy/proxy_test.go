@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/budget"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // post sends a body of unknown length through the proxy to an app that echoes it.

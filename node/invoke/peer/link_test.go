@@ -18,9 +18,9 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestCallCarriesEverythingBothWays(t *testing.T) {

@@ -15,11 +15,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
 	"github.com/covey-dev/covey/plugins/runtime/python"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // start runs an example in its runtime with an in-memory platform.

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // interpreter finds Node.js, or skips the test; in CI it must be there.

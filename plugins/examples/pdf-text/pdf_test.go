@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/command"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // envBeRuntime makes the test binary the runtime.

@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/python"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 const interpreter = "/usr/bin/python3"

@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // shell starts the runtime with a shell script as the function.

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // settle waits until prewarming is done and the process stops using CPU.
@@ -65,7 +65,7 @@ func (b *prewarmed) program(t testing.TB) int {
 // programs are the packages that are measured.
 func programs(b *testing.B, run func(b *testing.B, code, handler string)) {
 	b.Run("go", func(b *testing.B) {
-		run(b, build(b, "github.com/covey-dev/covey/plugins/examples/lambda-conformance"), "")
+		run(b, build(b, "github.com/covey-dev/covey/test/fixtures/lambda-conformance"), "")
 	})
 	b.Run("python", func(b *testing.B) {
 		testenv.Program(b, "python3")
@@ -124,7 +124,7 @@ func BenchmarkCold(b *testing.B) {
 
 // BenchmarkColdFloor measures the program alone, from exec to its first poll.
 func BenchmarkColdFloor(b *testing.B) {
-	code := build(b, "github.com/covey-dev/covey/plugins/examples/lambda-conformance")
+	code := build(b, "github.com/covey-dev/covey/test/fixtures/lambda-conformance")
 	listener, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)

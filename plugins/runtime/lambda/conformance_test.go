@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/lambda"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // envHost makes the test binary act as the runtime.
@@ -74,7 +74,7 @@ func build(t testing.TB, pkg string) string {
 
 func TestGoConforms(t *testing.T) {
 	t.Parallel()
-	code := build(t, "github.com/covey-dev/covey/plugins/examples/lambda-conformance")
+	code := build(t, "github.com/covey-dev/covey/test/fixtures/lambda-conformance")
 	plugintest.Run(t, target(t, &covey.Setup{Code: code}))
 }
 

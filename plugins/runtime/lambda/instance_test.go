@@ -17,10 +17,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // timeout bounds every wait in a test.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // files creates a package of empty files.

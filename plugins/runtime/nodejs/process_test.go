@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestIntegrationHandlersAreFound covers each supported code layout, with and without

@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/python"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // waitTimeout bounds every wait in a test.

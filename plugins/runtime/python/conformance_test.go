@@ -8,11 +8,11 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/python"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // interpreter is the Python that Debian installs, which functions in a sandbox see too.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/sdk/node"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestIntegrationSDK runs the SDK's tests with it installed as npm would. The SDK inside of a function is tested with the runtime.

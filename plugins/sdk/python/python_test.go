@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/sdk/python"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // interpreter is the Python that Debian installs.

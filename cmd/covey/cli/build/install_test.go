@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/internal/archive"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // makeFor builds a directory for some nodes, and returns the code and the messages.

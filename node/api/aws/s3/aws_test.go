@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // The clients of AWS as Debian packages them, which is what CI installs.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/internal/budget"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
-	"github.com/covey-dev/covey/node/auth/secrets"
+	"github.com/covey-dev/covey/node/keys/secrets"
 )
 
 // The version's list of secrets decides, not its permissions.

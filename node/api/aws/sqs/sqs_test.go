@@ -26,11 +26,11 @@ import (
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
-	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/aws/sqs"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // adminKey is the access key of the tests; its secret is the same text.

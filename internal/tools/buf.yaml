@@ -1,5 +1,5 @@
 # Protobuf module of the whole repository: .proto files live in the Go package
-# that uses them. Generate with `buf generate`; the output is committed.
+# that uses them. Generate with `make generate`; the output is committed.
 version: v2
 modules:
   - path: .

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/loopback"
-	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/loopback"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // The credentials that [SeaweedFS] accepts.

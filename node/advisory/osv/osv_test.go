@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/internal/osv/osvtest"
-	"github.com/covey-dev/covey/internal/sbom"
+	"github.com/covey-dev/covey/node/advisory/osv/osvtest"
+	"github.com/covey-dev/covey/node/advisory/sbom"
 )
 
 func add(t *testing.T, b *Builder, archive []byte) error {

@@ -18,7 +18,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/covey-dev/covey/internal/archive"
-	"github.com/covey-dev/covey/internal/sbom"
+	"github.com/covey-dev/covey/node/advisory/sbom"
 )
 
 // An index is a hash table in a zip. The zip's comment is an Info, and each file is a bucket of
