@@ -17,14 +17,14 @@ func (v *View) AdvisoryPolicy(app AppName) *clusterpb.AdvisoryPolicy {
 	return v.limits(app).GetAdvisories()
 }
 
-func (d txn) putAdvisories(op *clusterpb.Advisories) *clusterpb.Refusal {
+func (tx txn) putAdvisories(op *clusterpb.Advisories) *clusterpb.Refusal {
 	merge := func(changed, old []*clusterpb.AdvisoryIndex) []*clusterpb.AdvisoryIndex {
 		all := slices.Concat(changed, old)
 		slices.SortStableFunc(all, func(a, b *clusterpb.AdvisoryIndex) int { return cmp.Compare(a.GetEcosystem(), b.GetEcosystem()) })
 		return slices.CompactFunc(all, func(a, b *clusterpb.AdvisoryIndex) bool { return a.GetEcosystem() == b.GetEcosystem() })
 	}
 	next := &clusterpb.Advisories{
-		Current: merge(op.GetCurrent(), d.advisories.GetCurrent()), Rescanned: merge(op.GetRescanned(), d.advisories.GetRescanned()),
+		Current: merge(op.GetCurrent(), tx.advisories.GetCurrent()), Rescanned: merge(op.GetRescanned(), tx.advisories.GetRescanned()),
 	}
 	for _, list := range [][]*clusterpb.AdvisoryIndex{next.Current, next.Rescanned} {
 		if len(list) > maxEcosystems || slices.ContainsFunc(list, func(x *clusterpb.AdvisoryIndex) bool {
@@ -33,7 +33,7 @@ func (d txn) putAdvisories(op *clusterpb.Advisories) *clusterpb.Refusal {
 			return invalid("advisories need a sha256 digest and a name for each of at most %d ecosystems", maxEcosystems)
 		}
 	}
-	d.advisories = next
+	tx.advisories = next
 	return nil
 }
 

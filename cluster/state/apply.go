@@ -39,129 +39,129 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 	res.Index = uint64(index)
 	txn{&next}.auditCommand(&base, cmd, res)
 	if id := cmd.GetId(); id != "" && len(id) <= maxID {
-		d := txn{&next}
-		d.remember(&outcome{id: id, timeMs: next.timeMs, result: res})
-		d.forget()
+		tx := txn{&next}
+		tx.remember(&outcome{id: id, timeMs: next.timeMs, result: res})
+		tx.forget()
 	}
 	return &next, res
 }
 
 // cutoff returns the Unix milliseconds before which records have outlived keep. While the
 // time is in doubt, none has.
-func (d txn) cutoff(keep time.Duration) int64 {
-	if d.timeInDoubt {
+func (tx txn) cutoff(keep time.Duration) int64 {
+	if tx.timeInDoubt {
 		return 0
 	}
-	return d.timeMs - keep.Milliseconds()
+	return tx.timeMs - keep.Milliseconds()
 }
 
 // admit performs the checks common to all commands.
-func (d txn) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
+func (tx txn) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
 	if len(cmd.GetId()) > maxID {
 		return invalid("command id has %d bytes, at most %d are allowed", len(cmd.GetId()), maxID)
 	}
 	if cmd.GetBootstrapCluster() != nil {
 		return nil
 	}
-	if d.clusterID == "" {
+	if tx.clusterID == "" {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED, "the cluster has not been bootstrapped")
 	}
-	if cmd.GetLevel() > d.level {
+	if cmd.GetLevel() > tx.level {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
-			"the command needs feature level %d, the cluster is at %d", cmd.GetLevel(), d.level)
+			"the command needs feature level %d, the cluster is at %d", cmd.GetLevel(), tx.level)
 	}
-	return d.checkSealed(cmd)
+	return tx.checkSealed(cmd)
 }
 
 // run dispatches a command to its handler.
-func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refusal {
+func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refusal {
 	switch op := cmd.GetOp().(type) {
 	case *clusterpb.Command_BootstrapCluster:
-		return d.initCluster(op.BootstrapCluster)
+		return tx.initCluster(op.BootstrapCluster)
 	case *clusterpb.Command_PutMember:
-		return d.putMember(op.PutMember.GetMember())
+		return tx.putMember(op.PutMember.GetMember())
 	case *clusterpb.Command_RemoveMember:
-		return d.removeMember(NodeID(op.RemoveMember.GetId()))
+		return tx.removeMember(NodeID(op.RemoveMember.GetId()))
 	case *clusterpb.Command_SetRole:
-		return d.setRole(NodeID(op.SetRole.GetId()), op.SetRole.GetRole())
+		return tx.setRole(NodeID(op.SetRole.GetId()), op.SetRole.GetRole())
 	case *clusterpb.Command_SetDraining:
-		return d.setDraining(NodeID(op.SetDraining.GetId()), op.SetDraining.GetDraining())
+		return tx.setDraining(NodeID(op.SetDraining.GetId()), op.SetDraining.GetDraining())
 	case *clusterpb.Command_Deploy:
-		return d.deploy(op.Deploy, res)
+		return tx.deploy(op.Deploy, res)
 	case *clusterpb.Command_DeleteFunction:
-		return d.deleteFunction(op.DeleteFunction)
+		return tx.deleteFunction(op.DeleteFunction)
 	case *clusterpb.Command_DeleteVersion:
-		return d.deleteVersion(KeyOf(op.DeleteVersion.GetVersion()))
+		return tx.deleteVersion(KeyOf(op.DeleteVersion.GetVersion()))
 	case *clusterpb.Command_PutAlias:
-		return d.putAlias(op.PutAlias, res)
+		return tx.putAlias(op.PutAlias, res)
 	case *clusterpb.Command_DeleteAlias:
-		return d.deleteAlias(op.DeleteAlias)
+		return tx.deleteAlias(op.DeleteAlias)
 	case *clusterpb.Command_PutAssignments:
-		return d.putAssignments(op.PutAssignments, res)
+		return tx.putAssignments(op.PutAssignments, res)
 	case *clusterpb.Command_PutReservations:
-		return d.putReservations(op.PutReservations, res)
+		return tx.putReservations(op.PutReservations, res)
 	case *clusterpb.Command_PutSource:
-		return d.putSource(op.PutSource, res)
+		return tx.putSource(op.PutSource, res)
 	case *clusterpb.Command_PutConnection:
-		return d.putConnection(op.PutConnection.GetConnection())
+		return tx.putConnection(op.PutConnection.GetConnection())
 	case *clusterpb.Command_DeleteConnection:
-		return d.deleteConnection(op.DeleteConnection)
+		return tx.deleteConnection(op.DeleteConnection)
 	case *clusterpb.Command_PutEndpoint:
-		return d.putEndpoint(op.PutEndpoint.GetEndpoint())
+		return tx.putEndpoint(op.PutEndpoint.GetEndpoint())
 	case *clusterpb.Command_DeleteEndpoint:
-		return d.deleteEndpoint(op.DeleteEndpoint)
+		return tx.deleteEndpoint(op.DeleteEndpoint)
 	case *clusterpb.Command_DeleteSource:
-		return d.deleteSource(op.DeleteSource)
+		return tx.deleteSource(op.DeleteSource)
 	case *clusterpb.Command_PutTrigger:
-		return d.putTrigger(op.PutTrigger, res)
+		return tx.putTrigger(op.PutTrigger, res)
 	case *clusterpb.Command_DeleteTrigger:
-		return d.deleteTrigger(op.DeleteTrigger)
+		return tx.deleteTrigger(op.DeleteTrigger)
 	case *clusterpb.Command_PutDomain:
-		return d.putDomain(op.PutDomain, res)
+		return tx.putDomain(op.PutDomain, res)
 	case *clusterpb.Command_DeleteDomain:
-		return d.deleteDomain(op.DeleteDomain.GetName())
+		return tx.deleteDomain(op.DeleteDomain.GetName())
 	case *clusterpb.Command_PutSealed:
-		return d.putSealed(op.PutSealed)
+		return tx.putSealed(op.PutSealed)
 	case *clusterpb.Command_BootstrapEvents:
-		return d.bootstrapEvents(NodeID(op.BootstrapEvents.GetNode()))
+		return tx.bootstrapEvents(NodeID(op.BootstrapEvents.GetNode()))
 	case *clusterpb.Command_PutToken:
-		return d.putToken(op.PutToken.GetToken())
+		return tx.putToken(op.PutToken.GetToken())
 	case *clusterpb.Command_RevokeToken:
-		return d.revokeToken(TokenID(op.RevokeToken.GetId()))
+		return tx.revokeToken(TokenID(op.RevokeToken.GetId()))
 	case *clusterpb.Command_TouchTokens:
-		return d.touchTokens(op.TouchTokens)
+		return tx.touchTokens(op.TouchTokens)
 	case *clusterpb.Command_UseJoinToken:
-		return d.useJoinToken(op.UseJoinToken)
+		return tx.useJoinToken(op.UseJoinToken)
 	case *clusterpb.Command_PutLimits:
-		return d.putLimits(op.PutLimits)
+		return tx.putLimits(op.PutLimits)
 	case *clusterpb.Command_PutBudgetStatus:
-		return d.putBudgetStatus(op.PutBudgetStatus)
+		return tx.putBudgetStatus(op.PutBudgetStatus)
 	case *clusterpb.Command_PutNetworkRules:
-		return d.putNetworkRules(op.PutNetworkRules)
+		return tx.putNetworkRules(op.PutNetworkRules)
 	case *clusterpb.Command_UseBlobStore:
-		return d.useBlobStore(op.UseBlobStore)
+		return tx.useBlobStore(op.UseBlobStore)
 	case *clusterpb.Command_RecordCollection:
-		return d.recordCollection(op.RecordCollection.GetName())
+		return tx.recordCollection(op.RecordCollection.GetName())
 	case *clusterpb.Command_PutAwsSdk:
-		return d.putAWSSDK(op.PutAwsSdk)
+		return tx.putAWSSDK(op.PutAwsSdk)
 	case *clusterpb.Command_PutAdvisories:
-		return d.putAdvisories(op.PutAdvisories)
+		return tx.putAdvisories(op.PutAdvisories)
 	case *clusterpb.Command_PutSecret:
-		return d.putSecret(op.PutSecret)
+		return tx.putSecret(op.PutSecret)
 	case *clusterpb.Command_UseSealingKey:
-		return d.useSealingKey(op.UseSealingKey.GetFingerprint())
+		return tx.useSealingKey(op.UseSealingKey.GetFingerprint())
 	case *clusterpb.Command_Reseal:
-		return d.reseal(op.Reseal)
+		return tx.reseal(op.Reseal)
 	case *clusterpb.Command_RetireSealingKeys:
-		return d.retireSealingKeys(op.RetireSealingKeys.GetFingerprints())
+		return tx.retireSealingKeys(op.RetireSealingKeys.GetFingerprints())
 	case *clusterpb.Command_PutGrant:
-		return d.putGrant(op.PutGrant)
+		return tx.putGrant(op.PutGrant)
 	case *clusterpb.Command_RecordAudit:
-		return d.recordAudit(op.RecordAudit)
+		return tx.recordAudit(op.RecordAudit)
 	case *clusterpb.Command_RecordUsage:
-		return d.recordUsage(op.RecordUsage, res)
+		return tx.recordUsage(op.RecordUsage, res)
 	case *clusterpb.Command_RaiseFeatureLevel:
-		return d.raiseFeatureLevel(op.RaiseFeatureLevel.GetFeatureLevel())
+		return tx.raiseFeatureLevel(op.RaiseFeatureLevel.GetFeatureLevel())
 	default:
 		// Unreachable after decode. guard turns the panic into a halt.
 		panic(fmt.Sprintf("no handler for %T", op))
@@ -170,9 +170,9 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 
 // initCluster handles the only command that an empty state accepts. A new cluster has
 // no older nodes, so it starts at the given feature level.
-func (d txn) initCluster(op *clusterpb.BootstrapCluster) *clusterpb.Refusal {
-	if d.clusterID != "" {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "cluster %s is already bootstrapped", d.clusterID)
+func (tx txn) initCluster(op *clusterpb.BootstrapCluster) *clusterpb.Refusal {
+	if tx.clusterID != "" {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "cluster %s is already bootstrapped", tx.clusterID)
 	}
 	if err := checkID("cluster_id", op.GetClusterId()); err != nil {
 		return invalid("%v", err)
@@ -180,87 +180,87 @@ func (d txn) initCluster(op *clusterpb.BootstrapCluster) *clusterpb.Refusal {
 	if op.GetFeatureLevel() == 0 {
 		return invalid("feature_level must be at least 1")
 	}
-	d.clusterID, d.level = ClusterID(op.GetClusterId()), op.GetFeatureLevel()
+	tx.clusterID, tx.level = ClusterID(op.GetClusterId()), op.GetFeatureLevel()
 	return nil
 }
 
 // raiseFeatureLevel refuses a level that any member does not support, even a draining
 // or unreachable one, which would halt on its return. Raising to the current level
 // succeeds, so retries are safe.
-func (d txn) raiseFeatureLevel(level uint32) *clusterpb.Refusal {
-	if level < d.level {
-		return invalid("cannot lower the feature level from %d to %d", d.level, level)
+func (tx txn) raiseFeatureLevel(level uint32) *clusterpb.Refusal {
+	if level < tx.level {
+		return invalid("cannot lower the feature level from %d to %d", tx.level, level)
 	}
-	for m := range all(d.members, "") {
+	for m := range all(tx.members, "") {
 		if m.FeatureLevel < level {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
 				"node %s (%s) supports only feature level %d: upgrade or remove it", m.Name, m.ID, m.FeatureLevel)
 		}
 	}
-	d.level = level
+	tx.level = level
 	return nil
 }
 
 // bootstrapEvents records the node that bootstraps the events group. The choice is
 // final, because two such nodes would create two diverging groups.
-func (d txn) bootstrapEvents(node NodeID) *clusterpb.Refusal {
-	if d.eventsBootstrapNode != "" {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "node %s was already chosen to bootstrap the events group", d.eventsBootstrapNode)
+func (tx txn) bootstrapEvents(node NodeID) *clusterpb.Refusal {
+	if tx.eventsBootstrapNode != "" {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "node %s was already chosen to bootstrap the events group", tx.eventsBootstrapNode)
 	}
-	if d.Member(node) == nil {
+	if tx.Member(node) == nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no member %q", clip(string(node)))
 	}
-	d.eventsBootstrapNode = node
+	tx.eventsBootstrapNode = node
 	return nil
 }
 
 // useBlobStore sets the blob store. The first one stays, because it may hold the only copies.
-func (d txn) useBlobStore(store *clusterpb.BlobStore) *clusterpb.Refusal {
+func (tx txn) useBlobStore(store *clusterpb.BlobStore) *clusterpb.Refusal {
 	if store.GetUrl() == "" || store.GetMarker() == "" || proto.Size(store) > maxEnvBytes {
 		return invalid("a blob store needs a URL and a marker, of at most %d bytes", maxEnvBytes)
 	}
-	if d.blobStore == nil {
-		d.blobStore = store
+	if tx.blobStore == nil {
+		tx.blobStore = store
 	}
 	return nil
 }
 
 // recordCollection remembers a garbage collection of the blob store.
-func (d txn) recordCollection(name string) *clusterpb.Refusal {
+func (tx txn) recordCollection(name string) *clusterpb.Refusal {
 	const kept, maxName = 256, 64 // ten days of hourly attempts that fail to replace an old announcement
-	if d.blobStore == nil || name == "" || len(name) > maxName {
+	if tx.blobStore == nil || name == "" || len(name) > maxName {
 		return invalid("a collection needs a blob store, and a name of at most %d bytes", maxName)
 	}
-	d.blobStore = proto.CloneOf(d.blobStore)
-	names := append(d.blobStore.Collections, name)
-	d.blobStore.Collections = names[max(0, len(names)-kept):]
+	tx.blobStore = proto.CloneOf(tx.blobStore)
+	names := append(tx.blobStore.Collections, name)
+	tx.blobStore.Collections = names[max(0, len(names)-kept):]
 	return nil
 }
 
 // putAWSSDK replaces the SDKs, or removes them if sdk has no digest.
-func (d txn) putAWSSDK(sdk *clusterpb.AwsSdk) *clusterpb.Refusal {
+func (tx txn) putAWSSDK(sdk *clusterpb.AwsSdk) *clusterpb.Refusal {
 	switch {
 	case sdk.GetDigest() == "":
-		d.awsSDK = nil
+		tx.awsSDK = nil
 	case !isDigest(sdk.GetDigest()) || proto.Size(sdk) > maxEnvBytes:
 		return invalid("the SDKs need a sha256 digest, and a list of packages of at most %d bytes", maxEnvBytes)
 	default:
-		d.awsSDK = sdk
+		tx.awsSDK = sdk
 	}
 	return nil
 }
 
 // putLimits replaces an app's limits. Existing functions that exceed them remain,
 // because limits are checked only on deploy and invoke.
-func (d txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
+func (tx txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 	if err := checkApp(op.GetApp()); err != nil {
 		return invalid("%v", err)
 	}
 	name := AppName(op.GetApp())
-	app := App{Name: name, Created: d.Time()}
-	if old := d.App(name); old != nil {
+	app := App{Name: name, Created: tx.Time()}
+	if old := tx.App(name); old != nil {
 		app = *old
-	} else if d.apps.Len() >= maxApps {
+	} else if tx.apps.Len() >= maxApps {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d apps", maxApps)
 	}
 	if want := op.GetExpectedRevision(); want != 0 && want != app.Revision() {
@@ -274,27 +274,27 @@ func (d txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 	if app.Limits == nil {
 		app.Limits = &clusterpb.Limits{}
 	}
-	d.setApp(&app)
-	return d.applyNetworkRules(name, app.Limits.GetNetwork())
+	tx.setApp(&app)
+	return tx.applyNetworkRules(name, app.Limits.GetNetwork())
 }
 
 // setApp stores an app, or deletes it if it has neither functions nor limits.
-func (d txn) setApp(a *App) {
+func (tx txn) setApp(a *App) {
 	if a.Functions == 0 && proto.Size(a.Limits) == 0 {
-		d.apps, _, _ = d.apps.Delete([]byte(a.Name))
+		tx.apps, _, _ = tx.apps.Delete([]byte(a.Name))
 		return
 	}
-	d.apps, _, _ = d.apps.Insert([]byte(a.Name), a)
+	tx.apps, _, _ = tx.apps.Insert([]byte(a.Name), a)
 }
 
 // countFunctions adds n to an app's function count.
-func (d txn) countFunctions(name AppName, n int) {
-	app := App{Name: name, Created: d.Time(), Limits: &clusterpb.Limits{}}
-	if old := d.App(name); old != nil {
+func (tx txn) countFunctions(name AppName, n int) {
+	app := App{Name: name, Created: tx.Time(), Limits: &clusterpb.Limits{}}
+	if old := tx.App(name); old != nil {
 		app = *old
 	}
 	app.Functions += n
-	d.setApp(&app)
+	tx.setApp(&app)
 }
 
 const (
@@ -328,20 +328,20 @@ func (v *View) duplicateResult(id string) *clusterpb.Result {
 }
 
 // remember adds an outcome.
-func (d txn) remember(o *outcome) {
-	d.outcomes, _, _ = d.outcomes.Insert([]byte(o.id), o)
-	d.recent, _, _ = d.recent.Insert(appendBigEndian(nil, o.result.GetIndex()), o)
+func (tx txn) remember(o *outcome) {
+	tx.outcomes, _, _ = tx.outcomes.Insert([]byte(o.id), o)
+	tx.recent, _, _ = tx.recent.Insert(appendBigEndian(nil, o.result.GetIndex()), o)
 }
 
 // forget evicts old and excess outcomes. It uses only state time and the log, so it is
 // deterministic.
-func (d txn) forget() {
+func (tx txn) forget() {
 	for {
-		key, o, ok := d.recent.Root().Minimum()
-		if !ok || (d.recent.Len() <= windowCount && o.timeMs >= d.cutoff(windowTime)) {
+		key, o, ok := tx.recent.Root().Minimum()
+		if !ok || (tx.recent.Len() <= windowCount && o.timeMs >= tx.cutoff(windowTime)) {
 			return
 		}
-		d.recent, _, _ = d.recent.Delete(key)
-		d.outcomes, _, _ = d.outcomes.Delete([]byte(o.id))
+		tx.recent, _, _ = tx.recent.Delete(key)
+		tx.outcomes, _, _ = tx.outcomes.Delete([]byte(o.id))
 	}
 }

@@ -8,10 +8,10 @@ import (
 
 // putAlias creates or moves an alias. With an expected revision it is a
 // compare-and-set, and does not recreate an alias that was deleted concurrently.
-func (d txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.Refusal {
+func (tx txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetFunction())}
 	a := aliasFromPB(op.GetAlias())
-	old := d.Function(key.App, key.Name)
+	old := tx.Function(key.App, key.Name)
 	if old == nil {
 		return noFunction(key)
 	}
@@ -39,20 +39,20 @@ func (d txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.
 	}
 	for _, n := range []VersionNumber{a.Version, a.Other} {
 		if v := old.Version(n); v != nil {
-			if refusal := d.checkSecrets(key.App, v.Config); refusal != nil {
+			if refusal := tx.checkSecrets(key.App, v.Config); refusal != nil {
 				return refusal
 			}
 		}
 	}
 	f := old.clone()
-	res.Revision = d.moveAlias(f, a)
+	res.Revision = tx.moveAlias(f, a)
 	if op.GetRollback() {
 		a.History = earlier // another rollback goes further back
 	}
 	res.Version = uint64(a.Version)
-	f.Updated = d.Time()
-	d.setFunction(f)
-	d.fitReservation(f)
+	f.Updated = tx.Time()
+	tx.setFunction(f)
+	tx.fitReservation(f)
 	return nil
 }
 
@@ -110,8 +110,8 @@ func checkRevision(a *Alias, expected uint64) *clusterpb.Refusal {
 
 // moveAlias stores an alias in f, which must be a clone, and returns its revision. A
 // later deploy may prune a version that no longer has an alias.
-func (d txn) moveAlias(f *Function, a *Alias) uint64 {
-	a.Revision, a.Updated, a.History = 1, d.Time(), nil
+func (tx txn) moveAlias(f *Function, a *Alias) uint64 {
+	a.Revision, a.Updated, a.History = 1, tx.Time(), nil
 	if old := f.Alias(a.Name); old != nil {
 		a.Revision, a.History = old.Revision+1, old.History
 		if old.Other == 0 && (a.Other != 0 || a.Version != old.Version) {
@@ -124,10 +124,10 @@ func (d txn) moveAlias(f *Function, a *Alias) uint64 {
 
 // deleteAlias removes any alias except Live. Its versions remain until a deploy prunes
 // them.
-func (d txn) deleteAlias(op *clusterpb.DeleteAlias) *clusterpb.Refusal {
+func (tx txn) deleteAlias(op *clusterpb.DeleteAlias) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetFunction())}
 	name := AliasName(op.GetName())
-	old := d.Function(key.App, key.Name)
+	old := tx.Function(key.App, key.Name)
 	if old == nil {
 		return noFunction(key)
 	}
@@ -143,8 +143,8 @@ func (d txn) deleteAlias(op *clusterpb.DeleteAlias) *clusterpb.Refusal {
 	}
 	f := old.clone()
 	f.Aliases = slices.DeleteFunc(f.Aliases, func(a *Alias) bool { return a.Name == name })
-	f.Updated = d.Time()
-	d.setFunction(f)
+	f.Updated = tx.Time()
+	tx.setFunction(f)
 	return nil
 }
 

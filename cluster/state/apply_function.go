@@ -19,7 +19,7 @@ func noVersion(k VersionKey) *clusterpb.Refusal {
 
 // deploy adds a version. It runs all checks before changing anything. The command only
 // references the code, which the proposer has already stored.
-func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refusal {
+func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refusal {
 	if err := checkFunctionKey(op.GetApp(), op.GetName()); err != nil {
 		return invalid("%v", err)
 	}
@@ -27,31 +27,31 @@ func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refu
 		return invalid("%v", err)
 	}
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
-	f, fresh := d.functionToDeploy(key)
-	cfg := d.WithNetworkRules(key.App, op.GetConfig())
-	if refusal := cmp.Or(d.checkNetwork(key.App, cfg), d.checkPermissions(key.App, cfg), d.checkSecrets(key.App, cfg), d.checkDeploy(op, cfg, f, fresh)); refusal != nil {
+	f, fresh := tx.functionToDeploy(key)
+	cfg := tx.WithNetworkRules(key.App, op.GetConfig())
+	if refusal := cmp.Or(tx.checkNetwork(key.App, cfg), tx.checkPermissions(key.App, cfg), tx.checkSecrets(key.App, cfg), tx.checkDeploy(op, cfg, f, fresh)); refusal != nil {
 		return refusal
 	}
 
 	f.LastVersion++
-	f.Updated = d.Time()
+	f.Updated = tx.Time()
 	v := newVersion(key, &clusterpb.Version{
-		Number: uint64(f.LastVersion), Config: cfg, CreatedUnixMs: d.timeMs,
+		Number: uint64(f.LastVersion), Config: cfg, CreatedUnixMs: tx.timeMs,
 	})
 	f.Versions = append(f.Versions, v)
 	res.Version = uint64(f.LastVersion)
 	if fresh || !op.GetKeepLive() {
-		res.Revision = d.moveAlias(f, &Alias{Name: Live, Version: f.LastVersion})
+		res.Revision = tx.moveAlias(f, &Alias{Name: Live, Version: f.LastVersion})
 	}
 	if fresh {
 		// The function now tracks its last version number itself.
-		d.retired, _, _ = d.retired.Delete(functionKey(key))
-		d.countFunctions(key.App, 1)
+		tx.retired, _, _ = tx.retired.Delete(functionKey(key))
+		tx.countFunctions(key.App, 1)
 	}
-	d.pruneVersions(f)
-	d.setFunction(f)
-	d.assignFirst(v)
-	d.fitReservation(f)
+	tx.pruneVersions(f)
+	tx.setFunction(f)
+	tx.assignFirst(v)
+	tx.fitReservation(f)
 	return nil
 }
 
@@ -67,12 +67,12 @@ func (v *View) Preview(op *clusterpb.Deploy) (*Version, error) {
 
 // functionToDeploy returns a mutable copy of the function and reports whether it is
 // new. A reused name continues its old version numbering.
-func (d txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
-	if old := d.Function(key.App, key.Name); old != nil {
+func (tx txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
+	if old := tx.Function(key.App, key.Name); old != nil {
 		return old.clone(), false
 	}
-	f = &Function{App: key.App, Name: key.Name, Created: d.Time()}
-	if r, ok := d.retired.Get(functionKey(key)); ok {
+	f = &Function{App: key.App, Name: key.Name, Created: tx.Time()}
+	if r, ok := tx.retired.Get(functionKey(key)); ok {
 		f.LastVersion = r.last
 	}
 	return f, true
@@ -80,7 +80,7 @@ func (d txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
 
 // checkDeploy runs the checks that depend on the state: the expected version, the
 // limits, and that a member can run the code.
-func (d txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f *Function, fresh bool) *clusterpb.Refusal {
+func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f *Function, fresh bool) *clusterpb.Refusal {
 	if want := op.GetExpectedVersion(); want != 0 && want != uint64(f.LastVersion) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
 			"%s is at version %d, not %d: someone else deployed", f.Key(), f.LastVersion, want)
@@ -88,9 +88,9 @@ func (d txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f *
 	if want := op.GetExpectedLiveRevision(); want != 0 && (fresh || want != f.Alias(Live).Revision) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "the live version of %s changed during the update; try again", f.Key())
 	}
-	limits := d.limits(f.App)
+	limits := tx.limits(f.App)
 	count := 0
-	if app := d.App(f.App); app != nil {
+	if app := tx.App(f.App); app != nil {
 		count = app.Functions
 	}
 	limit := clusterpb.RefusalCode_REFUSAL_CODE_LIMIT
@@ -99,9 +99,9 @@ func (d txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f *
 	switch {
 	case fresh && limits.GetFunctions() > 0 && count >= int(limits.GetFunctions()):
 		return refuse(limit, "app %s has reached its limit of %d functions; see `covey app limits %[1]s --max-functions`", f.App, limits.GetFunctions())
-	case fresh && d.functions.Len() >= maxFunctions:
+	case fresh && tx.functions.Len() >= maxFunctions:
 		return refuse(limit, "the cluster has reached its limit of %d functions", maxFunctions)
-	case fresh && d.App(f.App) == nil && d.apps.Len() >= maxApps:
+	case fresh && tx.App(f.App) == nil && tx.apps.Len() >= maxApps:
 		return refuse(limit, "the cluster has reached its limit of %d apps", maxApps)
 	case limits.GetMemoryBytes() > 0 && cfg.GetMemoryBytes() > limits.GetMemoryBytes():
 		return refuse(limit, "--memory is %g MiB and app %s allows %g MiB; see `covey app limits %[2]s --max-memory`",
@@ -109,7 +109,7 @@ func (d txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f *
 	case limits.GetTimeoutMs() > 0 && cfg.GetTimeoutMs() > limits.GetTimeoutMs():
 		return refuse(limit, "--timeout is %gs and app %s allows %gs; see `covey app limits %[2]s --max-timeout`",
 			float64(cfg.GetTimeoutMs())/1000, f.App, float64(limits.GetTimeoutMs())/1000)
-	case d.members.Len() > 0 && !d.runnable(cfg):
+	case tx.members.Len() > 0 && !tx.runnable(cfg):
 		labels := ""
 		if len(cfg.GetNodeSelector()) > 0 {
 			labels = ", the labels in its node selector"
@@ -123,8 +123,8 @@ func (d txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f *
 
 // runnable reports whether any member can run cfg. Draining members count, because
 // draining is temporary.
-func (d txn) runnable(cfg *clusterpb.VersionConfig) bool {
-	for m := range all(d.members, "") {
+func (tx txn) runnable(cfg *clusterpb.VersionConfig) bool {
+	for m := range all(tx.members, "") {
 		if m.Eligible(cfg) {
 			return true
 		}
@@ -135,18 +135,18 @@ func (d txn) runnable(cfg *clusterpb.VersionConfig) bool {
 // assignFirst assigns initial shares to a new version that has a max, so that it can
 // run immediately. The leader's planner later adjusts them for liveness, which the
 // state does not know.
-func (d txn) assignFirst(v *Version) {
+func (tx txn) assignFirst(v *Version) {
 	if v.Config.GetMax() == 0 {
 		return
 	}
-	if places := Split(v, d.eligible(v.Config), nil, 0); len(places) > 0 {
-		d.setAssignment(&Assignment{Version: v.Key, Places: places})
+	if places := Split(v, tx.eligible(v.Config), nil, 0); len(places) > 0 {
+		tx.setAssignment(&Assignment{Version: v.Key, Places: places})
 	}
 }
 
 // pruneVersions drops the oldest versions without an alias until KeepVersions remain.
 // Calls that are running a dropped version finish with the node's own copy.
-func (d txn) pruneVersions(f *Function) {
+func (tx txn) pruneVersions(f *Function) {
 	excess := len(f.Versions) - KeepVersions
 	rollback, _ := f.previous(f.Alias(Live))
 	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool {
@@ -154,42 +154,42 @@ func (d txn) pruneVersions(f *Function) {
 			return false
 		}
 		excess--
-		d.dropAssignment(v.Key)
+		tx.dropAssignment(v.Key)
 		return true
 	})
 }
 
 // deleteFunction removes a function but keeps its last version number. If numbering
 // restarted, a lagging node could serve old code as a new version.
-func (d txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
+func (tx txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
-	f := d.Function(key.App, key.Name)
+	f := tx.Function(key.App, key.Name)
 	if f == nil {
 		return noFunction(key)
 	}
-	bound := slices.Collect(d.FunctionTriggers(key))
+	bound := slices.Collect(tx.FunctionTriggers(key))
 	if !op.GetWithTriggers() {
-		if refusal := d.checkUnused(key.String(), bound, key.App, boundFunction, string(key.Name)); refusal != nil {
+		if refusal := tx.checkUnused(key.String(), bound, key.App, boundFunction, string(key.Name)); refusal != nil {
 			return refusal
 		}
 	}
 	for _, t := range bound {
-		d.dropTrigger(t)
+		tx.dropTrigger(t)
 	}
 	for _, v := range f.Versions {
-		d.dropAssignment(v.Key)
+		tx.dropAssignment(v.Key)
 	}
-	d.dropReservation(key)
-	d.functions, _, _ = d.functions.Delete(functionKey(key))
-	d.retired, _, _ = d.retired.Insert(functionKey(key), &deletedFunction{key: key, last: f.LastVersion})
-	d.countFunctions(key.App, -1)
+	tx.dropReservation(key)
+	tx.functions, _, _ = tx.functions.Delete(functionKey(key))
+	tx.retired, _, _ = tx.retired.Insert(functionKey(key), &deletedFunction{key: key, last: f.LastVersion})
+	tx.countFunctions(key.App, -1)
 	return nil
 }
 
 // deleteVersion removes a version that no alias points to. Live always points to one,
 // so a function never loses its last version.
-func (d txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
-	old := d.Function(key.App, key.Function)
+func (tx txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
+	old := tx.Function(key.App, key.Function)
 	if old == nil {
 		return noFunction(key.FunctionKey())
 	}
@@ -201,15 +201,15 @@ func (d txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
 	}
 	f := old.clone()
 	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool { return v.Key.Number == key.Number })
-	f.Updated = d.Time()
-	d.dropAssignment(key)
-	d.setFunction(f)
+	f.Updated = tx.Time()
+	tx.dropAssignment(key)
+	tx.setFunction(f)
 	return nil
 }
 
 // setFunction stores f, which must not be shared with an earlier view.
-func (d txn) setFunction(f *Function) {
-	d.functions, _, _ = d.functions.Insert(functionKey(f.Key()), f)
+func (tx txn) setFunction(f *Function) {
+	tx.functions, _, _ = tx.functions.Insert(functionKey(f.Key()), f)
 }
 
 func functionKey(k FunctionKey) []byte { return appendFunctionKey(nil, k.App, k.Name) }

@@ -66,37 +66,37 @@ func assignmentFromPB(p *clusterpb.Assignment) *Assignment {
 
 // putAssignments revalidates each assignment, because the state may have changed since
 // it was planned, and skips invalid ones.
-func (d txn) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result) *clusterpb.Refusal {
+func (tx txn) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result) *clusterpb.Refusal {
 	for _, p := range op.GetPut() {
 		a := assignmentFromPB(p)
 		slices.SortFunc(a.Places, func(x, y NodeShare) int { return cmp.Compare(x.Node, y.Node) })
-		if reason := d.checkAssignment(a); reason != "" {
+		if reason := tx.checkAssignment(a); reason != "" {
 			res.Skipped = append(res.Skipped, clip(a.Version.String())+": "+reason)
 			continue
 		}
-		d.setAssignment(a)
+		tx.setAssignment(a)
 	}
 	for _, ref := range op.GetDrop() {
-		d.dropAssignment(KeyOf(ref))
+		tx.dropAssignment(KeyOf(ref))
 	}
 	return nil
 }
 
 // setAssignment replaces a version's whole assignment. Shares are computed together and
 // never changed individually.
-func (d txn) setAssignment(a *Assignment) {
-	d.assignments, _, _ = d.assignments.Insert(appendVersionKey(nil, a.Version), a)
+func (tx txn) setAssignment(a *Assignment) {
+	tx.assignments, _, _ = tx.assignments.Insert(appendVersionKey(nil, a.Version), a)
 }
 
 // dropAssignment deletes a version's assignment, if it has one.
-func (d txn) dropAssignment(key VersionKey) {
-	d.assignments, _, _ = d.assignments.Delete(appendVersionKey(nil, key))
+func (tx txn) dropAssignment(key VersionKey) {
+	tx.assignments, _, _ = tx.assignments.Delete(appendVersionKey(nil, key))
 }
 
 // checkAssignment returns the reason an assignment is invalid, or "". It sums the
 // 32-bit shares in 64 bits to avoid overflow.
-func (d txn) checkAssignment(a *Assignment) string {
-	v := d.Version(a.Version)
+func (tx txn) checkAssignment(a *Assignment) string {
+	v := tx.Version(a.Version)
 	if v == nil {
 		return "no such version"
 	}
@@ -109,7 +109,7 @@ func (d txn) checkAssignment(a *Assignment) string {
 		if i > 0 && a.Places[i-1].Node == p.Node {
 			return "two shares on node " + string(p.Node)
 		}
-		if reason := d.checkPlace(p, v.Config); reason != "" {
+		if reason := tx.checkPlace(p, v.Config); reason != "" {
 			return reason
 		}
 		instances, queue, provisioned = instances+uint64(p.Max), queue+uint64(p.Queue), provisioned+uint64(p.Provisioned)
@@ -128,8 +128,8 @@ func (d txn) checkAssignment(a *Assignment) string {
 // checkPlace returns the reason one share is invalid, or "". A node that started
 // draining or left invalidates the whole assignment. The planner soon recomputes it,
 // which is better than leaving a share unusable.
-func (d txn) checkPlace(p NodeShare, cfg *clusterpb.VersionConfig) string {
-	m := d.Member(p.Node)
+func (tx txn) checkPlace(p NodeShare, cfg *clusterpb.VersionConfig) string {
+	m := tx.Member(p.Node)
 	switch {
 	case m == nil:
 		return "node " + clip(string(p.Node)) + " is not a member"

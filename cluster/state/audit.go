@@ -126,66 +126,66 @@ func printable(s string, limit int) string {
 }
 
 // recordAudit adds the records that a node reports.
-func (d txn) recordAudit(op *clusterpb.RecordAudit) *clusterpb.Refusal {
+func (tx txn) recordAudit(op *clusterpb.RecordAudit) *clusterpb.Refusal {
 	if len(op.GetRecords()) > MaxAuditBatch {
 		return invalid("%d audit records, at most %d are allowed", len(op.GetRecords()), MaxAuditBatch)
 	}
 	for _, r := range op.GetRecords() {
-		d.appendAudit(d.View, r)
+		tx.appendAudit(tx.View, r)
 	}
 	return nil
 }
 
 // auditCommand records a command that was applied to before, or refused.
-func (d txn) auditCommand(before *View, cmd *clusterpb.Command, res *clusterpb.Result) {
+func (tx txn) auditCommand(before *View, cmd *clusterpb.Command, res *clusterpb.Result) {
 	if r := describe(before, cmd, res); r != nil {
-		d.appendAudit(before, r)
+		tx.appendAudit(before, r)
 	} else if cmd.GetRecordUsage() != nil { // so that records expire while nothing changes
-		d.expireAudit()
+		tx.expireAudit()
 	}
 }
 
-func (d txn) appendAudit(before *View, r *clusterpb.AuditRecord) {
+func (tx txn) appendAudit(before *View, r *clusterpb.AuditRecord) {
 	r = CleanAuditRecord(r)
-	r.Seq, r.TimeUnixMs = d.audit.last+1, cmp.Or(r.GetTimeUnixMs(), d.timeMs)
+	r.Seq, r.TimeUnixMs = tx.audit.last+1, cmp.Or(r.GetTimeUnixMs(), tx.timeMs)
 	if token := before.Token(TokenID(r.GetActor().GetId())); token != nil {
 		r.Actor.Description = printable(token.Description, 80)
 	}
-	pool, own := d.setAuditRecord(r)
+	pool, own := tx.setAuditRecord(r)
 	if own.records.Len() > pool.share {
-		d.dropOldest(own)
+		tx.dropOldest(own)
 	}
-	d.expireAudit()
+	tx.expireAudit()
 	total, largest := 0, &auditShare{records: iradix.New[*clusterpb.AuditRecord]()}
-	for s := range all(d.audit.shares, pool.prefix) {
+	for s := range all(tx.audit.shares, pool.prefix) {
 		total += s.records.Len()
 		if n := s.records.Len() - largest.records.Len(); n > 0 || n == 0 && s.oldest().GetSeq() < largest.oldest().GetSeq() {
 			largest = s
 		}
 	}
 	if total > pool.total {
-		d.dropOldest(largest)
+		tx.dropOldest(largest)
 	}
 }
 
-func (d txn) setAuditRecord(r *clusterpb.AuditRecord) (auditPool, *auditShare) {
+func (tx txn) setAuditRecord(r *clusterpb.AuditRecord) (auditPool, *auditShare) {
 	pool, key := shareOf(r)
 	s := &auditShare{key, iradix.New[*clusterpb.AuditRecord]()}
-	if old, ok := d.audit.shares.Get([]byte(key)); ok {
+	if old, ok := tx.audit.shares.Get([]byte(key)); ok {
 		s.records = old.records
 	}
 	s.records, _, _ = s.records.Insert(appendBigEndian(nil, r.GetSeq()), r)
-	d.audit.shares, _, _ = d.audit.shares.Insert([]byte(key), s)
-	d.audit.last = max(d.audit.last, r.GetSeq())
+	tx.audit.shares, _, _ = tx.audit.shares.Insert([]byte(key), s)
+	tx.audit.last = max(tx.audit.last, r.GetSeq())
 	return pool, s
 }
 
 // expireAudit drops old records. It keeps the newest, from which a snapshot's reader learns
 // the next sequence number.
-func (d txn) expireAudit() {
-	for s := range all(d.audit.shares, "") {
-		for r := s.oldest(); r != nil && r.GetTimeUnixMs() < d.cutoff(auditAge) && r.GetSeq() != d.audit.last; r = s.oldest() {
-			s = d.dropOldest(s)
+func (tx txn) expireAudit() {
+	for s := range all(tx.audit.shares, "") {
+		for r := s.oldest(); r != nil && r.GetTimeUnixMs() < tx.cutoff(auditAge) && r.GetSeq() != tx.audit.last; r = s.oldest() {
+			s = tx.dropOldest(s)
 		}
 	}
 }
@@ -195,12 +195,12 @@ func (s *auditShare) oldest() *clusterpb.AuditRecord {
 	return r
 }
 
-func (d txn) dropOldest(s *auditShare) *auditShare {
+func (tx txn) dropOldest(s *auditShare) *auditShare {
 	records, _, _ := s.records.Delete(appendBigEndian(nil, s.oldest().GetSeq()))
 	if s = (&auditShare{s.key, records}); records.Len() == 0 {
-		d.audit.shares, _, _ = d.audit.shares.Delete([]byte(s.key))
+		tx.audit.shares, _, _ = tx.audit.shares.Delete([]byte(s.key))
 	} else {
-		d.audit.shares, _, _ = d.audit.shares.Insert([]byte(s.key), s)
+		tx.audit.shares, _, _ = tx.audit.shares.Insert([]byte(s.key), s)
 	}
 	return s
 }

@@ -16,14 +16,14 @@ func (a *App) BudgetReached(now time.Time) uint32 {
 }
 
 // putBudgetStatus refuses a status that was measured against other limits.
-func (d txn) putBudgetStatus(op *clusterpb.PutBudgetStatus) *clusterpb.Refusal {
-	old := d.App(AppName(op.GetApp()))
+func (tx txn) putBudgetStatus(op *clusterpb.PutBudgetStatus) *clusterpb.Refusal {
+	old := tx.App(AppName(op.GetApp()))
 	if old == nil || old.Revision() != op.GetExpectedRevision() {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "the limits of app %q have changed", op.GetApp())
 	}
 	app := *old
 	app.BudgetStatus = op.GetStatus()
-	d.setApp(&app)
+	tx.setApp(&app)
 	return nil
 }
 

@@ -51,20 +51,20 @@ func (v *View) ConnectionUsers(app AppName, name string) (users []string) {
 }
 
 // checkConnection refuses to let user name a connection that is missing or has too many users.
-func (d txn) checkConnection(app AppName, name, user string) *clusterpb.Refusal {
+func (tx txn) checkConnection(app AppName, name, user string) *clusterpb.Refusal {
 	if name == "" {
 		return nil
-	} else if d.Connection(app, name) == nil {
+	} else if tx.Connection(app, name) == nil {
 		return noConnection(string(app) + "/" + name)
 	}
-	if users := d.ConnectionUsers(app, name); len(users) >= maxConnectionUsers && !slices.Contains(users, user) {
+	if users := tx.ConnectionUsers(app, name); len(users) >= maxConnectionUsers && !slices.Contains(users, user) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "a connection has at most %d triggers and sources", maxConnectionUsers)
 	}
 	return nil
 }
 
 // putConnection takes ownership of c. Package events/connector validates its settings.
-func (d txn) putConnection(c *clusterpb.Connection) *clusterpb.Refusal {
+func (tx txn) putConnection(c *clusterpb.Connection) *clusterpb.Refusal {
 	p, app := new(problems), AppName(c.GetApp())
 	p.add(checkApp(c.GetApp()))
 	p.add(CheckSourceName(c.GetName()))
@@ -72,27 +72,27 @@ func (d txn) putConnection(c *clusterpb.Connection) *clusterpb.Refusal {
 	if err := p.err(); err != nil {
 		return invalid("%v", err)
 	}
-	if d.Connection(app, c.GetName()) == nil && (d.connections.Len() >= maxConnections || len(d.Connections(app)) >= maxAppConnections) {
+	if tx.Connection(app, c.GetName()) == nil && (tx.connections.Len() >= maxConnections || len(tx.Connections(app)) >= maxAppConnections) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d connections per app and %d per cluster", maxAppConnections, maxConnections)
 	}
-	c.Revision, c.UpdatedUnixMs = uint64(d.index), d.timeMs
-	d.setConnection(c)
+	c.Revision, c.UpdatedUnixMs = uint64(tx.index), tx.timeMs
+	tx.setConnection(c)
 	return nil
 }
 
-func (d txn) setConnection(c *clusterpb.Connection) {
-	d.connections, _, _ = d.connections.Insert([]byte(c.GetApp()+"/"+c.GetName()), c)
+func (tx txn) setConnection(c *clusterpb.Connection) {
+	tx.connections, _, _ = tx.connections.Insert([]byte(c.GetApp()+"/"+c.GetName()), c)
 }
 
-func (d txn) deleteConnection(op *clusterpb.DeleteConnection) *clusterpb.Refusal {
+func (tx txn) deleteConnection(op *clusterpb.DeleteConnection) *clusterpb.Refusal {
 	app, key := AppName(op.GetApp()), op.GetApp()+"/"+op.GetName()
-	if d.Connection(app, op.GetName()) == nil {
+	if tx.Connection(app, op.GetName()) == nil {
 		return noConnection(key)
 	}
-	if users := d.ConnectionUsers(app, op.GetName()); len(users) > 0 {
+	if users := tx.ConnectionUsers(app, op.GetName()); len(users) > 0 {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "connection %s is used by %s; delete them first", key, strings.Join(users, ", "))
 	}
-	d.connections, _, _ = d.connections.Delete([]byte(key))
+	tx.connections, _, _ = tx.connections.Delete([]byte(key))
 	return nil
 }
 

@@ -74,7 +74,7 @@ func (v *View) Sealed(name string) []byte {
 }
 
 // putDomain creates or updates a domain. A domain never moves between apps.
-func (d txn) putDomain(op *clusterpb.PutDomain, res *clusterpb.Result) *clusterpb.Refusal {
+func (tx txn) putDomain(op *clusterpb.PutDomain, res *clusterpb.Result) *clusterpb.Refusal {
 	domain, p := op.GetDomain(), new(problems)
 	name := domain.GetName()
 	p.add(CheckDomainName(name))
@@ -83,7 +83,7 @@ func (d txn) putDomain(op *clusterpb.PutDomain, res *clusterpb.Result) *clusterp
 	if err := p.err(); err != nil {
 		return invalid("%v", err)
 	}
-	old := d.Domain(name)
+	old := tx.Domain(name)
 	if old != nil && old.GetApp() != domain.GetApp() {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "domain %s belongs to app %s; to move it, run `covey domain delete %[1]s` first", name, old.GetApp())
 	}
@@ -91,21 +91,21 @@ func (d txn) putDomain(op *clusterpb.PutDomain, res *clusterpb.Result) *clusterp
 		return refusal
 	}
 	if old == nil {
-		if refusal := d.checkNewDomain(name); refusal != nil {
+		if refusal := tx.checkNewDomain(name); refusal != nil {
 			return refusal
 		}
-		domain.OrderUnixMs = d.timeMs
+		domain.OrderUnixMs = tx.timeMs
 	}
-	domain.Revision, res.Revision = uint64(d.index), uint64(d.index)
-	d.setDomain(domain)
+	domain.Revision, res.Revision = uint64(tx.index), uint64(tx.index)
+	tx.setDomain(domain)
 	return nil
 }
 
-func (d txn) checkNewDomain(name string) *clusterpb.Refusal {
-	if d.domains.Len() >= maxDomains {
+func (tx txn) checkNewDomain(name string) *clusterpb.Refusal {
+	if tx.domains.Len() >= maxDomains {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d domains", maxDomains)
 	}
-	for m := range all(d.members, "") {
+	for m := range all(tx.members, "") {
 		if name == HostName(m.APIAddress) || name == HostName(m.Name) {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "%s is the name of node %s, and a domain would hide its API", name, m.ID)
 		}
@@ -113,24 +113,24 @@ func (d txn) checkNewDomain(name string) *clusterpb.Refusal {
 	return nil
 }
 
-func (d txn) deleteDomain(name string) *clusterpb.Refusal {
-	domain := d.Domain(name)
+func (tx txn) deleteDomain(name string) *clusterpb.Refusal {
+	domain := tx.Domain(name)
 	if domain == nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no domain %q", clip(name))
 	}
-	if routes := d.DomainRoutes(domain); len(routes) > 0 {
+	if routes := tx.DomainRoutes(domain); len(routes) > 0 {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "domain %s is used by routes of app %s; change or delete them first: %s",
 			domain.GetName(), domain.GetApp(), strings.Join(routes, ", "))
 	}
-	d.domains, _, _ = d.domains.Delete([]byte(domain.GetName()))
+	tx.domains, _, _ = tx.domains.Delete([]byte(domain.GetName()))
 	return nil
 }
 
 // checkDomains checks that a route matches only the domains of its app. The refusal does
 // not reveal whether another app has the domain.
-func (d txn) checkDomains(t *clusterpb.Trigger) *clusterpb.Refusal {
+func (tx txn) checkDomains(t *clusterpb.Trigger) *clusterpb.Refusal {
 	for _, name := range t.GetRoute().GetDomains() {
-		if d.Domain(name).GetApp() != t.GetApp() {
+		if tx.Domain(name).GetApp() != t.GetApp() {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND,
 				"app %s has no domain %s; ask an admin to run `covey domain create %[2]s --app %[1]s`", t.GetApp(), name)
 		}
@@ -138,18 +138,18 @@ func (d txn) checkDomains(t *clusterpb.Trigger) *clusterpb.Refusal {
 	return nil
 }
 
-func (d txn) setDomain(domain *clusterpb.Domain) {
-	d.domains, _, _ = d.domains.Insert([]byte(domain.GetName()), domain)
+func (tx txn) setDomain(domain *clusterpb.Domain) {
+	tx.domains, _, _ = tx.domains.Insert([]byte(domain.GetName()), domain)
 }
 
 // putSealed stores a value, or deletes it if it is empty.
-func (d txn) putSealed(s *clusterpb.Sealed) *clusterpb.Refusal {
+func (tx txn) putSealed(s *clusterpb.Sealed) *clusterpb.Refusal {
 	if len(s.GetValue()) == 0 {
-		d.sealed, _, _ = d.sealed.Delete([]byte(s.GetName()))
+		tx.sealed, _, _ = tx.sealed.Delete([]byte(s.GetName()))
 		return nil
 	}
-	d.sealed, _, _ = d.sealed.Insert([]byte(s.GetName()), s)
-	if d.sealed.Len() > maxSealedValues || proto.Size(s) > maxSealedBytes {
+	tx.sealed, _, _ = tx.sealed.Insert([]byte(s.GetName()), s)
+	if tx.sealed.Len() > maxSealedValues || proto.Size(s) > maxSealedBytes {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster stores at most %d sealed values of %d bytes each", maxSealedValues, maxSealedBytes)
 	}
 	return nil

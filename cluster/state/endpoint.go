@@ -28,7 +28,7 @@ func (v *View) Endpoints(app AppName) []*clusterpb.Endpoint {
 }
 
 // putEndpoint takes ownership of e. Package events/notify validates its settings.
-func (d txn) putEndpoint(e *clusterpb.Endpoint) *clusterpb.Refusal {
+func (tx txn) putEndpoint(e *clusterpb.Endpoint) *clusterpb.Refusal {
 	p, app := new(problems), AppName(e.GetApp())
 	p.add(checkApp(e.GetApp()))
 	p.add(CheckSourceName(e.GetName()))
@@ -36,26 +36,26 @@ func (d txn) putEndpoint(e *clusterpb.Endpoint) *clusterpb.Refusal {
 	if err := p.err(); err != nil {
 		return invalid("%v", err)
 	}
-	if d.Endpoint(app, e.GetName()) == nil && (d.endpoints.Len() >= maxEndpoints || len(d.Endpoints(app)) >= maxAppEndpoints) {
+	if tx.Endpoint(app, e.GetName()) == nil && (tx.endpoints.Len() >= maxEndpoints || len(tx.Endpoints(app)) >= maxAppEndpoints) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d endpoints per app and %d per cluster", maxAppEndpoints, maxEndpoints)
 	}
-	e.UpdatedUnixMs = d.timeMs
-	d.setEndpoint(e)
+	e.UpdatedUnixMs = tx.timeMs
+	tx.setEndpoint(e)
 	return nil
 }
 
-func (d txn) setEndpoint(e *clusterpb.Endpoint) {
-	d.endpoints, _, _ = d.endpoints.Insert([]byte(e.GetApp()+"/"+e.GetName()), e)
+func (tx txn) setEndpoint(e *clusterpb.Endpoint) {
+	tx.endpoints, _, _ = tx.endpoints.Insert([]byte(e.GetApp()+"/"+e.GetName()), e)
 }
 
-func (d txn) deleteEndpoint(op *clusterpb.DeleteEndpoint) *clusterpb.Refusal {
+func (tx txn) deleteEndpoint(op *clusterpb.DeleteEndpoint) *clusterpb.Refusal {
 	app, key := AppName(op.GetApp()), op.GetApp()+"/"+op.GetName()
-	if d.Endpoint(app, op.GetName()) == nil {
+	if tx.Endpoint(app, op.GetName()) == nil {
 		return noEndpoint(key)
 	}
 	var users []string
 	to := &clusterpb.Destination{Kind: "endpoint", Name: op.GetName()}
-	for _, t := range d.Triggers(app) {
+	for _, t := range tx.Triggers(app) {
 		if t.GetEndpoint() == op.GetName() || proto.Equal(t.GetOnSuccess(), to) || proto.Equal(t.GetOnFailure(), to) {
 			users = append(users, t.GetName())
 		}
@@ -63,7 +63,7 @@ func (d txn) deleteEndpoint(op *clusterpb.DeleteEndpoint) *clusterpb.Refusal {
 	if len(users) > 0 {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "endpoint %s is used by triggers: %s; change or delete them first", key, strings.Join(users, ", "))
 	}
-	d.endpoints, _, _ = d.endpoints.Delete([]byte(key))
+	tx.endpoints, _, _ = tx.endpoints.Delete([]byte(key))
 	return nil
 }
 

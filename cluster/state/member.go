@@ -127,77 +127,77 @@ func noMember(id NodeID) *clusterpb.Refusal {
 
 // putMember adds or updates a node. It always refuses a removed ID, so that a wiped or
 // stolen disk cannot vote twice.
-func (d txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
+func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 	if err := checkMember(p); err != nil {
 		return invalid("%v", err)
 	}
 	id := NodeID(p.GetId())
-	if d.Removed(id) {
+	if tx.Removed(id) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_REMOVED,
 			"node id %s was removed from this cluster and cannot be reused: join with an empty data directory", id)
 	}
-	if p.GetFeatureLevel() < d.level {
+	if p.GetFeatureLevel() < tx.level {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
-			"the cluster is at feature level %d, but the node supports only %d: upgrade the node", d.level, p.GetFeatureLevel())
+			"the cluster is at feature level %d, but the node supports only %d: upgrade the node", tx.level, p.GetFeatureLevel())
 	}
 	m := memberFromPB(p)
-	m.Role, m.Draining, m.Joined = clusterpb.Role_ROLE_OBSERVER, false, d.Time()
-	if old := d.Member(id); old != nil {
+	m.Role, m.Draining, m.Joined = clusterpb.Role_ROLE_OBSERVER, false, tx.Time()
+	if old := tx.Member(id); old != nil {
 		m.Role, m.Draining, m.Joined = old.Role, old.Draining, old.Joined
-	} else if d.members.Len() >= maxMembers {
+	} else if tx.members.Len() >= maxMembers {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d members", maxMembers)
 	}
-	d.setMember(m)
+	tx.setMember(m)
 	return nil
 }
 
 // removeMember removes a node and is idempotent. The node's shares harmlessly remain in
 // assignments until the planner recomputes them.
-func (d txn) removeMember(id NodeID) *clusterpb.Refusal {
-	m := d.Member(id)
+func (tx txn) removeMember(id NodeID) *clusterpb.Refusal {
+	m := tx.Member(id)
 	if m == nil {
-		if d.Removed(id) {
+		if tx.Removed(id) {
 			return nil
 		}
 		return noMember(id)
 	}
-	d.members, _, _ = d.members.Delete([]byte(id))
-	d.removed, _, _ = d.removed.Insert([]byte(id), &Tombstone{ID: id, Name: m.Name, Removed: d.Time()})
+	tx.members, _, _ = tx.members.Delete([]byte(id))
+	tx.removed, _, _ = tx.removed.Insert([]byte(id), &Tombstone{ID: id, Name: m.Name, Removed: tx.Time()})
 	// A removed node cannot connect, so it sends no more usage reports.
-	d.marks, _ = d.marks.DeletePrefix([]byte(string(id) + "/"))
+	tx.marks, _ = tx.marks.DeletePrefix([]byte(string(id) + "/"))
 	return nil
 }
 
 // setRole records a role that the control group has already assigned. It refuses
 // unknown roles; adding one requires a new feature level.
-func (d txn) setRole(id NodeID, role clusterpb.Role) *clusterpb.Refusal {
+func (tx txn) setRole(id NodeID, role clusterpb.Role) *clusterpb.Refusal {
 	switch role {
 	case clusterpb.Role_ROLE_OBSERVER, clusterpb.Role_ROLE_STANDBY, clusterpb.Role_ROLE_VOTER:
 	default:
 		return invalid("unknown role %d", role)
 	}
-	return d.changeMember(id, func(m *Member) { m.Role = role })
+	return tx.changeMember(id, func(m *Member) { m.Role = role })
 }
 
 // setDraining sets the flag. The planner then moves the node's shares.
-func (d txn) setDraining(id NodeID, draining bool) *clusterpb.Refusal {
-	return d.changeMember(id, func(m *Member) { m.Draining = draining })
+func (tx txn) setDraining(id NodeID, draining bool) *clusterpb.Refusal {
+	return tx.changeMember(id, func(m *Member) { m.Draining = draining })
 }
 
 // changeMember modifies a copy, because older views share the original.
-func (d txn) changeMember(id NodeID, change func(*Member)) *clusterpb.Refusal {
-	old := d.Member(id)
+func (tx txn) changeMember(id NodeID, change func(*Member)) *clusterpb.Refusal {
+	old := tx.Member(id)
 	if old == nil {
 		return noMember(id)
 	}
 	m := *old
 	change(&m)
-	d.setMember(&m)
+	tx.setMember(&m)
 	return nil
 }
 
-func (d txn) setMember(m *Member) {
-	d.members, _, _ = d.members.Insert([]byte(m.ID), m)
+func (tx txn) setMember(m *Member) {
+	tx.members, _, _ = tx.members.Insert([]byte(m.ID), m)
 }
 
 // checkMember limits the size of a member record. Only the ID is authenticated; the
@@ -223,9 +223,9 @@ func checkMember(m *clusterpb.Member) error {
 }
 
 // eligible returns the members that may get a share of a version, sorted by ID.
-func (d txn) eligible(cfg *clusterpb.VersionConfig) []NodeID {
+func (tx txn) eligible(cfg *clusterpb.VersionConfig) []NodeID {
 	var ids []NodeID
-	for m := range all(d.members, "") {
+	for m := range all(tx.members, "") {
 		if !m.Draining && m.Eligible(cfg) {
 			ids = append(ids, m.ID)
 		}

@@ -48,22 +48,22 @@ func (m *Member) ServesNetwork(cfg *clusterpb.VersionConfig) bool {
 }
 
 // checkNetwork refuses a list that the rules contradict. Ceilings merely narrow a default.
-func (d txn) checkNetwork(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
-	policy := d.NetworkPolicy(app, cfg)
+func (tx txn) checkNetwork(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
+	policy := tx.NetworkPolicy(app, cfg)
 	if err := policy.CheckDeploy(); err != nil && len(cfg.GetNetwork()) > 0 {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "%v", err)
 	}
 	return nil
 }
 
-func (d txn) putNetworkRules(rules *clusterpb.NetworkRules) *clusterpb.Refusal {
-	d.network = rules
-	return d.applyNetworkRules("", rules)
+func (tx txn) putNetworkRules(rules *clusterpb.NetworkRules) *clusterpb.Refusal {
+	tx.network = rules
+	return tx.applyNetworkRules("", rules)
 }
 
 // applyNetworkRules validates the rules that an app, or with "" the cluster, has just
 // received. It then updates which versions need a node that enforces them.
-func (d txn) applyNetworkRules(app AppName, rules *clusterpb.NetworkRules) *clusterpb.Refusal {
+func (tx txn) applyNetworkRules(app AppName, rules *clusterpb.NetworkRules) *clusterpb.Refusal {
 	p := new(problems)
 	p.network("--default-network", rules.GetDefault())
 	p.network("--max-network", rules.GetCeiling())
@@ -71,17 +71,17 @@ func (d txn) applyNetworkRules(app AppName, rules *clusterpb.NetworkRules) *clus
 	if err := p.err(); err != nil {
 		return invalid("%v", err)
 	}
-	for _, old := range d.Functions(app) {
+	for _, old := range tx.Functions(app) {
 		f := old.clone()
 		for i, v := range f.Versions {
-			if cfg := d.WithNetworkRules(f.App, v.Config); cfg != v.Config {
+			if cfg := tx.WithNetworkRules(f.App, v.Config); cfg != v.Config {
 				changed := *v
 				changed.Config = cfg
 				f.Versions[i] = &changed
 			}
 		}
 		if !slices.Equal(f.Versions, old.Versions) {
-			d.setFunction(f)
+			tx.setFunction(f)
 		}
 	}
 	return nil

@@ -67,16 +67,16 @@ func (v *View) Grants(app AppName) []*clusterpb.Grant {
 }
 
 // checkPermissions keeps a deployer from giving a function more than its app has.
-func (d txn) checkPermissions(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
+func (tx txn) checkPermissions(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
 	list := PermissionsOf(cfg)
-	if list == nil && d.limits(app).GetRequirePermissions() {
+	if list == nil && tx.limits(app).GetRequirePermissions() {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "app %s requires a list of permissions; start with `permissions: []` in covey.yaml, or see `covey permissions suggest`", app)
 	} else if list == nil {
 		return nil
 	}
 	for _, rule := range list.Rules() {
 		for _, q := range rule.Requests() {
-			if err := d.checkGrant(app, q); err != nil {
+			if err := tx.checkGrant(app, q); err != nil {
 				return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "permission %s: %v", q.Rule(), err)
 			}
 		}
@@ -85,7 +85,7 @@ func (d txn) checkPermissions(app AppName, cfg *clusterpb.VersionConfig) *cluste
 }
 
 // putGrant takes ownership of g. Narrowing a grant affects deployed functions at once.
-func (d txn) putGrant(g *clusterpb.Grant) *clusterpb.Refusal {
+func (tx txn) putGrant(g *clusterpb.Grant) *clusterpb.Refusal {
 	p, list, key := new(problems), permission.List(g.GetRules()), []byte(g.GetApp()+"/"+g.GetTo())
 	p.add(checkApp(g.GetApp()))
 	p.add(checkApp(g.GetTo()))
@@ -96,16 +96,16 @@ func (d txn) putGrant(g *clusterpb.Grant) *clusterpb.Refusal {
 		return invalid("%v", err)
 	}
 	if len(list) == 0 {
-		d.grants, _, _ = d.grants.Delete(key)
+		tx.grants, _, _ = tx.grants.Delete(key)
 		return nil
 	}
-	if _, exists := d.grants.Get(key); !exists && (d.grants.Len() >= maxGrants || len(slices.Collect(all(d.grants, g.GetApp()+"/"))) >= maxAppGrants) {
+	if _, exists := tx.grants.Get(key); !exists && (tx.grants.Len() >= maxGrants || len(slices.Collect(all(tx.grants, g.GetApp()+"/"))) >= maxAppGrants) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d grants per app and %d per cluster", maxAppGrants, maxGrants)
 	}
-	d.setGrant(g)
+	tx.setGrant(g)
 	return nil
 }
 
-func (d txn) setGrant(g *clusterpb.Grant) {
-	d.grants, _, _ = d.grants.Insert([]byte(g.GetApp()+"/"+g.GetTo()), g)
+func (tx txn) setGrant(g *clusterpb.Grant) {
+	tx.grants, _, _ = tx.grants.Insert([]byte(g.GetApp()+"/"+g.GetTo()), g)
 }

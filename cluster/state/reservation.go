@@ -244,14 +244,14 @@ func reservationFromPB(p *clusterpb.Reservation) *Reservation {
 
 // putReservations revalidates each change, because the state may have changed since it
 // was planned, and skips invalid ones.
-func (d txn) putReservations(op *clusterpb.PutReservations, res *clusterpb.Result) *clusterpb.Refusal {
+func (tx txn) putReservations(op *clusterpb.PutReservations, res *clusterpb.Result) *clusterpb.Refusal {
 	for _, c := range op.GetChanges() {
 		key := FunctionKey{App: AppName(c.GetApp()), Name: FunctionName(c.GetFunction())}
 		shares := make([]ShareChange, 0, len(c.GetShares()))
 		for _, s := range c.GetShares() {
 			shares = append(shares, ShareChange{NodeID(s.GetNode()), int(s.GetShare()), Index(s.GetSettled())})
 		}
-		if reason := d.changeReservation(key, shares); reason != "" {
+		if reason := tx.changeReservation(key, shares); reason != "" {
 			res.Skipped = append(res.Skipped, clip(key.String())+": "+reason)
 		}
 	}
@@ -259,15 +259,15 @@ func (d txn) putReservations(op *clusterpb.PutReservations, res *clusterpb.Resul
 }
 
 // changeReservation applies a change and returns "", or the reason it is invalid.
-func (d txn) changeReservation(key FunctionKey, shares []ShareChange) string {
-	f := d.Function(key.App, key.Name)
+func (tx txn) changeReservation(key FunctionKey, shares []ShareChange) string {
+	f := tx.Function(key.App, key.Name)
 	if f == nil || f.Reserved() == 0 {
 		return "nothing is reserved"
 	}
-	r := d.reservationOf(f)
+	r := tx.reservationOf(f)
 	seen := make(map[NodeID]bool, len(shares))
 	for _, c := range shares {
-		m := d.Member(c.Node)
+		m := tx.Member(c.Node)
 		switch {
 		case seen[c.Node]:
 			return "two changes for node " + clip(string(c.Node))
@@ -276,9 +276,9 @@ func (d txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 		}
 		seen[c.Node] = true
 	}
-	next, reason := r.with(shares, f.Reserved(), d.index)
+	next, reason := r.with(shares, f.Reserved(), tx.index)
 	if reason == "" {
-		d.setReservation(next)
+		tx.setReservation(next)
 	}
 	return reason
 }
@@ -287,13 +287,13 @@ func (d txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 // gives a new function initial shares, enforces a lowered limit, and drops the
 // reservation if nothing is reserved. The planner, which knows about liveness, does the
 // rest.
-func (d txn) fitReservation(f *Function) {
+func (tx txn) fitReservation(f *Function) {
 	key := f.Key()
 	if f.Reserved() == 0 {
-		d.dropReservation(key)
+		tx.dropReservation(key)
 		return
 	}
-	r := d.reservationOf(f)
+	r := tx.reservationOf(f)
 	var holders []NodeID
 	shares := 0
 	for _, p := range r.Places {
@@ -302,21 +302,21 @@ func (d txn) fitReservation(f *Function) {
 		}
 	}
 	if shares == 0 {
-		holders = d.Runners(f, slices.Collect(d.activeMembers))
+		holders = tx.Runners(f, slices.Collect(tx.activeMembers))
 	}
 	if shares == 0 || shares > f.Reserved() {
 		changes := SplitReserved(f, r, holders, func(ReservedPlace) bool { return false })
 		// SplitReserved follows the same rules, so this should always succeed.
-		if next, reason := r.with(changes, f.Reserved(), d.index); reason == "" {
+		if next, reason := r.with(changes, f.Reserved(), tx.index); reason == "" {
 			r = next
 		}
 	}
-	d.setReservation(r)
+	tx.setReservation(r)
 }
 
 // activeMembers yields the members that are not draining.
-func (d txn) activeMembers(yield func(*Member) bool) {
-	for m := range all(d.members, "") {
+func (tx txn) activeMembers(yield func(*Member) bool) {
+	for m := range all(tx.members, "") {
 		if !m.Draining && !yield(m) {
 			return
 		}
@@ -325,9 +325,9 @@ func (d txn) activeMembers(yield func(*Member) bool) {
 
 // reservationOf returns a mutable copy of f's reservation with Longest updated. Longest
 // never decreases, because a deleted version may still have calls running.
-func (d txn) reservationOf(f *Function) *Reservation {
+func (tx txn) reservationOf(f *Function) *Reservation {
 	r := Reservation{Function: f.Key()}
-	if old := d.Reservation(f.Key()); old != nil {
+	if old := tx.Reservation(f.Key()); old != nil {
 		r = *old
 	}
 	for _, v := range f.Versions {
@@ -336,10 +336,10 @@ func (d txn) reservationOf(f *Function) *Reservation {
 	return &r
 }
 
-func (d txn) setReservation(r *Reservation) {
-	d.reservations, _, _ = d.reservations.Insert(functionKey(r.Function), r)
+func (tx txn) setReservation(r *Reservation) {
+	tx.reservations, _, _ = tx.reservations.Insert(functionKey(r.Function), r)
 }
 
-func (d txn) dropReservation(key FunctionKey) {
-	d.reservations, _, _ = d.reservations.Delete(functionKey(key))
+func (tx txn) dropReservation(key FunctionKey) {
+	tx.reservations, _, _ = tx.reservations.Delete(functionKey(key))
 }

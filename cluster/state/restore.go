@@ -196,59 +196,59 @@ func unknownIn(rec *clusterpb.SnapshotRecord) error {
 
 // load stores one record. It checks invariants, so that a corrupt snapshot cannot make
 // a later command panic.
-func (d txn) load(rec *clusterpb.SnapshotRecord) error {
+func (tx txn) load(rec *clusterpb.SnapshotRecord) error {
 	switch r := rec.GetRecord().(type) {
 	case *clusterpb.SnapshotRecord_Member:
-		d.setMember(memberFromPB(r.Member))
+		tx.setMember(memberFromPB(r.Member))
 	case *clusterpb.SnapshotRecord_Removed:
 		t := &Tombstone{
 			ID: NodeID(r.Removed.GetId()), Name: r.Removed.GetName(), Removed: fromMillis(r.Removed.GetRemovedUnixMs()),
 		}
-		d.removed, _, _ = d.removed.Insert([]byte(t.ID), t)
+		tx.removed, _, _ = tx.removed.Insert([]byte(t.ID), t)
 	case *clusterpb.SnapshotRecord_App:
 		a := appFromPB(r.App)
-		d.apps, _, _ = d.apps.Insert([]byte(a.Name), a)
+		tx.apps, _, _ = tx.apps.Insert([]byte(a.Name), a)
 	case *clusterpb.SnapshotRecord_Function:
-		return d.loadFunction(r.Function)
+		return tx.loadFunction(r.Function)
 	case *clusterpb.SnapshotRecord_Retired:
 		key := FunctionKey{App: AppName(r.Retired.GetApp()), Name: FunctionName(r.Retired.GetName())}
 		last := VersionNumber(r.Retired.GetLastVersion())
-		d.retired, _, _ = d.retired.Insert(functionKey(key), &deletedFunction{key: key, last: last})
+		tx.retired, _, _ = tx.retired.Insert(functionKey(key), &deletedFunction{key: key, last: last})
 	case *clusterpb.SnapshotRecord_Assignment:
-		d.setAssignment(assignmentFromPB(r.Assignment))
+		tx.setAssignment(assignmentFromPB(r.Assignment))
 	case *clusterpb.SnapshotRecord_Reservation:
-		d.setReservation(reservationFromPB(r.Reservation))
+		tx.setReservation(reservationFromPB(r.Reservation))
 	case *clusterpb.SnapshotRecord_Connection:
-		d.setConnection(r.Connection)
+		tx.setConnection(r.Connection)
 	case *clusterpb.SnapshotRecord_Endpoint:
-		d.setEndpoint(r.Endpoint)
+		tx.setEndpoint(r.Endpoint)
 	case *clusterpb.SnapshotRecord_Source:
-		d.setSource(r.Source)
+		tx.setSource(r.Source)
 	case *clusterpb.SnapshotRecord_Trigger:
-		d.setTrigger(r.Trigger)
+		tx.setTrigger(r.Trigger)
 	case *clusterpb.SnapshotRecord_Secret:
-		d.setSecret(r.Secret)
+		tx.setSecret(r.Secret)
 	case *clusterpb.SnapshotRecord_Grant:
-		d.setGrant(r.Grant)
+		tx.setGrant(r.Grant)
 	case *clusterpb.SnapshotRecord_Domain:
-		d.setDomain(r.Domain)
+		tx.setDomain(r.Domain)
 	case *clusterpb.SnapshotRecord_Sealed:
-		d.sealed, _, _ = d.sealed.Insert([]byte(r.Sealed.GetName()), r.Sealed)
+		tx.sealed, _, _ = tx.sealed.Insert([]byte(r.Sealed.GetName()), r.Sealed)
 	case *clusterpb.SnapshotRecord_Token:
-		d.setToken(tokenFromPB(r.Token))
+		tx.setToken(tokenFromPB(r.Token))
 	case *clusterpb.SnapshotRecord_Usage:
 		s := spanFromPB(r.Usage)
-		d.usage, _, _ = d.usage.Insert(usageKey(s), s)
+		tx.usage, _, _ = tx.usage.Insert(usageKey(s), s)
 	case *clusterpb.SnapshotRecord_Audit:
-		d.setAuditRecord(r.Audit)
+		tx.setAuditRecord(r.Audit)
 	case *clusterpb.SnapshotRecord_UsageMark:
 		m := &usageMark{node: NodeID(r.UsageMark.GetNode()), boot: r.UsageMark.GetBoot(), seq: r.UsageMark.GetSeq()}
-		d.marks, _, _ = d.marks.Insert(markKey(m.node, m.boot), m)
+		tx.marks, _, _ = tx.marks.Insert(markKey(m.node, m.boot), m)
 	case *clusterpb.SnapshotRecord_Outcome:
 		if r.Outcome.GetResult() == nil {
 			return &HaltError{Err: fmt.Errorf("%w: an outcome without a result", ErrUndecodable)}
 		}
-		d.remember(&outcome{id: r.Outcome.GetId(), timeMs: r.Outcome.GetTimeUnixMs(), result: r.Outcome.GetResult()})
+		tx.remember(&outcome{id: r.Outcome.GetId(), timeMs: r.Outcome.GetTimeUnixMs(), result: r.Outcome.GetResult()})
 	default:
 		return &HaltError{Err: fmt.Errorf("%w: record of type %T", ErrUndecodable, r)}
 	}
@@ -257,7 +257,7 @@ func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 
 // loadFunction stores a function after checking its invariants: sorted slices, at least
 // one version, and no dangling aliases.
-func (d txn) loadFunction(p *clusterpb.Function) error {
+func (tx txn) loadFunction(p *clusterpb.Function) error {
 	f := functionFromPB(p)
 	ok := len(f.Versions) > 0 && f.Alias(Live) != nil
 	for i, v := range f.Versions {
@@ -270,6 +270,6 @@ func (d txn) loadFunction(p *clusterpb.Function) error {
 	if !ok {
 		return &HaltError{Err: fmt.Errorf("%w: function %q is inconsistent", ErrUndecodable, f.Key())}
 	}
-	d.setFunction(f)
+	tx.setFunction(f)
 	return nil
 }

@@ -71,7 +71,7 @@ func (v *View) DescribeSealed() (all []string) {
 }
 
 // mapSealed calls replace for every sealed value, and stores each result that is not nil.
-func (d txn) mapSealed(replace func(name string, sealed []byte) []byte) {
+func (tx txn) mapSealed(replace func(name string, sealed []byte) []byte) {
 	visit := func(name string, sealed []byte, store func(sealed []byte)) {
 		if len(sealed) == 0 {
 			return
@@ -80,74 +80,74 @@ func (d txn) mapSealed(replace func(name string, sealed []byte) []byte) {
 			store(next)
 		}
 	}
-	for f := range all(d.functions, "") {
+	for f := range all(tx.functions, "") {
 		for i, v := range f.Versions {
 			visit(SealedEnv+f.Key().String(), v.Config.GetSealedEnv(), func(sealed []byte) {
 				changed := *v
 				changed.Config = proto.CloneOf(v.Config)
 				changed.Config.SealedEnv, f = sealed, f.clone()
 				f.Versions[i] = &changed
-				d.setFunction(f)
+				tx.setFunction(f)
 			})
 		}
 	}
-	for s := range all(d.secrets, "") {
+	for s := range all(tx.secrets, "") {
 		visit(SealedSecret+s.GetApp()+"/"+s.GetName(), s.GetSealed(), func(sealed []byte) {
 			s = proto.CloneOf(s)
 			s.Sealed = sealed
-			d.setSecret(s)
+			tx.setSecret(s)
 		})
 	}
-	for e := range all(d.endpoints, "") {
+	for e := range all(tx.endpoints, "") {
 		visit(SealedEndpoint+e.GetApp()+"/"+e.GetName(), e.GetSealed(), func(sealed []byte) {
 			e = proto.CloneOf(e)
 			e.Sealed = sealed
-			d.setEndpoint(e)
+			tx.setEndpoint(e)
 		})
 	}
-	for domain := range all(d.domains, "") {
+	for domain := range all(tx.domains, "") {
 		visit(SealedCertificate+domain.GetName(), domain.GetCertificate().GetSealedKey(), func(sealed []byte) {
 			domain = proto.CloneOf(domain)
 			domain.Certificate.SealedKey = sealed
-			d.setDomain(domain)
+			tx.setDomain(domain)
 		})
 	}
-	for k := range all(d.tokens, "") {
+	for k := range all(tx.tokens, "") {
 		visit(SealedAccessKey+string(k.ID), k.Sealed, func(sealed []byte) {
 			changed := *k
 			changed.Sealed = sealed
-			d.setToken(&changed)
+			tx.setToken(&changed)
 		})
 	}
-	for s := range all(d.sealed, "") {
+	for s := range all(tx.sealed, "") {
 		visit(s.GetName(), s.GetValue(), func(sealed []byte) {
-			d.sealed, _, _ = d.sealed.Insert([]byte(s.GetName()), &clusterpb.Sealed{Name: s.GetName(), Value: sealed})
+			tx.sealed, _, _ = tx.sealed.Insert([]byte(s.GetName()), &clusterpb.Sealed{Name: s.GetName(), Value: sealed})
 		})
 	}
 }
 
 // checkSealed refuses a command with a value that the voters could no longer open.
-func (d txn) checkSealed(cmd *clusterpb.Command) *clusterpb.Refusal {
+func (tx txn) checkSealed(cmd *clusterpb.Command) *clusterpb.Refusal {
 	for _, sealed := range append([][]byte{
 		cmd.GetDeploy().GetConfig().GetSealedEnv(), cmd.GetPutSecret().GetSealed(), cmd.GetPutEndpoint().GetEndpoint().GetSealed(),
 		cmd.GetPutDomain().GetDomain().GetCertificate().GetSealedKey(), cmd.GetPutToken().GetToken().GetSealed(), cmd.GetPutSealed().GetValue(),
 	}, cmd.GetReseal().GetNew()...) {
-		if d.Retired(SealedBy(sealed)) {
+		if tx.Retired(SealedBy(sealed)) {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "the sealing key was rotated during the request; try again")
 		}
 	}
 	return nil
 }
 
-func (d txn) useSealingKey(fingerprint []byte) *clusterpb.Refusal {
-	if len(fingerprint) != FingerprintSize || d.Retired(fingerprint) {
+func (tx txn) useSealingKey(fingerprint []byte) *clusterpb.Refusal {
+	if len(fingerprint) != FingerprintSize || tx.Retired(fingerprint) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "another rotation has retired the new key")
 	}
-	d.sealingKey = &clusterpb.SealingKey{Current: fingerprint, Revision: uint64(d.index), RotatedUnixMs: d.timeMs, Retired: d.sealingKey.GetRetired()}
+	tx.sealingKey = &clusterpb.SealingKey{Current: fingerprint, Revision: uint64(tx.index), RotatedUnixMs: tx.timeMs, Retired: tx.sealingKey.GetRetired()}
 	return nil
 }
 
-func (d txn) reseal(op *clusterpb.Reseal) *clusterpb.Refusal {
+func (tx txn) reseal(op *clusterpb.Reseal) *clusterpb.Refusal {
 	if len(op.GetOld()) != len(op.GetNew()) {
 		return invalid("old and new differ in length")
 	}
@@ -155,24 +155,24 @@ func (d txn) reseal(op *clusterpb.Reseal) *clusterpb.Refusal {
 	for i, old := range op.GetOld() {
 		replacements[string(old)] = op.GetNew()[i]
 	}
-	d.mapSealed(func(_ string, sealed []byte) []byte {
+	tx.mapSealed(func(_ string, sealed []byte) []byte {
 		sum := sha256.Sum256(sealed)
 		return replacements[string(sum[:])]
 	})
 	return nil
 }
 
-func (d txn) retireSealingKeys(fingerprints [][]byte) *clusterpb.Refusal {
-	used := map[string]bool{string(d.sealingKey.GetCurrent()): true}
-	for _, s := range d.SealedValues() {
+func (tx txn) retireSealingKeys(fingerprints [][]byte) *clusterpb.Refusal {
+	used := map[string]bool{string(tx.sealingKey.GetCurrent()): true}
+	for _, s := range tx.SealedValues() {
 		used[string(SealedBy(s.GetValue()))] = true
 	}
-	if d.sealingKey == nil || slices.ContainsFunc(fingerprints, func(f []byte) bool { return used[string(f)] || len(f) != FingerprintSize }) {
+	if tx.sealingKey == nil || slices.ContainsFunc(fingerprints, func(f []byte) bool { return used[string(f)] || len(f) != FingerprintSize }) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "an old sealing key is still in use")
 	}
-	next := proto.CloneOf(d.sealingKey)
+	next := proto.CloneOf(tx.sealingKey)
 	next.Retired = append(next.Retired, fingerprints...)
 	next.Retired = next.Retired[max(len(next.Retired)-maxRetired, 0):]
-	d.sealingKey = next
+	tx.sealingKey = next
 	return nil
 }

@@ -126,9 +126,9 @@ func (v *View) SecretsRevision(ver *Version) uint64 {
 }
 
 // checkSecrets refuses a version that names a missing secret.
-func (d txn) checkSecrets(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
+func (tx txn) checkSecrets(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
 	for _, ref := range SecretRefs(cfg) {
-		if d.Secret(app, ref.Name) == nil {
+		if tx.Secret(app, ref.Name) == nil {
 			return invalid("app %s has no secret %s; run `covey secret set %[1]s/%[2]s`", app, ref.Name)
 		}
 	}
@@ -136,7 +136,7 @@ func (d txn) checkSecrets(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.
 }
 
 // putSecret takes ownership of s.
-func (d txn) putSecret(s *clusterpb.Secret) *clusterpb.Refusal {
+func (tx txn) putSecret(s *clusterpb.Secret) *clusterpb.Refusal {
 	p, app, key := new(problems), AppName(s.GetApp()), s.GetApp()+"/"+s.GetName()
 	p.add(checkApp(s.GetApp()))
 	p.add(CheckSecretName(s.GetName()))
@@ -144,28 +144,28 @@ func (d txn) putSecret(s *clusterpb.Secret) *clusterpb.Refusal {
 	if err := p.err(); err != nil {
 		return invalid("%v", err)
 	}
-	switch old := d.Secret(app, s.GetName()); {
+	switch old := tx.Secret(app, s.GetName()); {
 	case len(s.GetSealed()) == 0 && old == nil:
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no secret %q; see covey secret list", key)
 	case len(s.GetSealed()) == 0:
-		if users := d.SecretUsers(app)[s.GetName()]; len(users) > 0 {
+		if users := tx.SecretUsers(app)[s.GetName()]; len(users) > 0 {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "secret %s is used by functions; deploy them without it first: %.500s", key, strings.Join(users, ", "))
 		}
-		for _, c := range d.Connections(app) {
+		for _, c := range tx.Connections(app) {
 			if c.GetPasswordSecret() == s.GetName() || c.GetKeySecret() == s.GetName() {
 				return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "secret %s is used by connection %s", key, c.GetName())
 			}
 		}
-		d.secrets, _, _ = d.secrets.Delete([]byte(key))
-	case old == nil && (d.secrets.Len() >= maxSecrets || len(d.Secrets(app)) >= maxAppSecrets):
+		tx.secrets, _, _ = tx.secrets.Delete([]byte(key))
+	case old == nil && (tx.secrets.Len() >= maxSecrets || len(tx.Secrets(app)) >= maxAppSecrets):
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d secrets per app and %d per cluster", maxAppSecrets, maxSecrets)
 	case !slices.Equal(old.GetSealed(), s.GetSealed()): // the same value replaces no instances
-		s.Revision, s.UpdatedUnixMs = uint64(d.index), d.timeMs
-		d.setSecret(s)
+		s.Revision, s.UpdatedUnixMs = uint64(tx.index), tx.timeMs
+		tx.setSecret(s)
 	}
 	return nil
 }
 
-func (d txn) setSecret(s *clusterpb.Secret) {
-	d.secrets, _, _ = d.secrets.Insert([]byte(s.GetApp()+"/"+s.GetName()), s)
+func (tx txn) setSecret(s *clusterpb.Secret) {
+	tx.secrets, _, _ = tx.secrets.Insert([]byte(s.GetApp()+"/"+s.GetName()), s)
 }

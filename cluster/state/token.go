@@ -89,56 +89,56 @@ func noToken(id TokenID) *clusterpb.Refusal {
 }
 
 // putToken adds a token. Tokens are immutable, so it never replaces one.
-func (d txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
+func (tx txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 	if err := checkToken(p); err != nil {
 		return invalid("%v", err)
 	}
-	d.expireTokens()
+	tx.expireTokens()
 	k := tokenFromPB(p)
-	k.Created, k.UsedBy, k.LastUsed = d.Time(), nil, time.Time{}
-	if d.Token(k.ID) != nil || k.hashed() && d.TokenByHash(k.Hash) != nil {
+	k.Created, k.UsedBy, k.LastUsed = tx.Time(), nil, time.Time{}
+	if tx.Token(k.ID) != nil || k.hashed() && tx.TokenByHash(k.Hash) != nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "token %q, or one with the same secret, already exists", k.ID)
 	}
-	if d.tokens.Len() >= maxTokens {
+	if tx.tokens.Len() >= maxTokens {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT,
 			"the cluster has reached its limit of %d tokens: delete some, or let them expire", maxTokens)
 	}
-	d.setToken(k)
+	tx.setToken(k)
 	return nil
 }
 
 // revokeToken removes a token. It refuses an unknown ID, which may be a typo, and the
 // last admin token.
-func (d txn) revokeToken(id TokenID) *clusterpb.Refusal {
-	k := d.Token(id)
+func (tx txn) revokeToken(id TokenID) *clusterpb.Refusal {
+	k := tx.Token(id)
 	if k == nil {
 		return noToken(id)
 	}
 	admin := func(t *Token) bool {
-		return t.Kind == clusterpb.TokenKind_TOKEN_KIND_API && t.App == "" && t.Has(clusterpb.Scope_SCOPE_ADMIN) && !t.Expired(d.Time())
+		return t.Kind == clusterpb.TokenKind_TOKEN_KIND_API && t.App == "" && t.Has(clusterpb.Scope_SCOPE_ADMIN) && !t.Expired(tx.Time())
 	}
-	if admin(k) && !slices.ContainsFunc(d.Tokens(), func(t *Token) bool { return t.ID != id && admin(t) }) {
+	if admin(k) && !slices.ContainsFunc(tx.Tokens(), func(t *Token) bool { return t.ID != id && admin(t) }) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE,
 			"%s is the last admin token; first create another with `covey token create --scope admin`", id)
 	}
-	d.dropToken(k)
+	tx.dropToken(k)
 	return nil
 }
 
 // useJoinToken consumes one use. A node that retries an interrupted join is counted
 // once.
-func (d txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
+func (tx txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 	if err := checkID("node", op.GetNode()); err != nil {
 		return invalid("%v", err)
 	}
 	node := NodeID(op.GetNode())
-	k := d.Token(TokenID(op.GetId()))
+	k := tx.Token(TokenID(op.GetId()))
 	switch {
 	case k == nil || k.Kind != clusterpb.TokenKind_TOKEN_KIND_JOIN:
 		return noToken(TokenID(op.GetId()))
-	case d.Removed(node):
+	case tx.Removed(node):
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_REMOVED, "node id %s was removed from this cluster", node)
-	case k.Expired(d.Time()):
+	case k.Expired(tx.Time()):
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token expired at %s", k.Expires.Format("2006-01-02 15:04:05Z"))
 	case slices.Contains(k.UsedBy, node):
 		return nil
@@ -146,23 +146,23 @@ func (d txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token has reached its limit of %d uses; create another with `covey token create --kind join --uses N`", k.Uses)
 	}
 	used := *k
-	used.LastUsed = d.Time()
+	used.LastUsed = tx.Time()
 	if k.Uses > 0 { // for an unlimited token, the list could grow without bound
 		used.UsedBy = append(slices.Clone(k.UsedBy), node)
 	}
-	d.setToken(&used)
+	tx.setToken(&used)
 	return nil
 }
 
 // touchTokens advances the times of last use. It stores none that lies in the future, and
 // replaces one that a wrong clock has put there.
-func (d txn) touchTokens(op *clusterpb.TouchTokens) *clusterpb.Refusal {
+func (tx txn) touchTokens(op *clusterpb.TouchTokens) *clusterpb.Refusal {
 	for _, use := range op.GetUses() {
-		k, at := d.Token(TokenID(use.GetId())), min(use.GetUnixMs(), d.timeMs)
-		if k != nil && at > 0 && (at > millis(k.LastUsed) || millis(k.LastUsed) > d.timeMs) {
+		k, at := tx.Token(TokenID(use.GetId())), min(use.GetUnixMs(), tx.timeMs)
+		if k != nil && at > 0 && (at > millis(k.LastUsed) || millis(k.LastUsed) > tx.timeMs) {
 			used := *k
 			used.LastUsed = fromMillis(at)
-			d.setToken(&used)
+			tx.setToken(&used)
 		}
 	}
 	return nil
@@ -170,27 +170,27 @@ func (d txn) touchTokens(op *clusterpb.TouchTokens) *clusterpb.Refusal {
 
 // expireTokens drops tokens that expired more than keepExpired ago. It scans all
 // tokens, but runs only when one is added.
-func (d txn) expireTokens() {
-	before := time.UnixMilli(d.cutoff(keepExpired))
-	for k := range all(d.tokens, "") {
+func (tx txn) expireTokens() {
+	before := time.UnixMilli(tx.cutoff(keepExpired))
+	for k := range all(tx.tokens, "") {
 		if k.Expired(before) {
-			d.dropToken(k)
+			tx.dropToken(k)
 		}
 	}
 }
 
 // setToken stores a token in both indexes.
-func (d txn) setToken(k *Token) {
-	d.tokens, _, _ = d.tokens.Insert([]byte(k.ID), k)
+func (tx txn) setToken(k *Token) {
+	tx.tokens, _, _ = tx.tokens.Insert([]byte(k.ID), k)
 	if k.hashed() {
-		d.tokenHashes, _, _ = d.tokenHashes.Insert(k.Hash[:], k)
+		tx.tokenHashes, _, _ = tx.tokenHashes.Insert(k.Hash[:], k)
 	}
 }
 
-func (d txn) dropToken(k *Token) {
-	d.tokens, _, _ = d.tokens.Delete([]byte(k.ID))
+func (tx txn) dropToken(k *Token) {
+	tx.tokens, _, _ = tx.tokens.Delete([]byte(k.ID))
 	if k.hashed() {
-		d.tokenHashes, _, _ = d.tokenHashes.Delete(k.Hash[:])
+		tx.tokenHashes, _, _ = tx.tokenHashes.Delete(k.Hash[:])
 	}
 }
 

@@ -88,9 +88,9 @@ func (s *UsageSpan) toPB() *clusterpb.UsageSpan {
 
 // recordUsage counts each report once. A report from a boot too old to be tracked is
 // treated as a duplicate.
-func (d txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clusterpb.Refusal {
+func (tx txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clusterpb.Refusal {
 	node := NodeID(op.GetNode())
-	if d.Member(node) == nil {
+	if tx.Member(node) == nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "node %q is not a member", node)
 	}
 	start := op.GetHourUnixMs()
@@ -106,29 +106,29 @@ func (d txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clus
 		}
 	}
 	// The report is valid. Skip it if it is a duplicate.
-	if !d.markUsage(node, op.GetBoot(), op.GetSeq()) {
+	if !tx.markUsage(node, op.GetBoot(), op.GetSeq()) {
 		res.Duplicate = true
 		return nil
 	}
 	for _, u := range op.GetUsage() {
-		d.addUsage(&UsageSpan{Start: fromMillis(start), Length: hour, Usage: u})
+		tx.addUsage(&UsageSpan{Start: fromMillis(start), Length: hour, Usage: u})
 	}
-	d.ageUsage()
+	tx.ageUsage()
 	return nil
 }
 
 // markUsage records a report's sequence number and reports whether it is new.
-func (d txn) markUsage(node NodeID, boot, seq uint64) bool {
+func (tx txn) markUsage(node NodeID, boot, seq uint64) bool {
 	key := markKey(node, boot)
 	prefix := string(node) + "/"
-	if m, ok := d.marks.Get(key); ok {
+	if m, ok := tx.marks.Get(key); ok {
 		if seq <= m.seq {
 			return false
 		}
 	} else {
 		var boots int
 		var oldest *usageMark
-		for m := range all(d.marks, prefix) {
+		for m := range all(tx.marks, prefix) {
 			if oldest == nil {
 				oldest = m
 			}
@@ -139,39 +139,39 @@ func (d txn) markUsage(node NodeID, boot, seq uint64) bool {
 			if boot < oldest.boot {
 				return false
 			}
-			d.marks, _, _ = d.marks.Delete(markKey(node, oldest.boot))
+			tx.marks, _, _ = tx.marks.Delete(markKey(node, oldest.boot))
 		}
 	}
-	d.marks, _, _ = d.marks.Insert(key, &usageMark{node: node, boot: boot, seq: seq})
+	tx.marks, _, _ = tx.marks.Insert(key, &usageMark{node: node, boot: boot, seq: seq})
 	return true
 }
 
 // addUsage adds s to any existing span for the same time and function.
-func (d txn) addUsage(s *UsageSpan) {
+func (tx txn) addUsage(s *UsageSpan) {
 	key := usageKey(s)
-	if old, ok := d.usage.Get(key); ok {
+	if old, ok := tx.usage.Get(key); ok {
 		s = &UsageSpan{Start: s.Start, Length: s.Length, Usage: sumUsage(old.Usage, s.Usage)}
 	}
-	d.usage, _, _ = d.usage.Insert(key, s)
+	tx.usage, _, _ = tx.usage.Insert(key, s)
 }
 
 // ageUsage rolls old hours up into days and drops old days. It visits only expired
 // spans, so it is usually free.
-func (d txn) ageUsage() {
-	hours, days := d.cutoff(keepHours), d.cutoff(keepDays)
-	for s := range all(d.usage, "h") {
+func (tx txn) ageUsage() {
+	hours, days := tx.cutoff(keepHours), tx.cutoff(keepDays)
+	for s := range all(tx.usage, "h") {
 		if millis(s.Start) >= hours {
 			break
 		}
-		d.usage, _, _ = d.usage.Delete(usageKey(s))
+		tx.usage, _, _ = tx.usage.Delete(usageKey(s))
 		start := millis(s.Start) - millis(s.Start)%day.Milliseconds()
-		d.addUsage(&UsageSpan{Start: fromMillis(start), Length: day, Usage: s.Usage})
+		tx.addUsage(&UsageSpan{Start: fromMillis(start), Length: day, Usage: s.Usage})
 	}
-	for s := range all(d.usage, "d") {
+	for s := range all(tx.usage, "d") {
 		if millis(s.Start) >= days {
 			break
 		}
-		d.usage, _, _ = d.usage.Delete(usageKey(s))
+		tx.usage, _, _ = tx.usage.Delete(usageKey(s))
 	}
 }
 
