@@ -118,21 +118,26 @@ func Values(t *clusterpb.Trigger) setting.List { return kindOf(t).bind(proto.Clo
 
 // ParseSource builds a source from user input, validates it and applies the defaults.
 func ParseSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, error) {
+	s, err := ReadSource(key, in)
+	switch {
+	case err != nil:
+		return nil, err
+	case key.Kind == state.PostgresSource && (s.GetConnection() == "" || len(s.GetTables()) == 0):
+		return nil, fmt.Errorf("a postgres source needs a connection and tables, as in `covey postgres create %s --connection db --tables orders`", key.Name)
+	case s.GetRemote() != "" && s.GetConnection() == "":
+		return nil, errors.New("remote names a topic or stream on a server, so it needs a connection")
+	}
+	return SourceWithDefaults(s), nil
+}
+
+// ReadSource reads some of a source's settings. It validates each by itself, and applies no defaults.
+func ReadSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, error) {
 	k := Lookup(string(key.Kind))
 	if !k.HasSource() {
 		return nil, fmt.Errorf("unknown kind of source %q: want one of %v", key.Kind, state.SourceKinds())
 	}
 	s := &clusterpb.Source{Kind: k.Name, App: string(key.App), Name: key.Name}
-	if err := errors.Join(state.CheckSourceName(key.Name), k.read(in, k.bindSource(s), Kind.SourceSettings)); err != nil {
-		return nil, err
-	}
-	if key.Kind == state.PostgresSource && (s.GetConnection() == "" || len(s.GetTables()) == 0) {
-		return nil, fmt.Errorf("a postgres source needs a connection and tables, as in `covey postgres create %s --connection db --tables orders`", key.Name)
-	}
-	if s.GetRemote() != "" && s.GetConnection() == "" {
-		return nil, errors.New("remote names a topic or stream on a server, so it needs a connection")
-	}
-	return SourceWithDefaults(s), nil
+	return s, errors.Join(state.CheckSourceName(key.Name), k.read(in, k.bindSource(s), Kind.SourceSettings))
 }
 
 // SourceWithDefaults returns a copy of s with the defaults applied.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -84,12 +87,12 @@ func (d *triggerPlan) trigger(existing []wire.Trigger, name string, spec wire.Tr
 func (d *triggerPlan) planSources(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
 	needed := maps.Clone(m.Sources)
 	if needed == nil {
-		needed = map[string]wire.SourceSpec{}
+		needed = map[string]manifest.Source{}
 	}
 	for _, t := range m.Triggers {
 		for _, name := range sourcesOf(&t) {
 			if _, ok := needed[name]; !ok {
-				needed[name] = wire.SourceSpec{}
+				needed[name] = manifest.Source{}
 			}
 		}
 	}
@@ -100,27 +103,50 @@ func (d *triggerPlan) planSources(ctx context.Context, c *client.Client, m *mani
 	if err != nil {
 		return fmt.Errorf("list sources: %w", err)
 	}
-	known := map[string]wire.SourceSpec{}
+	known := map[string]wire.Source{}
 	for _, s := range existing {
-		known[s.Kind+"/"+s.Name] = s.SourceSpec
+		known[s.Kind+"/"+s.Name] = s
 	}
 	for _, name := range slices.Sorted(maps.Keys(needed)) {
 		kind, rest, _ := strings.Cut(name, "/")
-		spec := needed[name]
+		old, exists := known[name]
+		spec, changes := mergeSource(kind, old.SourceSpec, needed[name])
 		ch := change{name: name, status: "new", put: func(ctx context.Context, c *client.Client) ([]string, error) {
-			_, err := c.PutSource(ctx, d.app, kind, rest, spec, 0)
+			_, err := c.PutSource(ctx, d.app, kind, rest, spec, old.Revision)
 			return nil, err
 		}}
-		if old, ok := known[name]; ok {
-			ch.status = "changed"
-			_, described := m.Sources[name]
-			if !described || reflect.DeepEqual(old, spec) {
-				ch.status = "unchanged"
-			}
+		if exists && len(changes) == 0 {
+			continue
+		} else if exists {
+			ch.status, ch.text = "changed", strings.Join(changes, ", ")
+		}
+		if _, err := trigger.ParseSource(state.SourceKey{Kind: state.SourceKind(kind), Name: rest}, setting.StructOf(&spec)); err != nil {
+			return usagef("%s: source %s: %v", manifest.FileName, name, err)
 		}
 		d.sources = append(d.sources, ch)
 	}
 	return nil
+}
+
+// mergeSource applies the settings that a file gives to those of a source. It describes each
+// change as "NAME OLD -> NEW".
+func mergeSource(kind string, old wire.SourceSpec, file manifest.Source) (merged wire.SourceSpec, changes []string) {
+	values := func(spec *wire.SourceSpec) setting.List {
+		list := trigger.Lookup(kind).SourceSettings()
+		_ = list.Read(setting.StructOf(spec)) // the caller validates the result
+		list.SetDefaults()
+		return list
+	}
+	text := func(s setting.Setting) string { return cmp.Or(fmt.Sprint(s.Get()), `""`) }
+	list := values(&old)
+	for i, given := range values(&file.Spec) {
+		if slices.Contains(file.Given, given.Name) && text(given) != text(list[i]) {
+			changes = append(changes, given.Name+" "+text(list[i])+" -> "+text(given))
+			list[i] = given
+		}
+	}
+	list.CopyTo(&merged)
+	return merged, changes
 }
 
 // sourcesOf returns a trigger's event source and destinations as KIND/NAME.
@@ -143,9 +169,7 @@ func sourcesOf(t *wire.TriggerSpec) []string {
 // show prints the plan.
 func (d *triggerPlan) show(sess *session, prune bool) {
 	for _, s := range d.sources {
-		if s.status != "unchanged" {
-			sess.say("%s %s", s.status, s.name)
-		}
+		sess.say("%s %s", s.status, strings.TrimSuffix(s.name+": "+s.text, ": "))
 	}
 	for _, t := range d.triggers {
 		sess.say("%s trigger %s: %s", t.status, t.name, t.text)

@@ -19,7 +19,7 @@ const (
 	provisionedHelp = "Instances to keep warm: a number, or a list of windows for certain times of the week."
 	triggersHelp    = "The function's triggers, by name. `covey deploy` creates them and any missing sources that they refer to."
 	permissionsHelp = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app."
-	sourcesHelp     = "Settings of event sources, keyed by KIND/NAME."
+	sourcesHelp     = "Settings of event sources, keyed by KIND/NAME. A deploy creates a missing source, and changes only the settings that are given here."
 	sourceName      = "[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?$"
 )
 

@@ -54,11 +54,19 @@ type Manifest struct {
 	// Domains take effect through RouteDomains.
 	Domains []string
 
-	// Triggers are keyed by name, and Sources by KIND/NAME. Both include their defaults.
+	// Triggers are keyed by name, and Sources by KIND/NAME. Triggers include their defaults.
 	// A trigger's Function is empty or ":QUALIFIER", because the name can come from the
 	// command line.
 	Triggers map[string]wire.TriggerSpec
-	Sources  map[string]wire.SourceSpec
+	Sources  map[string]Source
+}
+
+// Source holds the settings that a file gives a source. Several functions can share the
+// source, so its other settings must keep their values.
+type Source struct {
+	Spec wire.SourceSpec
+	// Given names the settings in the file, including those that it sets to zero or false.
+	Given []string
 }
 
 // Spec returns the function's settings in the form that the API takes.

@@ -97,7 +97,10 @@ func TestParse(t *testing.T) {
 			},
 			"calls": {Async: true, MaxAgeMS: 3_600_000},
 		},
-		Sources: map[string]wire.SourceSpec{"queue/orders": {Ordered: true, DelayMS: 5000, VisibilityTimeoutMS: 30_000, MaxReceives: 5}, "stream/clicks": {RetentionMS: 72 * 3_600_000}},
+		Sources: map[string]Source{
+			"queue/orders":  {wire.SourceSpec{Ordered: true, DelayMS: 5000}, []string{"ordered", "delay"}},
+			"stream/clicks": {wire.SourceSpec{RetentionMS: 72 * 3_600_000}, []string{"retention"}},
+		},
 	}
 	for name, spec := range want.Triggers {
 		withDefaults, err := trigger.Parse("", name, "", setting.StructOf(&spec))

@@ -118,7 +118,7 @@ func (p *parser) function(n *yaml.Node) {
 		p.mapping(n, "triggers", p.trigger)
 	}
 	if n := top["sources"]; n != nil {
-		p.m.Sources = map[string]wire.SourceSpec{}
+		p.m.Sources = map[string]Source{}
 		p.mapping(n, "sources", p.source)
 	}
 }
@@ -185,14 +185,20 @@ func (p *parser) source(key, value *yaml.Node) {
 		p.bad(key, "source %s: the key must be KIND/NAME, such as queue/%[1]s", key.Value)
 		return
 	}
-	s, err := trigger.ParseSource(state.SourceKey{Kind: state.SourceKind(kind), Name: name}, in)
+	s, err := trigger.ReadSource(state.SourceKey{Kind: state.SourceKind(kind), Name: name}, in)
 	if err != nil {
 		p.badEntry(key, "source", err)
 		return
 	}
-	var spec wire.SourceSpec
-	trigger.SourceValues(s).CopyTo(&spec)
-	p.m.Sources[key.Value] = spec
+	var source Source
+	values := trigger.SourceValues(s)
+	values.CopyTo(&source.Spec)
+	for _, v := range values {
+		if in.Has(v) {
+			source.Given = append(source.Given, v.Name)
+		}
+	}
+	p.m.Sources[key.Value] = source
 }
 
 // badEntry reports each line of a joined error as its own problem.
