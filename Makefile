@@ -40,14 +40,16 @@ check: ## formatting, vet, staticcheck, house rules, generated code is current
 	$(MAKE) generate
 	git diff --exit-code
 
-generate: ## regenerate protobuf code, API types, schemas and the reference
+generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schemas and the reference
 	@mkdir -p build/tools
 	@for t in protoc-gen-go protoc-gen-go-grpc; do $(TOOL) -n $$t >/dev/null; done
 	@ln -sf "$$($(TOOL) -n protoc-gen-go)" build/tools/protoc-gen-go
 	@ln -sf "$$($(TOOL) -n protoc-gen-go-grpc)" build/tools/protoc-gen-go-grpc
 	PATH="$(CURDIR)/build/tools:$$PATH" $(TOOL) buf generate --config internal/tools/buf.yaml --template internal/tools/buf.gen.yaml
 	$(GO) run ./node/api/aws/gen
-	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger ./cmd/covey/cli/manifest ./cmd/covey/cli ./internal/repotest
+	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger
+	$(GO) run ./node/api/gen
+	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./cmd/covey/cli/manifest ./cmd/covey/cli ./internal/repotest
 
 demo: build examples ## three nodes on loopback, a photograph through each, the leader killed (KEEP=1 leaves them running)
 	@KEEP=$(KEEP) scripts/demo

@@ -1,16 +1,11 @@
 package trigger
 
 import (
-	"encoding/json"
 	"fmt"
 	goformat "go/format"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -56,35 +51,11 @@ func goFields(settings setting.List) string {
 		case "json":
 			typ = "json.RawMessage"
 		}
-		fmt.Fprintf(&b, "// %s\n%s %s `json:\"%s,omitempty\"`\n", s.Sentence(), name, typ, s.Field())
+		tag := fmt.Sprintf(`json:"%s,omitempty"`, s.Field())
+		if s.Choices != nil && typ == "string" {
+			tag += fmt.Sprintf(` enum:"%s"`, strings.Join(s.Choices, ","))
+		}
+		fmt.Fprintf(&b, "// %s\n%s %s `%s`\n", s.Sentence(), name, typ, tag)
 	}
 	return b.String()
-}
-
-// TestGeneratedOpenAPI generates the parts of openapi.yaml that lie between markers.
-func TestGeneratedOpenAPI(t *testing.T) {
-	t.Parallel()
-	const path = "../../node/api/openapi.yaml"
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := string(raw)
-	for name, settings := range map[string]setting.List{"trigger": triggerSpec(), "source": AllSourceSettings(), "endpoint": notify.Settings(new(clusterpb.Endpoint))} {
-		begin, end := "# Begin generated "+name+" settings.", "# End generated settings."
-		lines := []string{begin}
-		for _, s := range settings {
-			property, err := json.Marshal(s.APISchema())
-			if err != nil {
-				t.Fatal(err)
-			}
-			lines = append(lines, s.Field()+": "+string(property))
-		}
-		region := regexp.MustCompile("(?s)" + begin + ".*?" + end)
-		if !region.MatchString(text) {
-			t.Fatalf("%s has no line %q", path, begin)
-		}
-		text = region.ReplaceAllLiteralString(text, strings.Join(append(lines, end), "\n        "))
-	}
-	testenv.Generated(t, path, text)
 }

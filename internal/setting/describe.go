@@ -35,8 +35,9 @@ func (s Setting) Usage() string {
 // Sentence returns Usage as a sentence, for documentation.
 func (s Setting) Sentence() string { return strings.ToUpper(s.Help[:1]) + s.Usage()[1:] + "." }
 
-// APISchema describes the setting's JSON field.
-func (s Setting) APISchema() Schema {
+// FileSchema describes the setting's YAML key. YAML has units, and it allows a single
+// string in place of a list.
+func (s Setting) FileSchema() Schema {
 	out := Schema{"type": "string"}
 	if s.Choices != nil {
 		out["enum"] = s.Choices
@@ -44,24 +45,10 @@ func (s Setting) APISchema() Schema {
 	switch s.Type() {
 	case "bool":
 		out["type"] = "boolean"
-	case "int", "duration", "size":
+	case "int":
 		out = Schema{"type": "integer", "minimum": s.Min, "maximum": cmp.Or(s.Max, math.MaxUint32)}
-	case "list":
-		out = Schema{"type": "array", "items": out}
-	case "map":
-		out = Schema{"type": "object", "additionalProperties": out}
 	case "json":
 		out["type"] = []string{"object", "boolean"}
-	}
-	out["description"] = s.Sentence()
-	return out
-}
-
-// FileSchema describes the setting's YAML key. YAML has units, and it allows a single
-// string in place of a list.
-func (s Setting) FileSchema() Schema {
-	out := s.APISchema()
-	switch s.Type() {
 	case "string":
 		out["minLength"] = 1
 	case "duration":
@@ -69,12 +56,10 @@ func (s Setting) FileSchema() Schema {
 	case "size":
 		out = Schema{"type": []string{"integer", "string"}, "minimum": 1, "pattern": "^0*[1-9][0-9]{0,9} *([kKmMgG]([iI]?[bB])?|[bB])?$"}
 	case "list":
-		item := out["items"].(Schema)
-		item["minLength"] = 1
-		out = Schema{"oneOf": []Schema{item, {"type": "array", "items": item}}}
+		out["minLength"] = 1
+		out = Schema{"oneOf": []Schema{out, {"type": "array", "items": out}}}
 	case "map":
-		out["propertyNames"] = Schema{"minLength": 1}
-		out["additionalProperties"] = Schema{"type": []string{"string", "number", "boolean"}}
+		out = Schema{"type": "object", "propertyNames": Schema{"minLength": 1}, "additionalProperties": Schema{"type": []string{"string", "number", "boolean"}}}
 	}
 	out["description"] = s.Sentence()
 	maps.Copy(out, s.Keywords)

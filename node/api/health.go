@@ -16,11 +16,19 @@ import (
 // ownRoutes lists the endpoints that describe the node itself.
 func (s *Server) ownRoutes() []rest.Route {
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/openapi.yaml", Action: auth.Read, On: rest.OnVisible, Handle: s.openAPI},
-		{Method: "GET", Path: "/metrics", Action: auth.Read, On: rest.OnCluster, Handle: s.serveMetrics},
-		{Method: "POST", Path: "/v1/console/links", Action: auth.Read, On: rest.OnVisible, Handle: s.createConsoleLink},
-		{Method: "GET", Path: "/console", Public: s.toConsole},
-		{Method: "GET", Path: "/livez", Public: s.livez},
+		// OpenAPI returns the description of this API.
+		{Method: "GET", Path: "/v1/openapi.yaml", Action: auth.Read, On: rest.OnVisible, Handle: s.openAPI, Out: rest.Media("application/yaml")},
+		// Metrics returns metrics in Prometheus's format.
+		{Method: "GET", Path: "/metrics", Action: auth.Read, On: rest.OnCluster, Handle: s.serveMetrics, Out: rest.Media("text/plain")},
+		// ConsoleLink creates a link that signs one browser in to this node's console, with the caller's token.
+		{
+			Method: "POST", Path: "/v1/console/links", Action: auth.Read, On: rest.OnVisible, Handle: s.createConsoleLink,
+			Out: wire.ConsoleLink{}, Status: 201,
+		},
+		// Console redirects to this node's web console.
+		{Method: "GET", Path: "/console", Public: s.toConsole, Status: 303},
+		// Live succeeds while the process is alive.
+		{Method: "GET", Path: "/livez", Public: s.livez, Out: rest.Media("text/plain")},
 		{Method: "GET", Path: "/readyz", Public: s.readyz},
 	}
 }
@@ -88,7 +96,7 @@ func (s *Server) serveMetrics(c *rest.Request) error {
 	return nil
 }
 
-// spec is the OpenAPI description. A test compares it with the routes.
+// spec is the OpenAPI description.
 //
 //go:embed openapi.yaml
 var spec []byte

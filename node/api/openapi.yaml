@@ -1,4505 +1,4920 @@
 openapi: 3.1.0
 info:
+  description: Any node serves any request. Errors are problem+json (RFC 9457) with a stable `code`, the request ID and `resend`, which says whether the call did not start (`safe`), may have run (`if_idempotent`), or would fail the same way again (`no`). Platform errors carry the header `X-Covey-Error`, and function errors carry `X-Covey-Function-Error`. Paths with empty or dot segments are rejected. A token that arrives in plain HTTP from another machine is refused with 403 and the code `tls_required`.
+  license: {identifier: Apache-2.0, name: Apache-2.0}
+  summary: The HTTP API of every node of a Covey cluster.
   title: Covey
   version: "1"
-  summary: The HTTP API of every node of a Covey cluster.
-  description: >-
-    Any node serves any request. Errors are problem+json (RFC 9457) with a stable `code`, the
-    request ID and `resend`, which says whether the call did not start (`safe`), may have run
-    (`if_idempotent`), or would fail the same way again (`no`). Platform errors carry the
-    header `X-Covey-Error`, and function errors carry `X-Covey-Function-Error`. Paths with
-    empty or dot segments are rejected. A token that arrives in plain HTTP from another machine
-    is refused with 403 and the code `tls_required`.
-  license:
-    name: Apache-2.0
-    identifier: Apache-2.0
-servers:
-  - url: http://127.0.0.1:7070
-security:
-  - token: []
-tags:
-  - name: invocation
-  - name: functions
-  - name: versions
-  - name: aliases
-  - name: events
-  - name: apps
-  - name: domains
-  - name: cluster
-  - name: access
-  - name: telemetry
-  - name: health
+servers: [{url: 'http://127.0.0.1:7070'}]
+security: [{token: []}]
 paths:
-  /v1/functions/{name}/invocations:
-    post:
-      operationId: invokeDefault
-      summary: Invoke a function in the default app
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/Qualifier"
-        - $ref: "#/components/parameters/RequestId"
-        - $ref: "#/components/parameters/TimeoutMs"
-        - $ref: "#/components/parameters/LogTail"
-        - $ref: "#/components/parameters/Key"
-        - $ref: "#/components/parameters/Resend"
-        - $ref: "#/components/parameters/Async"
-        - $ref: "#/components/parameters/IdempotencyKey"
-        - $ref: "#/components/parameters/CallbackUrl"
-        - $ref: "#/components/parameters/Traceparent"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "202":
-          description: The call is stored and runs later
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Accepted"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-  /v1/apps/{app}/functions/{name}/invocations:
-    post:
-      operationId: invoke
-      summary: Invoke a function
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/Qualifier"
-        - $ref: "#/components/parameters/RequestId"
-        - $ref: "#/components/parameters/TimeoutMs"
-        - $ref: "#/components/parameters/LogTail"
-        - $ref: "#/components/parameters/Key"
-        - $ref: "#/components/parameters/Resend"
-        - $ref: "#/components/parameters/Async"
-        - $ref: "#/components/parameters/IdempotencyKey"
-        - $ref: "#/components/parameters/CallbackUrl"
-        - $ref: "#/components/parameters/Traceparent"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "202":
-          description: The call is stored and runs later
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Accepted"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
   /2015-03-31/functions/{name}/invocations:
     post:
+      description: Accepts a bearer token or an AWS Signature Version 4 (service lambda, any region), in the Authorization header or as a presigned URL. As on AWS, an authentication failure returns 403 with the error name in X-Amzn-ErrorType.
       operationId: invokeLambda
-      summary: Invoke through the AWS Lambda API
-      description: >-
-        Accepts a bearer token or an AWS Signature Version 4 (service lambda, any region), in the
-        Authorization header or as a presigned URL. As on AWS, an authentication failure returns
-        403 with the error name in X-Amzn-ErrorType.
-      security:
-        - token: []
-        - signature: []
-      tags: [invocation]
       parameters:
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/LambdaQualifier"
-        - $ref: "#/components/parameters/LambdaInvocationType"
-        - $ref: "#/components/parameters/LambdaLogType"
-        - $ref: "#/components/parameters/LambdaClientContext"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/Qualifier'}
+        - {$ref: '#/components/parameters/X-Amz-Invocation-Type'}
+        - {$ref: '#/components/parameters/X-Amz-Log-Type'}
+        - {$ref: '#/components/parameters/X-Amz-Client-Context'}
+      requestBody: {content: {'*/*': {schema: {}}}}
       responses:
         "200":
+          content: {'*/*': {schema: {}}}
           description: The function's response, or its error if X-Amz-Function-Error is set
-          content:
-            "*/*":
-              schema: {}
-        "202":
-          description: The call is stored and runs later
-        "default": {$ref: "#/components/responses/LambdaError"}
-  /2021-11-15/functions/{name}/response-streaming-invocations:
-    post:
-      operationId: invokeLambdaWithResponseStream
-      summary: Invoke through the AWS Lambda API, and stream the response
-      security:
-        - token: []
-        - signature: []
+        "202": {description: The call is stored and runs later}
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Invoke through the AWS Lambda API
       tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/LambdaQualifier"
-        - $ref: "#/components/parameters/LambdaLogType"
-        - $ref: "#/components/parameters/LambdaClientContext"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "200":
-          description: PayloadChunk events, then an InvokeComplete event with the function's error, if any
-          content:
-            application/vnd.amazon.eventstream:
-              schema: {}
-        "default": {$ref: "#/components/responses/LambdaError"}
   /2016-08-19/account-settings:
     get:
       operationId: getLambdaAccountSettings
-      summary: Show the usage and limits of the caller's app through the AWS Lambda API
-      security:
-        - token: []
-        - signature: []
-      tags: [invocation]
       responses:
-        "200":
-          description: AccountUsage and AccountLimit
-          content:
-            application/json:
-              schema: {}
-        "default": {$ref: "#/components/responses/LambdaError"}
+        "200": {content: {application/json: {schema: {}}}, description: AccountUsage and AccountLimit}
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Show the usage and limits of the caller's app through the AWS Lambda API
+      tags: [invocation]
   /2016-08-19/account-settings/:
     get:
       operationId: getLambdaAccountSettingsWithSlash
+      responses:
+        "200": {content: {application/json: {schema: {}}}, description: AccountUsage and AccountLimit}
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
       summary: Show the same at the path that older SDKs use
-      security:
-        - token: []
-        - signature: []
       tags: [invocation]
-      responses:
-        "200":
-          description: AccountUsage and AccountLimit
-          content:
-            application/json:
-              schema: {}
-        "default": {$ref: "#/components/responses/LambdaError"}
-  /function/{name}:
-    get:
-      operationId: openFaaSGet
-      summary: Invoke through the OpenFaaS API
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
+  /2021-11-15/functions/{name}/response-streaming-invocations:
     post:
-      operationId: openFaaSPost
-      summary: Invoke through the OpenFaaS API
-      tags: [invocation]
+      operationId: invokeLambdaWithResponseStream
       parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/Qualifier'}
+        - {$ref: '#/components/parameters/X-Amz-Log-Type'}
+        - {$ref: '#/components/parameters/X-Amz-Client-Context'}
+      requestBody: {content: {'*/*': {schema: {}}}}
       responses:
         "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-    put:
-      operationId: openFaaSPut
-      summary: Invoke through the OpenFaaS API
+          content: {application/vnd.amazon.eventstream: {schema: {}}}
+          description: PayloadChunk events, then an InvokeComplete event with the function's error, if any
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Invoke through the AWS Lambda API, and stream the response
       tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-    patch:
-      operationId: openFaaSPatch
-      summary: Invoke through the OpenFaaS API
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
+  /app/{app}/{path}:
     delete:
-      operationId: openFaaSDelete
-      summary: Invoke through the OpenFaaS API
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
+      operationId: routedDelete
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.path'}]
       responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-    head:
-      operationId: openFaaSHead
-      summary: Invoke through the OpenFaaS API
+        default:
+          content: {'*/*': {schema: {}}}
+          description: The function's response. The route determines whether a token is required.
+      security: []
+      summary: Call a function through one of the app's routes
       tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-    options:
-      operationId: openFaaSOptions
-      summary: Invoke through the OpenFaaS API
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-  /function/{name}/{path}:
     get:
-      operationId: openFaaSPathGet
-      summary: Invoke through the OpenFaaS API, with a path
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-        - $ref: "#/components/parameters/Path"
+      operationId: routedGet
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.path'}]
       responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-    post:
-      operationId: openFaaSPathPost
-      summary: Invoke through the OpenFaaS API, with a path
+        default:
+          content: {'*/*': {schema: {}}}
+          description: The function's response. The route determines whether a token is required.
+      security: []
+      summary: Call a function through one of the app's routes
       tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-        - $ref: "#/components/parameters/Path"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-    put:
-      operationId: openFaaSPathPut
-      summary: Invoke through the OpenFaaS API, with a path
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-        - $ref: "#/components/parameters/Path"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-    patch:
-      operationId: openFaaSPathPatch
-      summary: Invoke through the OpenFaaS API, with a path
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-        - $ref: "#/components/parameters/Path"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-    delete:
-      operationId: openFaaSPathDelete
-      summary: Invoke through the OpenFaaS API, with a path
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-        - $ref: "#/components/parameters/Path"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
     head:
-      operationId: openFaaSPathHead
-      summary: Invoke through the OpenFaaS API, with a path
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-        - $ref: "#/components/parameters/Path"
+      operationId: routedHead
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.path'}]
       responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
+        default:
+          content: {'*/*': {schema: {}}}
+          description: The function's response. The route determines whether a token is required.
+      security: []
+      summary: Call a function through one of the app's routes
+      tags: [invocation]
     options:
-      operationId: openFaaSPathOptions
-      summary: Invoke through the OpenFaaS API, with a path
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-        - $ref: "#/components/parameters/Path"
+      operationId: routedOptions
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.path'}]
       responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "500": {$ref: "#/components/responses/FunctionError"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "504": {$ref: "#/components/responses/Timeout"}
-  /async-function/{name}:
+        default:
+          content: {'*/*': {schema: {}}}
+          description: The function's response. The route determines whether a token is required.
+      security: []
+      summary: Call a function through one of the app's routes
+      tags: [invocation]
+    patch:
+      operationId: routedPatch
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.path'}]
+      responses:
+        default:
+          content: {'*/*': {schema: {}}}
+          description: The function's response. The route determines whether a token is required.
+      security: []
+      summary: Call a function through one of the app's routes
+      tags: [invocation]
     post:
-      operationId: openFaaSLater
-      summary: Invoke asynchronously through the OpenFaaS API
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-        - $ref: "#/components/parameters/CallbackUrl"
-        - $ref: "#/components/parameters/IdempotencyKey"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
+      operationId: routedPost
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.path'}]
       responses:
-        "202":
-          description: Stored; X-Call-Id identifies the call
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /async-function/{name}/{path}:
-    post:
-      operationId: openFaaSPathLater
-      summary: Invoke asynchronously through the OpenFaaS API
+        default:
+          content: {'*/*': {schema: {}}}
+          description: The function's response. The route determines whether a token is required.
+      security: []
+      summary: Call a function through one of the app's routes
       tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/OpenFaaSName"
-        - $ref: "#/components/parameters/Path"
-        - $ref: "#/components/parameters/CallbackUrl"
-        - $ref: "#/components/parameters/IdempotencyKey"
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
+    put:
+      operationId: routedPut
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.path'}]
       responses:
-        "202":
-          description: Stored; X-Call-Id identifies the call
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "503": {$ref: "#/components/responses/Unavailable"}
+        default:
+          content: {'*/*': {schema: {}}}
+          description: The function's response. The route determines whether a token is required.
+      security: []
+      summary: Call a function through one of the app's routes
+      tags: [invocation]
   /async-function/{id}:
     delete:
       operationId: openFaaSCancel
+      parameters: [{$ref: '#/components/parameters/path.id'}]
+      responses:
+        "202": {description: 'Canceled, or cancellation requested'}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
       summary: Cancel a call in the default app through the OpenFaaS API
       tags: [invocation]
+  /async-function/{name}:
+    post:
+      operationId: openFaaSLater
       parameters:
-        - $ref: "#/components/parameters/InvocationId"
+        - {$ref: '#/components/parameters/OpenFaaSName'}
+        - {$ref: '#/components/parameters/X-Callback-Url'}
+        - {$ref: '#/components/parameters/Idempotency-Key'}
+      requestBody: {content: {'*/*': {schema: {}}}}
       responses:
-        "202":
-          description: Canceled, or cancellation requested
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/invocations:
-    get:
-      operationId: listInvocations
-      summary: List asynchronous calls
-      description: Lists unfinished calls first, then finished calls since the given time, oldest first.
+        "202": {description: Stored; X-Call-Id identifies the call}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+      summary: Invoke asynchronously through the OpenFaaS API
       tags: [invocation]
+  /async-function/{name}/{path}:
+    post:
+      operationId: openFaaSPathLater
       parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/QueryFunction"
-        - $ref: "#/components/parameters/QuerySince"
-        - $ref: "#/components/parameters/Limit"
-        - $ref: "#/components/parameters/QueryJobs"
-        - $ref: "#/components/parameters/QueryRunning"
+        - {$ref: '#/components/parameters/OpenFaaSName'}
+        - {$ref: '#/components/parameters/path.path'}
+        - {$ref: '#/components/parameters/X-Callback-Url'}
+        - {$ref: '#/components/parameters/Idempotency-Key'}
+      requestBody: {content: {'*/*': {schema: {}}}}
       responses:
-        "200":
-          description: The calls
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Invocations"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/invocations/{id}:
-    get:
-      operationId: getInvocation
-      summary: Get the status of an asynchronous call
+        "202": {description: Stored; X-Call-Id identifies the call}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+      summary: Invoke asynchronously through the OpenFaaS API
       tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/InvocationId"
-      responses:
-        "200":
-          description: The call
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Invocation"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-    delete:
-      operationId: cancelInvocation
-      summary: Cancel an asynchronous call
-      description: A waiting call will not run, and a running call is stopped.
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/InvocationId"
-      responses:
-        "204":
-          description: Canceled, or cancellation requested
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/invocations/{id}/result:
-    get:
-      operationId: getInvocationResult
-      summary: Get the result of an asynchronous call
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/InvocationId"
-      responses:
-        "200":
-          description: The function's response
-          content:
-            "*/*":
-              schema: {}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-  /app/{app}/{path}:
-    get:
-      operationId: routedGet
-      summary: Call a function through one of the app's routes
-      security: []
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Path"
-      responses:
-        "default":
-          description: The function's response. The route determines whether a token is required.
-          content:
-            "*/*":
-              schema: {}
-    post:
-      operationId: routedPost
-      summary: Call a function through one of the app's routes
-      security: []
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Path"
-      responses:
-        "default":
-          description: The function's response. The route determines whether a token is required.
-          content:
-            "*/*":
-              schema: {}
-    put:
-      operationId: routedPut
-      summary: Call a function through one of the app's routes
-      security: []
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Path"
-      responses:
-        "default":
-          description: The function's response. The route determines whether a token is required.
-          content:
-            "*/*":
-              schema: {}
-    patch:
-      operationId: routedPatch
-      summary: Call a function through one of the app's routes
-      security: []
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Path"
-      responses:
-        "default":
-          description: The function's response. The route determines whether a token is required.
-          content:
-            "*/*":
-              schema: {}
-    delete:
-      operationId: routedDelete
-      summary: Call a function through one of the app's routes
-      security: []
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Path"
-      responses:
-        "default":
-          description: The function's response. The route determines whether a token is required.
-          content:
-            "*/*":
-              schema: {}
-    head:
-      operationId: routedHead
-      summary: Call a function through one of the app's routes
-      security: []
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Path"
-      responses:
-        "default":
-          description: The function's response. The route determines whether a token is required.
-          content:
-            "*/*":
-              schema: {}
-    options:
-      operationId: routedOptions
-      summary: Call a function through one of the app's routes
-      security: []
-      tags: [invocation]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Path"
-      responses:
-        "default":
-          description: The function's response. The route determines whether a token is required.
-          content:
-            "*/*":
-              schema: {}
-  /v1/domains:
-    get:
-      operationId: listDomains
-      summary: List domains and their certificates
-      tags: [domains]
-      parameters:
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The domains that the caller may see
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Domain"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/domains/{domain}:
-    put:
-      operationId: createDomain
-      summary: Assign a domain to an app
-      tags: [domains]
-      parameters:
-        - $ref: "#/components/parameters/Domain"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/DomainRequest"}
-      responses:
-        "200":
-          description: The domain
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Domain"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    delete:
-      operationId: deleteDomain
-      summary: Delete a domain that no route uses, with its certificate
-      tags: [domains]
-      parameters:
-        - $ref: "#/components/parameters/Domain"
-      responses:
-        "204":
-          description: Deleted
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/domains/{domain}/certificate:
-    put:
-      operationId: importCertificate
-      summary: Import a certificate and end ACME renewals
-      tags: [domains]
-      parameters:
-        - $ref: "#/components/parameters/Domain"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/CertificateRequest"}
-      responses:
-        "200":
-          description: The domain
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Domain"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/domains/{domain}/renew:
-    post:
-      operationId: renewCertificate
-      summary: Start an ACME order now
-      tags: [domains]
-      parameters:
-        - $ref: "#/components/parameters/Domain"
-      responses:
-        "200":
-          description: The domain
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Domain"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps:
-    get:
-      operationId: listApps
-      summary: List apps
-      tags: [apps]
-      parameters:
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The apps that the caller may see
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/App"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}:
-    delete:
-      operationId: deleteApp
-      summary: Delete an app with its functions, triggers, data, limits and tokens
-      tags: [apps]
-      parameters:
-        - $ref: "#/components/parameters/App"
-      responses:
-        "204":
-          description: Deleted
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/limits:
-    put:
-      operationId: putLimits
-      summary: Set the limits of an app
-      tags: [apps]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/IfMatch"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/Limits"}
-      responses:
-        "204":
-          description: Set
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/functions/{name}/permissions:
-    get:
-      operationId: suggestPermissions
-      summary: Suggest a function's permissions and network list from what it has used
-      tags: [functions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/LogSince"
-        - $ref: "#/components/parameters/LogLevel"
-        - $ref: "#/components/parameters/LogContains"
-      responses:
-        "200":
-          description: The lists
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Suggestion"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/grants:
-    get:
-      operationId: listGrants
-      summary: List the grants that an app has given or received
-      tags: [apps]
-      parameters:
-        - $ref: "#/components/parameters/App"
-      responses:
-        "200":
-          description: The grants
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Grant"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/grants/{to}:
-    put:
-      operationId: putGrant
-      summary: Replace what an app grants another; no permissions revoke the grant
-      tags: [apps]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Grantee"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/Grant"}
-      responses:
-        "204":
-          description: Set
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/secrets:
-    get:
-      operationId: listSecrets
-      summary: List an app's secrets, without their values
-      tags: [apps]
-      parameters:
-        - $ref: "#/components/parameters/App"
-      responses:
-        "200":
-          description: The secrets
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Secret"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/secrets/{name}:
-    put:
-      operationId: putSecret
-      summary: Set a secret, and replace the instances that use it
-      tags: [apps]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Secret"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/SecretValue"}
-      responses:
-        "204":
-          description: Set
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    delete:
-      operationId: deleteSecret
-      summary: Delete a secret that no version with an alias names
-      tags: [apps]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Secret"
-      responses:
-        "204":
-          description: Deleted
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/sealing-key/rotate:
-    post:
-      operationId: rotateKey
-      summary: Replace the key that seals secrets
-      tags: [cluster]
-      responses:
-        "200":
-          description: No value uses the old key any more
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Rotation"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/advisories:
-    get:
-      operationId: getAdvisories
-      summary: Describe the advisory data
-      tags: [functions]
-      responses:
-        "200":
-          description: The data of each ecosystem
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/AdvisoryData"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-    patch:
-      operationId: importAdvisories
-      summary: Replace the advisories of some ecosystems, and rescan aliased versions
-      description: The digests name indexes that `covey advisories import` builds and uploads to /v1/code.
-      tags: [functions]
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/AdvisoryImport"}
-      responses:
-        "200":
-          description: The data of each ecosystem
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/AdvisoryData"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/aws-sdk:
-    get:
-      operationId: getAWSSDK
-      summary: Describe the AWS SDKs that nodes provide to functions
-      tags: [functions]
-      responses:
-        "200":
-          description: The SDKs; an empty object if there are none
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/AWSSDK"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-    put:
-      operationId: putAWSSDK
-      summary: Replace the AWS SDKs, or remove them with an empty object
-      tags: [functions]
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/AWSSDK"}
-      responses:
-        "204":
-          description: Set
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/network:
-    get:
-      operationId: getNetworkRules
-      summary: Get the network rules for all apps
-      tags: [apps]
-      responses:
-        "200":
-          description: The rules
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/NetworkRules"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    put:
-      operationId: putNetworkRules
-      summary: Replace the network rules for all apps
-      tags: [apps]
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/NetworkRules"}
-      responses:
-        "204":
-          description: Set
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/logs:
-    get:
-      operationId: appLogs
-      summary: Read or follow the logs of an app
-      tags: [telemetry]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/LogRequest"
-        - $ref: "#/components/parameters/LogSince"
-        - $ref: "#/components/parameters/LogLevel"
-        - $ref: "#/components/parameters/LogContains"
-        - $ref: "#/components/parameters/LogTailLines"
-        - $ref: "#/components/parameters/LogFollow"
-      responses:
-        "200":
-          description: Newline-delimited JSON. Lines in the "platform" stream name nodes whose logs may be missing.
-          content:
-            application/x-ndjson:
-              schema: {$ref: "#/components/schemas/LogLine"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/functions:
-    get:
-      operationId: listAllFunctions
-      summary: List the functions of all apps
-      tags: [functions]
-      parameters:
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The functions that the caller may see
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Function"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/functions:
-    get:
-      operationId: listFunctions
-      summary: List the functions of an app
-      tags: [functions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The functions
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Function"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/functions/{name}:
-    put:
-      operationId: deploy
-      summary: Deploy a new version
-      tags: [functions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/RequestId"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/DeployRequest"}
-      responses:
-        "201":
-          description: The new version
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Deployed"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "422":
-          description: The version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can run it (no_node). Nothing changed.
-          content:
-            application/problem+json:
-              schema: {$ref: "#/components/schemas/Problem"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    patch:
-      operationId: updateFunction
-      summary: Deploy the live version's code with changed settings
-      tags: [functions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/RequestId"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/UpdateRequest"}
-      responses:
-        "201":
-          description: The new version
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Deployed"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "422":
-          description: The version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can run it (no_node). Nothing changed.
-          content:
-            application/problem+json:
-              schema: {$ref: "#/components/schemas/Problem"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    get:
-      operationId: describeFunction
-      summary: Describe a function
-      tags: [functions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The function
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Function"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-    delete:
-      operationId: deleteFunction
-      summary: Delete a function with its versions and aliases
-      tags: [functions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/WithTriggers"
-      responses:
-        "204":
-          description: Removed
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/functions/{name}/versions:
-    get:
-      operationId: listVersions
-      summary: List versions
-      tags: [versions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The versions, oldest first
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Version"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/functions/{name}/versions/{version}:
-    get:
-      operationId: getVersion
-      summary: Show a version
-      tags: [versions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/VersionNumber"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The version
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Version"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-    delete:
-      operationId: deleteVersion
-      summary: Delete a version that no alias points to
-      tags: [versions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/VersionNumber"
-      responses:
-        "204":
-          description: Removed
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/functions/{name}/versions/{version}/code:
-    get:
-      operationId: downloadCode
-      summary: Download a version's code
-      tags: [versions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/VersionNumber"
-        - $ref: "#/components/parameters/Arch"
-      responses:
-        "200":
-          description: A zip or, for the runtime go, an executable
-          content:
-            application/octet-stream:
-              schema: {}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/functions/{name}/versions/{version}/sbom:
-    get:
-      operationId: getSBOM
-      summary: List a version's packages
-      tags: [versions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/VersionNumber"
-      responses:
-        "200":
-          description: A CycloneDX 1.6 document
-          content:
-            application/json:
-              schema: {type: object}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/functions/{name}/versions/{version}/vulnerabilities:
-    get:
-      operationId: scanVersion
-      summary: Match a version's packages against the advisories
-      tags: [versions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/VersionNumber"
-      responses:
-        "200":
-          description: The result
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Scan"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/functions/{name}/versions/{version}/warm:
-    post:
-      operationId: warmVersion
-      summary: Start instances of a version ahead of traffic
-      description: >-
-        Returns the current progress immediately. Poll with the nodes from the response until it
-        reports ready or failed.
-      tags: [versions]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/VersionNumber"
-        - $ref: "#/components/parameters/Consistent"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/WarmRequest"}
-      responses:
-        "200":
-          description: The progress of the warm-up
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/WarmReport"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/functions/{name}/aliases:
-    get:
-      operationId: listAliases
-      summary: List aliases
-      tags: [aliases]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The aliases by name
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Alias"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/apps/{app}/functions/{name}/aliases/{alias}:
-    get:
-      operationId: getAlias
-      summary: Show an alias
-      tags: [aliases]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/AliasName"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The alias
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Alias"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-    put:
-      operationId: putAlias
-      summary: Create or move an alias
-      tags: [aliases]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/AliasName"
-        - $ref: "#/components/parameters/IfMatch"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/AliasChange"}
-      responses:
-        "200":
-          description: The alias
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Alias"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "412": {$ref: "#/components/responses/Precondition"}
-    delete:
-      operationId: deleteAlias
-      summary: Delete an alias
-      tags: [aliases]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/AliasName"
-      responses:
-        "204":
-          description: Removed
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/functions/{name}/rollback:
-    post:
-      operationId: rollback
-      summary: Move an alias back to the version that it had before
-      tags: [aliases]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/RollbackRequest"}
-      responses:
-        "200":
-          description: The alias
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Alias"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-        "412": {$ref: "#/components/responses/Precondition"}
-  /v1/apps/{app}/functions/{name}/logs:
-    get:
-      operationId: functionLogs
-      summary: Read or follow the logs of a function
-      tags: [telemetry]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Name"
-        - $ref: "#/components/parameters/LogRequest"
-        - $ref: "#/components/parameters/LogSince"
-        - $ref: "#/components/parameters/LogLevel"
-        - $ref: "#/components/parameters/LogContains"
-        - $ref: "#/components/parameters/LogTailLines"
-        - $ref: "#/components/parameters/LogFollow"
-      responses:
-        "200":
-          description: Newline-delimited JSON. Lines in the "platform" stream name nodes whose logs may be missing.
-          content:
-            application/x-ndjson:
-              schema: {$ref: "#/components/schemas/LogLine"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/sources:
-    get:
-      operationId: listAllSources
-      summary: List the sources of all apps
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/QueryKind"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The sources that the caller may see
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Source"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/sources:
-    get:
-      operationId: listSources
-      summary: List the sources of an app
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/QueryKind"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The sources
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Source"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/sources/{kind}/{source}:
-    get:
-      operationId: getSource
-      summary: Describe a source
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/SourceKind"
-        - $ref: "#/components/parameters/SourceName"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The source
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Source"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-    put:
-      operationId: putSource
-      summary: Create a source or replace its settings
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/SourceKind"
-        - $ref: "#/components/parameters/SourceName"
-        - $ref: "#/components/parameters/IfMatch"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/SourceSpec"}
-      responses:
-        "200":
-          description: The source
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Source"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    delete:
-      operationId: deleteSource
-      summary: Delete a source and its data
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/SourceKind"
-        - $ref: "#/components/parameters/SourceName"
-        - $ref: "#/components/parameters/WithTriggers"
-      responses:
-        "204":
-          description: Deleted
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/connections:
-    get:
-      operationId: listConnections
-      summary: List an app's connections, with their lag and errors
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The connections
-          content:
-            application/json:
-              schema: {type: object, required: [items], properties: {items: {type: array, items: {$ref: "#/components/schemas/Connection"}}}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/connections/{connection}:
-    put:
-      operationId: putConnection
-      summary: Test a server, and create or replace the connection to it
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/ConnectionName"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/ConnectionSpec"}
-      responses:
-        "204":
-          description: Stored
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    delete:
-      operationId: deleteConnection
-      summary: Delete a connection that nothing uses
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/ConnectionName"
-      responses:
-        "204":
-          description: Deleted
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/endpoints:
-    get:
-      operationId: listEndpoints
-      summary: List an app's endpoints
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The endpoints
-          content:
-            application/json:
-              schema: {type: object, required: [items], properties: {items: {type: array, items: {$ref: "#/components/schemas/Endpoint"}}}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/endpoints/{endpoint}:
-    get:
-      operationId: getEndpoint
-      summary: Describe an endpoint, without its credentials
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/EndpointName"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The endpoint
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Endpoint"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-    put:
-      operationId: putEndpoint
-      summary: Create or replace an endpoint
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/EndpointName"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/EndpointSpec"}
-      responses:
-        "200":
-          description: The endpoint
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Endpoint"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    delete:
-      operationId: deleteEndpoint
-      summary: Delete an endpoint that no trigger uses
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/EndpointName"
-      responses:
-        "204":
-          description: Deleted
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/endpoints/{endpoint}/test:
-    post:
-      operationId: testEndpoint
-      summary: Send one event to an endpoint, without retries
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/EndpointName"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/EndpointTest"}
-      responses:
-        "200":
-          description: The outcome
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/EndpointTestResult"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/triggers:
-    get:
-      operationId: listAllTriggers
-      summary: List the triggers of all apps
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/QueryFunction"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The triggers that the caller may see
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Trigger"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/triggers:
-    get:
-      operationId: listTriggers
-      summary: List the triggers of an app
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/QueryFunction"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The triggers
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Trigger"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/apps/{app}/triggers/{trigger}:
-    get:
-      operationId: getTrigger
-      summary: Describe a trigger
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/TriggerName"
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The trigger
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Trigger"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-    put:
-      operationId: putTrigger
-      summary: Create or replace a trigger
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/TriggerName"
-        - $ref: "#/components/parameters/IfMatch"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/TriggerSpec"}
-      responses:
-        "200":
-          description: The trigger
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Trigger"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    delete:
-      operationId: deleteTrigger
-      summary: Delete a trigger and its backlog
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/TriggerName"
-        - $ref: "#/components/parameters/IfMatch"
-      responses:
-        "204":
-          description: Deleted
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/triggers/{trigger}/switch:
-    post:
-      operationId: switchTrigger
-      summary: Turn a trigger on or off
-      description: A disabled trigger loses no events. They are queued until it is enabled again.
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/TriggerName"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/Switch"}
-      responses:
-        "200":
-          description: The trigger
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Trigger"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/sources/{kind}/{source}/events:
-    get:
-      operationId: readEvents
-      summary: Read the records of a source
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/SourceKind"
-        - $ref: "#/components/parameters/SourceName"
-        - $ref: "#/components/parameters/FromPosition"
-        - $ref: "#/components/parameters/QuerySince"
-        - $ref: "#/components/parameters/ListMax"
-        - $ref: "#/components/parameters/WaitTime"
-      responses:
-        "200":
-          description: Records in order
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/StreamRecords"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    post:
-      operationId: publishEvent
-      summary: Publish an event, or send a message to a queue
-      description: >-
-        The body is the payload, or a CloudEvent in binary, structured or batch mode.
-        X-Covey-Attribute-NAME headers become attributes. Requests with the same ID are
-        deduplicated for ten minutes.
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/SourceKind"
-        - $ref: "#/components/parameters/SourceName"
-        - $ref: "#/components/parameters/Delay"
-        - $ref: "#/components/parameters/Key"
-        - $ref: "#/components/parameters/RequestId"
-        - $ref: "#/components/parameters/Traceparent"
-      requestBody:
-        required: true
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "202":
-          description: Durable on a majority of voters
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Published"}}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/sources/{kind}/{source}/events/batch:
-    post:
-      operationId: publishEvents
-      summary: Publish several events atomically
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/SourceKind"
-        - $ref: "#/components/parameters/SourceName"
-        - $ref: "#/components/parameters/RequestId"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/PublishRequest"}
-      responses:
-        "202":
-          description: Durable on a majority of voters
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Published"}}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/sources/{kind}/{source}/receive:
-    post:
-      operationId: receive
-      summary: Receive messages from a queue
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/SourceKind"
-        - $ref: "#/components/parameters/SourceName"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/ReceiveRequest"}
-      responses:
-        "200":
-          description: The leased messages
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Received"}}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/sources/{kind}/{source}/settle:
-    post:
-      operationId: settle
-      summary: Settle received messages
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/SourceKind"
-        - $ref: "#/components/parameters/SourceName"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/SettleRequest"}
-      responses:
-        "204":
-          description: Settled
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "429": {$ref: "#/components/responses/Busy"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/tables/{table}/items:
-    get:
-      operationId: listItems
-      summary: List a table's items in key order
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Table"
-        - $ref: "#/components/parameters/KeyPrefix"
-        - $ref: "#/components/parameters/AfterKey"
-        - $ref: "#/components/parameters/ListMax"
-      responses:
-        "200":
-          description: Items in the order of their keys
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Items"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/tables/{table}/items/{key}:
-    get:
-      operationId: getItem
-      summary: Get the value of an item; its revision is the ETag
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Table"
-        - $ref: "#/components/parameters/ItemKey"
-      responses:
-        "200":
-          description: The value
-          content:
-            application/octet-stream:
-              schema: {type: string, format: binary}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    put:
-      operationId: putItem
-      summary: Write an item; If-Match requires a revision, and If-None-Match with * requires a new key
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Table"
-        - $ref: "#/components/parameters/ItemKey"
-        - $ref: "#/components/parameters/ItemTTL"
-      requestBody:
-        required: true
-        content:
-          application/octet-stream:
-            schema: {type: string, format: binary}
-      responses:
-        "200":
-          description: The item is durable
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Revision"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-    delete:
-      operationId: deleteItem
-      summary: Delete an item; If-Match requires a revision
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Table"
-        - $ref: "#/components/parameters/ItemKey"
-      responses:
-        "204": {description: Deleted}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "412": {$ref: "#/components/responses/Precondition"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/backlog:
-    get:
-      operationId: backlog
-      summary: Get the sizes of an app's queues and streams
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-      responses:
-        "200":
-          description: The backlog
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Backlog"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/backlog/{waiting}/{queue}:
-    get:
-      operationId: browse
-      summary: Browse messages without receiving them
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/WaitingKind"
-        - $ref: "#/components/parameters/WaitingName"
-        - $ref: "#/components/parameters/DeadLetters"
-        - $ref: "#/components/parameters/AfterSeq"
-        - $ref: "#/components/parameters/ListMax"
-      responses:
-        "200":
-          description: Messages in order
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/StoredEvents"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/backlog/{waiting}/{queue}/purge:
-    post:
-      operationId: purge
-      summary: Delete messages that are not in flight
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/WaitingKind"
-        - $ref: "#/components/parameters/WaitingName"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/Selection"}
-      responses:
-        "200":
-          description: The number of messages affected
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Moved"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/backlog/{waiting}/{queue}/redrive:
-    post:
-      operationId: redrive
-      summary: Redrive dead letters
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/WaitingKind"
-        - $ref: "#/components/parameters/WaitingName"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/Selection"}
-      responses:
-        "200":
-          description: The number of messages affected
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Moved"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/triggers/{trigger}/replay:
-    post:
-      operationId: replay
-      summary: Replay a source's retained events to a trigger
-      tags: [events]
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/TriggerName"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/ReplayRequest"}
-      responses:
-        "204":
-          description: The replay has started
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/platforms:
-    get:
-      operationId: listPlatforms
-      summary: List the platforms that code must be built for
-      tags: [functions]
-      parameters:
-        - $ref: "#/components/parameters/NodeLabel"
-      responses:
-        "200":
-          description: The platforms, the most common first
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Platform"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/code:
-    post:
-      operationId: uploadCode
-      summary: Upload code
-      tags: [functions]
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "201":
-          description: Stored durably
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Upload"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/layers/{digest}:
-    put:
-      parameters:
-        - $ref: "#/components/parameters/App"
-        - $ref: "#/components/parameters/Digest"
-      operationId: uploadLayer
-      summary: Upload a layer or the configuration of an image
-      description: The body may have 4 GiB and must match the digest. Unless a version uses it within an hour, it expires.
-      tags: [functions]
-      requestBody:
-        content:
-          "*/*":
-            schema: {}
-      responses:
-        "201":
-          description: Stored durably
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Upload"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "413": {$ref: "#/components/responses/TooLarge"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/apps/{app}/missing-layers:
-    post:
-      parameters:
-        - $ref: "#/components/parameters/App"
-      operationId: missingLayers
-      summary: Find the layers that an app has neither uploaded nor deployed
-      tags: [functions]
-      requestBody:
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/Digests"}
-      responses:
-        "200":
-          description: The digests to upload, whether or not another app has them
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Digests"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/status:
-    get:
-      operationId: status
-      summary: Show the cluster as this node sees it
-      tags: [cluster]
-      responses:
-        "200":
-          description: The status
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Status"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/diagnosis:
-    get:
-      operationId: diagnose
-      summary: Check every node's ports, clock, disk and sandbox
-      tags: [cluster]
-      responses:
-        "200":
-          description: The findings
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Finding"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/nodes:
-    get:
-      operationId: listNodes
-      summary: List nodes
-      tags: [cluster]
-      responses:
-        "200":
-          description: The nodes
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/NodeStatus"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/nodes/{node}/drain:
-    post:
-      operationId: drainNode
-      summary: Start or stop draining a node
-      tags: [cluster]
-      parameters:
-        - $ref: "#/components/parameters/Node"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/DrainRequest"}
-      responses:
-        "204":
-          description: Done
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/nodes/{node}:
-    delete:
-      operationId: removeNode
-      summary: Remove a node and retire its ID
-      tags: [cluster]
-      parameters:
-        - $ref: "#/components/parameters/Node"
-      responses:
-        "204":
-          description: Removed
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/tokens:
-    get:
-      operationId: listTokens
-      summary: List tokens
-      tags: [access]
-      parameters:
-        - $ref: "#/components/parameters/Consistent"
-      responses:
-        "200":
-          description: The tokens, without secrets
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [items]
-                properties:
-                  items: {type: array, items: {$ref: "#/components/schemas/Token"}}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-    post:
-      operationId: createToken
-      summary: Create an API token or an access key
-      tags: [access]
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/TokenRequest"}
-      responses:
-        "201":
-          description: The token and its secret, which is shown only once
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/NewToken"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/tokens/{token}:
-    delete:
-      operationId: revokeToken
-      summary: Revoke a token
-      tags: [access]
-      parameters:
-        - $ref: "#/components/parameters/TokenId"
-      responses:
-        "204":
-          description: Revoked
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/join-tokens:
-    post:
-      operationId: createJoinToken
-      summary: Create a join token
-      tags: [access]
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {$ref: "#/components/schemas/JoinTokenRequest"}
-      responses:
-        "201":
-          description: The join token
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/JoinToken"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
-        "503": {$ref: "#/components/responses/Unavailable"}
   /console:
     get:
       operationId: console
-      summary: Go to this node's web console
-      tags: [telemetry]
+      responses: {"303": {description: Done.}, default: {$ref: '#/components/responses/Problem'}}
       security: []
+      summary: Redirects to this node's web console
+      tags: [health]
+  /function/{name}:
+    delete:
+      operationId: openFaaSDelete
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
+      requestBody: {content: {'*/*': {schema: {}}}}
       responses:
-        "303":
-          description: The console's address
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/console/links:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API
+      tags: [invocation]
+    get:
+      operationId: openFaaSGet
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API
+      tags: [invocation]
+    head:
+      operationId: openFaaSHead
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API
+      tags: [invocation]
+    options:
+      operationId: openFaaSOptions
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API
+      tags: [invocation]
+    patch:
+      operationId: openFaaSPatch
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API
+      tags: [invocation]
     post:
-      operationId: createConsoleLink
-      summary: Create a link that signs one browser in to this node's console, with the caller's token
-      tags: [telemetry]
+      operationId: openFaaSPost
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
+      requestBody: {content: {'*/*': {schema: {}}}}
       responses:
-        "201":
-          description: The link
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/ConsoleLink"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/history:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API
+      tags: [invocation]
+    put:
+      operationId: openFaaSPut
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API
+      tags: [invocation]
+  /function/{name}/{path}:
+    delete:
+      operationId: openFaaSPathDelete
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API, with a path
+      tags: [invocation]
     get:
-      operationId: history
-      summary: Show calls, errors and latencies, by default of the last hour
-      tags: [telemetry]
-      parameters:
-        - $ref: "#/components/parameters/QueryApp"
-        - $ref: "#/components/parameters/QueryFunction"
-        - $ref: "#/components/parameters/QuerySince"
-        - $ref: "#/components/parameters/HistoryStep"
-        - $ref: "#/components/parameters/HistoryTotal"
+      operationId: openFaaSPathGet
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
       responses:
-        "200":
-          description: The history of the nodes that responded
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/History"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/usage:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API, with a path
+      tags: [invocation]
+    head:
+      operationId: openFaaSPathHead
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API, with a path
+      tags: [invocation]
+    options:
+      operationId: openFaaSPathOptions
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API, with a path
+      tags: [invocation]
+    patch:
+      operationId: openFaaSPathPatch
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API, with a path
+      tags: [invocation]
+    post:
+      operationId: openFaaSPathPost
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API, with a path
+      tags: [invocation]
+    put:
+      operationId: openFaaSPathPut
+      parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke through the OpenFaaS API, with a path
+      tags: [invocation]
+  /livez:
     get:
-      operationId: usage
-      summary: Show metered usage
-      tags: [telemetry]
-      parameters:
-        - $ref: "#/components/parameters/QueryApp"
-        - $ref: "#/components/parameters/QueryFunction"
-        - $ref: "#/components/parameters/QuerySince"
-        - $ref: "#/components/parameters/QueryUntil"
+      operationId: live
       responses:
-        "200":
-          description: The usage
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/UsageReport"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/audit:
-    get:
-      operationId: audit
-      summary: Read the audit log, newest first
-      description: A token that is limited to an app sees only the records of that app.
-      tags: [telemetry]
-      parameters:
-        - $ref: "#/components/parameters/QueryApp"
-        - $ref: "#/components/parameters/AuditActor"
-        - $ref: "#/components/parameters/AuditObject"
-        - $ref: "#/components/parameters/AuditOutcome"
-        - $ref: "#/components/parameters/AuditBefore"
-        - $ref: "#/components/parameters/QuerySince"
-        - $ref: "#/components/parameters/QueryUntil"
-        - $ref: "#/components/parameters/Limit"
-      responses:
-        "200":
-          description: One page of records
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/AuditRecords"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/top:
-    get:
-      operationId: top
-      summary: Watch the traffic of the cluster
-      description: >-
-        The responding node polls all nodes after each interval and reports the changes. Latencies
-        are quantiles of logarithmic buckets, accurate to one sixteenth.
-      tags: [telemetry]
-      parameters:
-        - $ref: "#/components/parameters/TopInterval"
-        - $ref: "#/components/parameters/TopCount"
-      responses:
-        "200":
-          description: One line of JSON per interval. Empty lines are keepalives.
-          content:
-            application/x-ndjson:
-              schema: {$ref: "#/components/schemas/Top"}
-        "400": {$ref: "#/components/responses/BadRequest"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/explain/{request}:
-    get:
-      operationId: explain
-      summary: Explain the path and outcome of a request
-      tags: [telemetry]
-      parameters:
-        - $ref: "#/components/parameters/QueryApp"
-        - $ref: "#/components/parameters/RequestPath"
-      responses:
-        "200":
-          description: The record
-          content:
-            application/json:
-              schema: {$ref: "#/components/schemas/Record"}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "404": {$ref: "#/components/responses/NotFound"}
-  /v1/backup:
-    get:
-      operationId: backup
-      summary: Take a backup of state and code at one index
-      tags: [cluster]
-      parameters:
-        - $ref: "#/components/parameters/Recipient"
-      responses:
-        "200":
-          description: The backup. Without a recipient, the header Covey-Warning says what a restore would lose.
-          content:
-            "*/*":
-              schema: {}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-        "503": {$ref: "#/components/responses/Unavailable"}
-  /v1/openapi.yaml:
-    get:
-      operationId: openAPI
-      summary: Get this document
-      tags: [cluster]
-      responses:
-        "200":
-          description: This document
-          content:
-            application/yaml: {}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
+        "200": {content: {text/plain: {schema: {}}}, description: The result.}
+        default: {$ref: '#/components/responses/Problem'}
+      security: []
+      summary: Succeeds while the process is alive
+      tags: [health]
   /metrics:
     get:
       operationId: metrics
-      summary: Get metrics in Prometheus's format
-      tags: [cluster]
       responses:
-        "200":
-          description: The metrics
-          content:
-            text/plain: {}
-        "401": {$ref: "#/components/responses/Unauthenticated"}
-        "403": {$ref: "#/components/responses/Denied"}
-  /v1/ca:
-    get:
-      operationId: getCA
-      summary: Get the certificate of the cluster's CA
-      description: Its SHA-256 is the last 64 characters of an API token.
-      tags: [access]
-      security: []
-      responses:
-        "200":
-          description: The certificate
-          content:
-            application/x-pem-file: {}
-  /livez:
-    get:
-      operationId: livez
-      summary: Check liveness
+        "200": {content: {text/plain: {schema: {}}}, description: The result.}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns metrics in Prometheus's format
       tags: [health]
-      security: []
-      responses:
-        "200":
-          description: The process is alive
-          content:
-            text/plain: {}
   /readyz:
     get:
       operationId: readyz
+      parameters: [{$ref: '#/components/parameters/verbose'}]
+      responses:
+        "200": {content: {text/plain: {}}, description: The node is ready}
+        "503": {$ref: '#/components/responses/NotReady'}
+      security: []
       summary: Check readiness
       tags: [health]
-      security: []
-      parameters:
-        - $ref: "#/components/parameters/Verbose"
+  /v1/advisories:
+    get:
+      operationId: advisories
       responses:
         "200":
-          description: The node is ready
           content:
-            text/plain: {}
-        "503": {$ref: "#/components/responses/NotReady"}
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/AdvisoryData'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes the cluster's advisory data for each ecosystem
+      tags: [functions]
+    patch:
+      description: The digests name indexes that `covey advisories import` builds and uploads to /v1/code.
+      operationId: importAdvisories
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/AdvisoryImport'}}}}
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/AdvisoryData'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Replaces the advisories of some ecosystems, and rescans aliased versions
+      tags: [functions]
+  /v1/apps:
+    get:
+      operationId: apps
+      parameters: [{$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/App'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the apps that the caller may see
+      tags: [apps]
+  /v1/apps/{app}:
+    delete:
+      operationId: deleteApp
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes an app with its functions, triggers, data, limits and tokens
+      tags: [apps]
+  /v1/apps/{app}/backlog:
+    get:
+      operationId: backlog
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Backlog'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the sizes of an app's queues and streams
+      tags: [publish]
+  /v1/apps/{app}/backlog/{waiting}/{queue}:
+    get:
+      operationId: browse
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.waiting'}
+        - {$ref: '#/components/parameters/path.queue'}
+        - {$ref: '#/components/parameters/dead'}
+        - {$ref: '#/components/parameters/after'}
+        - {$ref: '#/components/parameters/max'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/StoredEvents'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists messages in order, without receiving them
+      tags: [publish]
+  /v1/apps/{app}/backlog/{waiting}/{queue}/purge:
+    post:
+      operationId: purge
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.waiting'}
+        - {$ref: '#/components/parameters/path.queue'}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Selection'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Moved'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes messages that are not in flight
+      tags: [publish]
+  /v1/apps/{app}/backlog/{waiting}/{queue}/redrive:
+    post:
+      operationId: redrive
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.waiting'}
+        - {$ref: '#/components/parameters/path.queue'}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Selection'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Moved'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Redrives dead letters
+      tags: [publish]
+  /v1/apps/{app}/connections:
+    get:
+      operationId: connections
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Connection'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists an app's connections, with their lag and errors
+      tags: [connections]
+  /v1/apps/{app}/connections/{connection}:
+    delete:
+      description: It fails if a trigger or a source uses it.
+      operationId: deleteConnection
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: connection, required: true, schema: {type: string}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes a connection
+      tags: [connections]
+    put:
+      operationId: putConnection
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: connection, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ConnectionSpec'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates or replaces a connection, after a test that takes up to 15 s
+      tags: [connections]
+  /v1/apps/{app}/endpoints:
+    get:
+      operationId: endpoints
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Endpoint'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists an app's endpoints
+      tags: [endpoints]
+  /v1/apps/{app}/endpoints/{endpoint}:
+    delete:
+      operationId: deleteEndpoint
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: endpoint, required: true, schema: {type: string}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes an endpoint that no trigger uses
+      tags: [endpoints]
+    get:
+      operationId: endpoint
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: endpoint, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Endpoint'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes an endpoint, without its credentials
+      tags: [endpoints]
+    put:
+      operationId: putEndpoint
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: endpoint, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/EndpointSpec'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Endpoint'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates or replace an endpoint
+      tags: [endpoints]
+  /v1/apps/{app}/endpoints/{endpoint}/test:
+    post:
+      operationId: testEndpoint
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: endpoint, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/EndpointTest'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/EndpointTestResult'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Sends one event to an endpoint without retries, and waits up to 30 s for the answer
+      tags: [endpoints]
+  /v1/apps/{app}/functions:
+    get:
+      operationId: functions
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Function'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the functions of an app
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}:
+    delete:
+      description: It fails if a trigger uses the function.
+      operationId: deleteFunction
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/triggers'}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes a function with its versions and aliases
+      tags: [functions]
+    get:
+      operationId: function
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Function'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes a function
+      tags: [functions]
+    patch:
+      description: It fails like a deploy. At worst, a retry creates an identical version.
+      operationId: update
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/X-Covey-Request-Id'}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/UpdateRequest'}}}}
+      responses:
+        "201":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Deployed'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates a version with the live version's code and changed settings
+      tags: [functions]
+    put:
+      description: 'The cluster deduplicates deploys by request ID. With 422, nothing has changed: the version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can run it (no_node).'
+      operationId: deploy
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/X-Covey-Request-Id'}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/DeployRequest'}}}}
+      responses:
+        "201":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Deployed'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates a new version of a function
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/aliases:
+    get:
+      operationId: aliases
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Alias'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the aliases of a function by name
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/aliases/{alias}:
+    delete:
+      operationId: deleteAlias
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {in: path, name: alias, required: true, schema: {type: string}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes an alias
+      tags: [functions]
+    get:
+      operationId: alias
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {in: path, name: alias, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Alias'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes an alias
+      tags: [functions]
+    put:
+      operationId: putAlias
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {in: path, name: alias, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/If-Match'}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/AliasChange'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Alias'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "412": {$ref: '#/components/responses/Precondition'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates or move an alias
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/invocations:
+    post:
+      operationId: invoke
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/qualifier'}
+        - {$ref: '#/components/parameters/X-Covey-Request-Id'}
+        - {$ref: '#/components/parameters/X-Covey-Timeout-Ms'}
+        - {$ref: '#/components/parameters/X-Covey-Log'}
+        - {$ref: '#/components/parameters/X-Covey-Key'}
+        - {$ref: '#/components/parameters/X-Covey-Resend'}
+        - {$ref: '#/components/parameters/X-Covey-Async'}
+        - {$ref: '#/components/parameters/Idempotency-Key'}
+        - {$ref: '#/components/parameters/X-Callback-Url'}
+        - {$ref: '#/components/parameters/traceparent'}
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "202":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Accepted'}}}
+          description: The call is stored and runs later
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke a function
+      tags: [invocation]
+  /v1/apps/{app}/functions/{name}/logs:
+    get:
+      operationId: functionLogs
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/request'}
+        - {$ref: '#/components/parameters/since'}
+        - {$ref: '#/components/parameters/level'}
+        - {$ref: '#/components/parameters/contains'}
+        - {$ref: '#/components/parameters/tail'}
+        - {$ref: '#/components/parameters/follow'}
+      responses:
+        "200":
+          content: {application/x-ndjson: {schema: {$ref: '#/components/schemas/LogLine'}}}
+          description: Newline-delimited JSON. Lines in the "platform" stream name nodes whose logs may be missing.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+      summary: Read or follow the logs of a function
+      tags: [telemetry]
+  /v1/apps/{app}/functions/{name}/permissions:
+    get:
+      operationId: suggest
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/since'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Suggestion'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Suggests a function's permissions and network list from what it has used
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/rollback:
+    post:
+      operationId: rollback
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.name'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/RollbackRequest'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Alias'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Moves an alias back to the version that it had before
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/versions:
+    get:
+      operationId: versions
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Version'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the versions of a function, oldest first
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/versions/{version}:
+    delete:
+      operationId: deleteVersion
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/path.version'}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes a version that no alias points to
+      tags: [functions]
+    get:
+      operationId: version
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/path.version'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Version'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes a version
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/versions/{version}/code:
+    get:
+      operationId: download
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/path.version'}
+        - {$ref: '#/components/parameters/arch'}
+      responses:
+        "200": {content: {application/octet-stream: {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: 'Returns a version''s code: a zip or, for the runtime go, an executable'
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/versions/{version}/sbom:
+    get:
+      operationId: sbom
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/path.version'}
+      responses:
+        "200": {content: {application/json: {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists a version's packages, as a CycloneDX 1.6 document
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/versions/{version}/vulnerabilities:
+    get:
+      operationId: scan
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/path.version'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Scan'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Matches a version's packages against the current advisories
+      tags: [functions]
+  /v1/apps/{app}/functions/{name}/versions/{version}/warm:
+    post:
+      description: Poll with the nodes from the response until it reports ready or failed.
+      operationId: warm
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/path.version'}
+        - {$ref: '#/components/parameters/consistent'}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/WarmRequest'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/WarmReport'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Starts instances of a version ahead of traffic, and returns the progress at once
+      tags: [functions]
+  /v1/apps/{app}/grants:
+    get:
+      operationId: grants
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Grant'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the grants that an app has given or received
+      tags: [functions]
+  /v1/apps/{app}/grants/{to}:
+    put:
+      description: No permissions revoke the grant.
+      operationId: putGrant
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: to, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Grant'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Replaces what an app grants another
+      tags: [functions]
+  /v1/apps/{app}/invocations:
+    get:
+      description: Unfinished calls come first, then those that finished since the given time, oldest first.
+      operationId: invocations
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/function'}
+        - {$ref: '#/components/parameters/since'}
+        - {$ref: '#/components/parameters/limit'}
+        - {$ref: '#/components/parameters/jobs'}
+        - {$ref: '#/components/parameters/running'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Invocations'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists asynchronous calls
+      tags: [handler]
+  /v1/apps/{app}/invocations/{id}:
+    delete:
+      description: A waiting call will not run, and a running call is stopped.
+      operationId: cancelInvocation
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.id'}]
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Cancels an asynchronous call
+      tags: [handler]
+    get:
+      operationId: invocation
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.id'}]
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Invocation'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the status of an asynchronous call
+      tags: [handler]
+  /v1/apps/{app}/invocations/{id}/result:
+    get:
+      operationId: invocationResult
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.id'}]
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the function's response to an asynchronous call, or 409 if there is none
+      tags: [handler]
+  /v1/apps/{app}/layers/{digest}:
+    put:
+      description: The body may have 4 GiB and must match the digest. Unless a version uses it within an hour, it expires.
+      operationId: uploadLayer
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.digest'}]
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "201":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Upload'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Uploads a layer or the configuration of an image
+      tags: [functions]
+  /v1/apps/{app}/limits:
+    put:
+      operationId: putLimits
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/If-Match'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Limits'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "412": {$ref: '#/components/responses/Precondition'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Sets the limits of an app
+      tags: [apps]
+  /v1/apps/{app}/logs:
+    get:
+      operationId: appLogs
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/request'}
+        - {$ref: '#/components/parameters/since'}
+        - {$ref: '#/components/parameters/level'}
+        - {$ref: '#/components/parameters/contains'}
+        - {$ref: '#/components/parameters/tail'}
+        - {$ref: '#/components/parameters/follow'}
+      responses:
+        "200":
+          content: {application/x-ndjson: {schema: {$ref: '#/components/schemas/LogLine'}}}
+          description: Newline-delimited JSON. Lines in the "platform" stream name nodes whose logs may be missing.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+      summary: Read or follow the logs of an app
+      tags: [telemetry]
+  /v1/apps/{app}/missing-layers:
+    post:
+      operationId: missingLayers
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Digests'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Digests'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Finds the layers that an app has neither uploaded nor deployed, even if another app has them
+      tags: [functions]
+  /v1/apps/{app}/secrets:
+    get:
+      operationId: secrets
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Secret'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists an app's secrets, without their values
+      tags: [secrets]
+  /v1/apps/{app}/secrets/{name}:
+    delete:
+      description: It fails while a version with an alias names it.
+      operationId: deleteSecret
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.name'}]
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes a secret
+      tags: [secrets]
+    put:
+      operationId: putSecret
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.name'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/SecretValue'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Sets a secret, and replaces the instances that use it
+      tags: [secrets]
+  /v1/apps/{app}/sources:
+    get:
+      operationId: sources
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/kind'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Source'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the sources of an app
+      tags: [triggers]
+  /v1/apps/{app}/sources/{kind}/{source}:
+    delete:
+      operationId: deleteSource
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.kind'}
+        - {in: path, name: source, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/triggers'}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes a source and its data
+      tags: [triggers]
+    get:
+      operationId: source
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.kind'}
+        - {in: path, name: source, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Source'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes a source
+      tags: [triggers]
+    put:
+      operationId: putSource
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.kind'}
+        - {in: path, name: source, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/If-Match'}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/SourceSpec'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Source'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "412": {$ref: '#/components/responses/Precondition'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates a source or replace its settings
+      tags: [triggers]
+  /v1/apps/{app}/sources/{kind}/{source}/events:
+    get:
+      operationId: read
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.kind'}
+        - {in: path, name: source, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/from'}
+        - {$ref: '#/components/parameters/since'}
+        - {$ref: '#/components/parameters/max'}
+        - {$ref: '#/components/parameters/wait'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/StreamRecords'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the records of a source, in order
+      tags: [publish]
+    post:
+      description: The body is the payload, or a CloudEvent in binary, structured or batch mode. X-Covey-Attribute-NAME headers become attributes. Requests with the same ID are deduplicated for ten minutes. A full source answers 429.
+      operationId: publishOne
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.kind'}
+        - {in: path, name: source, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/delay'}
+        - {$ref: '#/components/parameters/X-Covey-Key'}
+        - {$ref: '#/components/parameters/X-Covey-Request-Id'}
+        - {$ref: '#/components/parameters/traceparent'}
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "202":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Published'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Publishes an event, or sends a message to a queue
+      tags: [publish]
+  /v1/apps/{app}/sources/{kind}/{source}/events/batch:
+    post:
+      description: On success they are durable on a majority of voters. A full source answers 429.
+      operationId: publish
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.kind'}
+        - {in: path, name: source, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/X-Covey-Request-Id'}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/PublishRequest'}}}}
+      responses:
+        "202":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Published'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Publishes several events atomically
+      tags: [publish]
+  /v1/apps/{app}/sources/{kind}/{source}/receive:
+    post:
+      operationId: receive
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.kind'}
+        - {in: path, name: source, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ReceiveRequest'}}}}
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Received'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Receives messages from a queue
+      tags: [publish]
+  /v1/apps/{app}/sources/{kind}/{source}/settle:
+    post:
+      operationId: settle
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.kind'}
+        - {in: path, name: source, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/SettleRequest'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Settles received messages
+      tags: [publish]
+  /v1/apps/{app}/tables/{table}/items:
+    get:
+      operationId: items
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: table, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/prefix'}
+        - {$ref: '#/components/parameters/after-key'}
+        - {$ref: '#/components/parameters/max'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Items'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists a table's items in key order
+      tags: [items]
+  /v1/apps/{app}/tables/{table}/items/{key}:
+    delete:
+      description: If-Match requires a revision.
+      operationId: deleteItem
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: table, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/path.key'}
+        - {$ref: '#/components/parameters/If-Match'}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "412": {$ref: '#/components/responses/Precondition'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes an item
+      tags: [items]
+    get:
+      description: Its revision is the ETag.
+      operationId: item
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: table, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/path.key'}
+      responses:
+        "200": {content: {application/octet-stream: {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the value of an item
+      tags: [items]
+    put:
+      description: If-Match requires a revision, and If-None-Match with * a new key.
+      operationId: putItem
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: table, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/path.key'}
+        - {$ref: '#/components/parameters/ttl'}
+        - {$ref: '#/components/parameters/If-Match'}
+      requestBody: {content: {application/octet-stream: {schema: {}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Revision'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "412": {$ref: '#/components/responses/Precondition'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Writes an item durably
+      tags: [items]
+  /v1/apps/{app}/triggers:
+    get:
+      operationId: triggers
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/function'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Trigger'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the triggers of an app
+      tags: [triggers]
+  /v1/apps/{app}/triggers/{trigger}:
+    delete:
+      operationId: deleteTrigger
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: trigger, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/If-Match'}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "412": {$ref: '#/components/responses/Precondition'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes a trigger and its backlog
+      tags: [triggers]
+    get:
+      operationId: trigger
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: trigger, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Trigger'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes a trigger
+      tags: [triggers]
+    put:
+      operationId: putTrigger
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: trigger, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/If-Match'}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/TriggerSpec'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Trigger'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "412": {$ref: '#/components/responses/Precondition'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates or replace a trigger
+      tags: [triggers]
+  /v1/apps/{app}/triggers/{trigger}/replay:
+    post:
+      operationId: replay
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: trigger, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ReplayRequest'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Replays a source's retained events to a trigger
+      tags: [triggers]
+  /v1/apps/{app}/triggers/{trigger}/switch:
+    post:
+      description: A disabled trigger loses no events. They are queued until it is enabled again.
+      operationId: switchTrigger
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: trigger, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Switch'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Trigger'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Turns a trigger on or off
+      tags: [triggers]
+  /v1/audit:
+    get:
+      description: A token that is limited to an app sees only that app's records.
+      operationId: audit
+      parameters:
+        - {$ref: '#/components/parameters/app'}
+        - {$ref: '#/components/parameters/actor'}
+        - {$ref: '#/components/parameters/object'}
+        - {$ref: '#/components/parameters/outcome'}
+        - {$ref: '#/components/parameters/before'}
+        - {$ref: '#/components/parameters/since'}
+        - {$ref: '#/components/parameters/until'}
+        - {$ref: '#/components/parameters/limit'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/AuditRecords'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns a page of the audit log, newest first
+      tags: [audit]
+  /v1/aws-sdk:
+    get:
+      description: It is empty if there are none.
+      operationId: awssdk
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/AWSSDK'}}}
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes the SDKs that nodes provide to functions
+      tags: [functions]
+    put:
+      description: An empty object removes them.
+      operationId: putAWSSDK
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/AWSSDK'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Replaces the AWS SDKs for new instances
+      tags: [functions]
+  /v1/backup:
+    get:
+      description: Without a recipient, the header Covey-Warning says what a restore would lose.
+      operationId: backup
+      parameters: [{$ref: '#/components/parameters/recipient'}]
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Takes a backup of state and code at one index
+      tags: [cluster]
+  /v1/ca:
+    get:
+      description: Its SHA-256 is the last 64 characters of an API token.
+      operationId: authority
+      responses:
+        "200": {content: {application/x-pem-file: {schema: {}}}, description: The result.}
+        default: {$ref: '#/components/responses/Problem'}
+      security: []
+      summary: Returns the certificate of the cluster's CA
+      tags: [tokens]
+  /v1/code:
+    post:
+      operationId: upload
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "201":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Upload'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Stores code durably
+      tags: [functions]
+  /v1/console/links:
+    post:
+      operationId: consoleLink
+      responses:
+        "201":
+          content: {application/json: {schema: {$ref: '#/components/schemas/ConsoleLink'}}}
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates a link that signs one browser in to this node's console, with the caller's token
+      tags: [health]
+  /v1/diagnosis:
+    get:
+      description: It can take several seconds.
+      operationId: diagnose
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Finding'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Checks every node's ports, clock, disk and sandbox
+      tags: [cluster]
+  /v1/domains:
+    get:
+      operationId: domains
+      parameters: [{$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Domain'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the domains that the caller may see, with their certificates
+      tags: [domains]
+  /v1/domains/{domain}:
+    delete:
+      description: It fails while a route uses it.
+      operationId: deleteDomain
+      parameters: [{$ref: '#/components/parameters/path.domain'}]
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes a domain and its certificate
+      tags: [domains]
+    put:
+      description: It fails if another app has it.
+      operationId: createDomain
+      parameters: [{$ref: '#/components/parameters/path.domain'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/DomainRequest'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Domain'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Assigns a domain to an app
+      tags: [domains]
+  /v1/domains/{domain}/certificate:
+    put:
+      operationId: importCertificate
+      parameters: [{$ref: '#/components/parameters/path.domain'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/CertificateRequest'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Domain'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Replaces a domain's certificate and ends its ACME renewals
+      tags: [domains]
+  /v1/domains/{domain}/renew:
+    post:
+      description: It does not wait for it.
+      operationId: renewCertificate
+      parameters: [{$ref: '#/components/parameters/path.domain'}]
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Domain'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Has the leader order a certificate with ACME
+      tags: [domains]
+  /v1/explain/{request}:
+    get:
+      operationId: explain
+      parameters: [{$ref: '#/components/parameters/path.request'}, {$ref: '#/components/parameters/app'}]
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Record'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Explains the path and outcome of a request
+      tags: [telemetry]
+  /v1/functions:
+    get:
+      operationId: allFunctions
+      parameters: [{$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Function'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the functions of all apps that the caller may see
+      tags: [functions]
+  /v1/functions/{name}/invocations:
+    post:
+      operationId: invokeDefault
+      parameters:
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/qualifier'}
+        - {$ref: '#/components/parameters/X-Covey-Request-Id'}
+        - {$ref: '#/components/parameters/X-Covey-Timeout-Ms'}
+        - {$ref: '#/components/parameters/X-Covey-Log'}
+        - {$ref: '#/components/parameters/X-Covey-Key'}
+        - {$ref: '#/components/parameters/X-Covey-Resend'}
+        - {$ref: '#/components/parameters/X-Covey-Async'}
+        - {$ref: '#/components/parameters/Idempotency-Key'}
+        - {$ref: '#/components/parameters/X-Callback-Url'}
+        - {$ref: '#/components/parameters/traceparent'}
+      requestBody: {content: {'*/*': {schema: {}}}}
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The function's response}
+        "202":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Accepted'}}}
+          description: The call is stored and runs later
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "429": {$ref: '#/components/responses/Busy'}
+        "500": {$ref: '#/components/responses/FunctionError'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        "504": {$ref: '#/components/responses/Timeout'}
+      summary: Invoke a function in the default app
+      tags: [invocation]
+  /v1/history:
+    get:
+      operationId: history
+      parameters:
+        - {$ref: '#/components/parameters/app'}
+        - {$ref: '#/components/parameters/function'}
+        - {$ref: '#/components/parameters/since'}
+        - {$ref: '#/components/parameters/step'}
+        - {$ref: '#/components/parameters/total'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/History'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns calls, errors and latencies from the nodes that respond, by default of the last hour
+      tags: [telemetry]
+  /v1/join-tokens:
+    post:
+      operationId: createJoinToken
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/JoinTokenRequest'}}}}
+      responses:
+        "201":
+          content: {application/json: {schema: {$ref: '#/components/schemas/JoinToken'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates a token that lets machines join the cluster
+      tags: [tokens]
+  /v1/network:
+    get:
+      operationId: networkRules
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/NetworkRules'}}}
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the network rules for all apps
+      tags: [apps]
+    put:
+      operationId: putNetworkRules
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/NetworkRules'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Replaces the network rules for all apps
+      tags: [apps]
+  /v1/nodes:
+    get:
+      operationId: nodes
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/NodeStatus'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists nodes
+      tags: [cluster]
+  /v1/nodes/{node}:
+    delete:
+      operationId: removeNode
+      parameters: [{$ref: '#/components/parameters/path.node'}]
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Removes a node and permanently retires its ID
+      tags: [cluster]
+  /v1/nodes/{node}/drain:
+    post:
+      operationId: drain
+      parameters: [{$ref: '#/components/parameters/path.node'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/DrainRequest'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Starts or stops draining a node
+      tags: [cluster]
+  /v1/openapi.yaml:
+    get:
+      operationId: openAPI
+      responses:
+        "200": {content: {application/yaml: {schema: {}}}, description: The result.}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the description of this API
+      tags: [health]
+  /v1/platforms:
+    get:
+      operationId: platforms
+      parameters: [{$ref: '#/components/parameters/label'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Platform'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the platforms that code must be built for, the most common first
+      tags: [functions]
+  /v1/sealing-key/rotate:
+    post:
+      description: Every voter must be reachable. It is safe to repeat after an error.
+      operationId: rotateKey
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Rotation'}}}
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Replaces the key that seals secrets, and returns when no value uses the old one
+      tags: [secrets]
+  /v1/sources:
+    get:
+      operationId: allSources
+      parameters: [{$ref: '#/components/parameters/kind'}, {$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Source'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the sources of all apps that the caller may see
+      tags: [triggers]
+  /v1/status:
+    get:
+      operationId: status
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Status'}}}
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes the cluster as the responding node sees it
+      tags: [cluster]
+  /v1/tokens:
+    get:
+      operationId: tokens
+      parameters: [{$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Token'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the tokens, without their secrets
+      tags: [tokens]
+    post:
+      description: Its secret is shown only once, so a retry after an unknown outcome could leave behind a valid token whose secret was lost.
+      operationId: createToken
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/TokenRequest'}}}}
+      responses:
+        "201":
+          content: {application/json: {schema: {$ref: '#/components/schemas/NewToken'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates an API token or an access key
+      tags: [tokens]
+  /v1/tokens/{token}:
+    delete:
+      operationId: revokeToken
+      parameters: [{$ref: '#/components/parameters/path.token'}]
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Revokes a token
+      tags: [tokens]
+  /v1/top:
+    get:
+      description: The responding node polls all nodes after each interval and reports the changes. Latencies are quantiles of logarithmic buckets, accurate to one sixteenth.
+      operationId: top
+      parameters: [{$ref: '#/components/parameters/interval'}, {$ref: '#/components/parameters/count'}]
+      responses:
+        "200":
+          content: {application/x-ndjson: {schema: {$ref: '#/components/schemas/Top'}}}
+          description: One line of JSON per interval. Empty lines are keepalives.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+      summary: Watch the traffic of the cluster
+      tags: [telemetry]
+  /v1/triggers:
+    get:
+      operationId: allTriggers
+      parameters: [{$ref: '#/components/parameters/function'}, {$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Trigger'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the triggers of all apps that the caller may see
+      tags: [triggers]
+  /v1/usage:
+    get:
+      operationId: usage
+      parameters:
+        - {$ref: '#/components/parameters/app'}
+        - {$ref: '#/components/parameters/function'}
+        - {$ref: '#/components/parameters/since'}
+        - {$ref: '#/components/parameters/until'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/UsageReport'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns metered usage
+      tags: [telemetry]
 components:
-  securitySchemes:
-    token:
-      type: http
-      scheme: bearer
-      description: A token with a scope (read, invoke, deploy, admin), optionally restricted to one app.
-    signature:
-      type: apiKey
-      name: Authorization
-      in: header
-      description: AWS4-HMAC-SHA256 with an access key of this cluster. On Lambda's routes only.
   parameters:
-    Digest:
-      name: digest
-      in: path
-      required: true
-      description: "sha256: and the digest in hexadecimal."
+    Idempotency-Key:
+      description: Deduplicates asynchronous calls with the same key for ten minutes.
+      in: header
+      name: Idempotency-Key
       schema: {type: string}
-    Arch:
-      name: arch
-      in: query
-      description: Selects one of several artifacts. The default is the first.
-      schema: {type: string}
-    NodeLabel:
-      name: label
-      in: query
-      description: Counts only the nodes with these labels, each as NAME=VALUE.
-      schema: {type: array, items: {type: string}}
-    App:
-      name: app
-      in: path
-      required: true
-      description: The app.
-      schema: {type: string}
-    Secret:
-      name: name
-      in: path
-      required: true
-      description: Write a slash in the name as %2F.
-      schema: {type: string}
-    Recipient:
-      name: recipient
-      in: query
-      description: The age public keys to which the sealing key is encrypted.
-      schema: {type: array, items: {type: string}}
-    LogLevel:
-      name: level
-      in: query
-      description: The lowest level to include. Lines without one count as info.
-      schema: {type: string, enum: [debug, info, warn, error]}
-    LogContains:
-      name: contains
-      in: query
-      description: Text that a line must contain, in any case.
-      schema: {type: string}
-    HistoryTotal:
-      name: total
-      in: query
-      description: Merges all versions.
-      schema: {type: boolean}
-    HistoryStep:
-      name: step
-      in: query
-      description: The length of a row in whole minutes, such as 5m. Without it, each version has one row.
-      schema: {type: string}
-    Grantee:
-      name: to
-      in: path
-      required: true
-      schema: {type: string}
-    Name:
-      name: name
-      in: path
-      required: true
-      description: The function. Lambda's route also takes NAME:QUALIFIER, APP%2FNAME and an ARN.
-      schema: {type: string}
-    Domain:
-      name: domain
-      in: path
-      required: true
-      description: A host name in lowercase ASCII.
+    If-Match:
+      description: The ETag that the resource must have.
+      in: header
+      name: If-Match
       schema: {type: string}
     OpenFaaSName:
-      name: name
-      in: path
-      required: true
       description: The function, NAME or NAME.APP.
-      schema: {type: string}
-    Path:
-      name: path
       in: path
-      required: true
-      description: Passed to the function as the attribute http-path, still encoded. A web app gets it as its request path.
-      schema: {type: string}
-    InvocationId:
-      name: id
-      in: path
+      name: name
       required: true
       schema: {type: string}
-    VersionNumber:
-      name: version
-      in: path
-      required: true
-      description: The number of a version.
-      schema: {type: integer, minimum: 1}
-    AliasName:
-      name: alias
-      in: path
-      required: true
-      description: The alias.
-      schema: {type: string}
-    Node:
-      name: node
-      in: path
-      required: true
-      description: A node's ID or unique name.
-      schema: {type: string}
-    TokenId:
-      name: token
-      in: path
-      required: true
-      description: The id of a token.
-      schema: {type: string}
-    RequestPath:
-      name: request
-      in: path
-      required: true
-      description: A request id.
-      schema: {type: string}
-    Qualifier:
-      name: qualifier
-      in: query
-      description: A version number, an alias or $LATEST; default is the alias live.
-      schema: {type: string}
-    Consistent:
-      name: consistent
-      in: query
-      description: If true, the read includes every acknowledged write. Requires a quorum.
-      schema: {type: boolean}
-    RequestId:
-      name: X-Covey-Request-Id
-      in: header
-      description: The request ID, which retries must reuse. The node generates one if it is missing.
-      schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,64}$"}
-    TimeoutMs:
-      name: X-Covey-Timeout-Ms
-      in: header
-      description: How long the caller waits.
-      schema: {type: integer, minimum: 1}
-    LogTail:
-      name: X-Covey-Log
-      in: header
-      description: Set to tail to receive the tail of the call's log in the same response header, in base64.
-      schema: {type: string, enum: [tail]}
-    Key:
-      name: X-Covey-Key
-      in: header
-      description: >-
-        Calls with the same key get the same version of a weighted alias and, if the function wants affinity, the same
-        node.
-      schema: {type: string}
-    Async:
-      name: X-Covey-Async
-      in: header
-      description: >-
-        Stores the call to run later and returns 202 with its ID. Equivalent to the query
-        parameter async=true.
-      schema: {type: string, enum: ["true"]}
-    IdempotencyKey:
-      name: Idempotency-Key
-      in: header
-      description: Deduplicates asynchronous calls with the same key for ten minutes.
-      schema: {type: string}
-    CallbackUrl:
-      name: X-Callback-Url
-      in: header
-      description: >-
-        A URL that receives the result of an asynchronous call by POST. Non-public addresses must
-        be allowed on the nodes.
-      schema: {type: string, format: uri}
-    Limit:
-      name: limit
-      in: query
-      description: The maximum number of results.
-      schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
-    Resend:
-      name: X-Covey-Resend
-      in: header
-      description: Set to unknown if the call may already have run. It then runs only if the function is idempotent.
-      schema: {type: string, enum: [unknown]}
-    Traceparent:
-      name: traceparent
-      in: header
-      description: W3C trace context, passed on.
-      schema: {type: string}
-    IfMatch:
-      name: If-Match
-      in: header
-      description: The ETag that the resource must have.
-      schema: {type: string}
-    LambdaQualifier:
-      name: Qualifier
-      in: query
-      description: A version number or an alias.
-      schema: {type: string}
-    LambdaInvocationType:
-      name: X-Amz-Invocation-Type
-      in: header
-      description: DryRun returns 204. Event returns 202 once the call is stored.
-      schema: {type: string, enum: [RequestResponse, DryRun, Event]}
-    LambdaLogType:
-      name: X-Amz-Log-Type
-      in: header
-      description: Tail asks for X-Amz-Log-Result.
-      schema: {type: string, enum: [None, Tail]}
-    LambdaClientContext:
-      name: X-Amz-Client-Context
-      in: header
+    Qualifier: {description: A version number or an alias., in: query, name: Qualifier, schema: {type: string}}
+    X-Amz-Client-Context:
       description: JSON in base64, passed to the function.
-      schema: {type: string, maxLength: 3583}
-    LogRequest:
-      name: request
-      in: query
-      description: Only lines from this request.
+      in: header
+      name: X-Amz-Client-Context
+      schema: {maxLength: 3583, type: string}
+    X-Amz-Invocation-Type:
+      description: DryRun returns 204. Event returns 202 once the call is stored.
+      in: header
+      name: X-Amz-Invocation-Type
+      schema: {enum: [RequestResponse, DryRun, Event], type: string}
+    X-Amz-Log-Type:
+      description: Tail asks for X-Amz-Log-Result.
+      in: header
+      name: X-Amz-Log-Type
+      schema: {enum: [None, Tail], type: string}
+    X-Callback-Url:
+      description: A URL that receives the result of an asynchronous call by POST. Non-public addresses must be allowed on the nodes.
+      in: header
+      name: X-Callback-Url
+      schema: {format: uri, type: string}
+    X-Covey-Async:
+      description: Stores the call to run later and returns 202 with its ID. Equivalent to the query parameter async=true.
+      in: header
+      name: X-Covey-Async
+      schema: {enum: ["true"], type: string}
+    X-Covey-Key:
+      description: Calls with the same key get the same version of a weighted alias and, if the function wants affinity, the same node.
+      in: header
+      name: X-Covey-Key
       schema: {type: string}
-    LogSince:
-      name: since
-      in: query
-      description: An RFC 3339 time, or a duration back from now such as 10m.
-      schema: {type: string}
-    LogTailLines:
-      name: tail
-      in: query
-      description: Only this many of the newest lines.
-      schema: {type: integer, minimum: 0}
-    LogFollow:
-      name: follow
-      in: query
-      description: Stream new lines. Empty lines are keepalives.
-      schema: {type: boolean}
-    QueryApp:
-      name: app
-      in: query
-      description: Only this app.
-      schema: {type: string}
-    QueryFunction:
-      name: function
-      in: query
-      description: Only this function.
-      schema: {type: string}
-    QueryJobs:
-      name: jobs
-      in: query
-      description: List only jobs.
-      schema: {type: boolean}
-    QueryRunning:
-      name: running
-      in: query
-      description: List only calls that are running.
-      schema: {type: boolean}
-    QuerySince:
-      name: since
-      in: query
-      description: An RFC 3339 time, or a duration back from now.
-      schema: {type: string}
-    AuditActor:
-      name: actor
-      in: query
+    X-Covey-Log:
+      description: Set to tail to receive the tail of the call's log in the same response header, in base64.
+      in: header
+      name: X-Covey-Log
+      schema: {enum: [tail], type: string}
+    X-Covey-Request-Id:
+      description: The request ID, which retries must reuse. The node generates one if it is missing.
+      in: header
+      name: X-Covey-Request-Id
+      schema: {pattern: '^[A-Za-z0-9._-]{1,64}$', type: string}
+    X-Covey-Resend:
+      description: Set to unknown if the call may already have run. It then runs only if the function is idempotent.
+      in: header
+      name: X-Covey-Resend
+      schema: {enum: [unknown], type: string}
+    X-Covey-Timeout-Ms:
+      description: How long the caller waits.
+      in: header
+      name: X-Covey-Timeout-Ms
+      schema: {minimum: 1, type: integer}
+    actor:
       description: A token's id or description, a function's APP/NAME, or anonymous.
+      in: query
+      name: actor
       schema: {type: string}
-    AuditObject:
-      name: object
-      in: query
-      description: KIND or KIND/NAME.
-      schema: {type: string}
-    AuditOutcome:
-      name: outcome
-      in: query
-      schema: {type: string, enum: [ok, refused, denied, failed]}
-    AuditBefore:
-      name: before
-      in: query
-      description: The last sequence number of the previous page.
-      schema: {type: integer}
-    TopInterval:
-      name: interval
-      in: query
-      description: The time between two reports, from 100ms to 1m.
-      schema: {type: string, default: 1s}
-    TopCount:
-      name: count
-      in: query
-      description: The number of reports; 0 streams until the client disconnects.
-      schema: {type: integer, minimum: 0, default: 0}
-    QueryUntil:
-      name: until
-      in: query
-      description: An RFC 3339 time, or a duration back from now.
-      schema: {type: string}
-    Verbose:
-      name: verbose
-      in: query
-      description: List the checks.
-      schema: {type: string}
-    SourceKind:
-      name: kind
-      in: path
-      required: true
-      description: The kind of source.
-      schema: {type: string, enum: [queue, topic, bus, stream, bucket, table, postgres]}
-    ConnectionName:
-      name: connection
-      in: path
-      required: true
-      description: The connection.
-      schema: {type: string}
-    EndpointName:
-      name: endpoint
-      in: path
-      required: true
-      description: The endpoint.
-      schema: {type: string}
-    SourceName:
-      name: source
-      in: path
-      required: true
-      description: The source.
-      schema: {type: string}
-    TriggerName:
-      name: trigger
-      in: path
-      required: true
-      description: The trigger.
-      schema: {type: string}
-    QueryKind:
-      name: kind
-      in: query
-      description: Only sources of this kind.
-      schema: {type: string}
-    WithTriggers:
-      name: triggers
-      in: query
-      description: If true, also deletes dependent triggers. Otherwise they block the deletion.
-      schema: {type: boolean}
-    WaitingKind:
-      name: waiting
-      in: path
-      required: true
-      description: The kind of queue, such as a trigger's, a function's asynchronous calls or its outgoing deliveries.
-      schema: {type: string, enum: [queue, trigger, async, send]}
-    WaitingName:
-      name: queue
-      in: path
-      required: true
-      description: The queue, trigger or function.
-      schema: {type: string}
-    Delay:
-      name: delay
-      in: query
-      description: How long to delay a queue message, such as 30s.
-      schema: {type: string}
-    FromPosition:
-      name: from
-      in: query
-      description: The position to begin at; default is the oldest record.
-      schema: {type: integer}
-    WaitTime:
-      name: wait
-      in: query
-      description: How long to wait for a first record, such as 20s; at most 30s.
-      schema: {type: string}
-    ListMax:
-      name: max
-      in: query
-      description: The maximum number of results; default 100.
-      schema: {type: integer}
-    AfterSeq:
-      name: after
-      in: query
+    after:
       description: Only messages after this sequence number.
-      schema: {type: integer}
-    Table:
-      name: table
-      in: path
-      required: true
-      schema: {type: string}
-    ItemKey:
-      name: key
-      in: path
-      required: true
-      description: Up to 1024 bytes of UTF-8, which may include slashes.
-      schema: {type: string, maxLength: 1024}
-    ItemTTL:
-      name: ttl
       in: query
-      description: The item's lifetime, such as 10m; 0 means no expiry. Defaults to the table's TTL.
-      schema: {type: string}
-    KeyPrefix:
-      name: prefix
-      in: query
-      description: Only keys with this prefix.
-      schema: {type: string}
-    AfterKey:
       name: after
-      in: query
+      schema: {type: integer}
+    after-key:
       description: Only keys that sort after this one.
-      schema: {type: string}
-    DeadLetters:
-      name: dead
       in: query
-      description: True lists the dead letters instead.
+      name: after
+      schema: {type: string}
+    app: {description: Only this app., in: query, name: app, schema: {type: string}}
+    arch:
+      description: Selects one of several artifacts. The default is the first.
+      in: query
+      name: arch
+      schema: {type: string}
+    before:
+      description: The last sequence number of the previous page.
+      in: query
+      name: before
+      schema: {type: integer}
+    consistent:
+      description: If true, the read includes every acknowledged write. Requires a quorum.
+      in: query
+      name: consistent
       schema: {type: boolean}
+    contains:
+      description: Text that a line must contain, in any case.
+      in: query
+      name: contains
+      schema: {type: string}
+    count:
+      description: The number of reports; 0 streams until the client disconnects.
+      in: query
+      name: count
+      schema: {default: 0, minimum: 0, type: integer}
+    dead:
+      description: True lists the dead letters instead.
+      in: query
+      name: dead
+      schema: {type: boolean}
+    delay:
+      description: How long to delay a queue message, such as 30s.
+      in: query
+      name: delay
+      schema: {type: string}
+    follow:
+      description: Stream new lines. Empty lines are keepalives.
+      in: query
+      name: follow
+      schema: {type: boolean}
+    from:
+      description: The position to begin at; default is the oldest record.
+      in: query
+      name: from
+      schema: {type: integer}
+    function: {description: Only this function., in: query, name: function, schema: {type: string}}
+    interval:
+      description: The time between two reports, from 100ms to 1m.
+      in: query
+      name: interval
+      schema: {default: 1s, type: string}
+    jobs: {description: List only jobs., in: query, name: jobs, schema: {type: boolean}}
+    kind: {description: Only sources of this kind., in: query, name: kind, schema: {type: string}}
+    label:
+      description: Counts only the nodes with these labels, each as NAME=VALUE.
+      in: query
+      name: label
+      schema: {items: {type: string}, type: array}
+    level:
+      description: The lowest level to include. Lines without one count as info.
+      in: query
+      name: level
+      schema: {enum: [debug, info, warn, error], type: string}
+    limit:
+      description: The maximum number of results.
+      in: query
+      name: limit
+      schema: {default: 100, maximum: 1000, minimum: 1, type: integer}
+    max:
+      description: The maximum number of results; default 100.
+      in: query
+      name: max
+      schema: {type: integer}
+    object: {description: KIND or KIND/NAME., in: query, name: object, schema: {type: string}}
+    outcome: {in: query, name: outcome, schema: {enum: [ok, refused, denied, failed], type: string}}
+    path.app: {description: The app., in: path, name: app, required: true, schema: {type: string}}
+    path.digest:
+      description: 'sha256: and the digest in hexadecimal.'
+      in: path
+      name: digest
+      required: true
+      schema: {type: string}
+    path.domain:
+      description: A host name in lowercase ASCII.
+      in: path
+      name: domain
+      required: true
+      schema: {type: string}
+    path.id: {in: path, name: id, required: true, schema: {type: string}}
+    path.key:
+      description: Up to 1024 bytes of UTF-8, which may include slashes.
+      in: path
+      name: key
+      required: true
+      schema: {maxLength: 1024, type: string}
+    path.kind:
+      description: The kind of source.
+      in: path
+      name: kind
+      required: true
+      schema: {enum: [queue, topic, bus, stream, bucket, table, postgres], type: string}
+    path.name:
+      description: The function or secret. Write a slash in a secret's name as %2F. Lambda's route also takes NAME:QUALIFIER, APP%2FNAME and an ARN.
+      in: path
+      name: name
+      required: true
+      schema: {type: string}
+    path.node:
+      description: A node's ID or unique name.
+      in: path
+      name: node
+      required: true
+      schema: {type: string}
+    path.path:
+      description: Passed to the function as the attribute http-path, still encoded. A web app gets it as its request path.
+      in: path
+      name: path
+      required: true
+      schema: {type: string}
+    path.queue:
+      description: The queue, trigger or function.
+      in: path
+      name: queue
+      required: true
+      schema: {type: string}
+    path.request: {description: A request id., in: path, name: request, required: true, schema: {type: string}}
+    path.token: {description: The id of a token., in: path, name: token, required: true, schema: {type: string}}
+    path.version:
+      description: The number of a version.
+      in: path
+      name: version
+      required: true
+      schema: {minimum: 1, type: integer}
+    path.waiting:
+      description: The kind of queue, such as a trigger's, a function's asynchronous calls or its outgoing deliveries.
+      in: path
+      name: waiting
+      required: true
+      schema: {enum: [queue, trigger, async, send], type: string}
+    prefix: {description: Only keys with this prefix., in: query, name: prefix, schema: {type: string}}
+    qualifier:
+      description: A version number, an alias or $LATEST; default is the alias live.
+      in: query
+      name: qualifier
+      schema: {type: string}
+    recipient:
+      description: The age public keys to which the sealing key is encrypted.
+      in: query
+      name: recipient
+      schema: {items: {type: string}, type: array}
+    request: {description: Only lines from this request., in: query, name: request, schema: {type: string}}
+    running:
+      description: List only calls that are running.
+      in: query
+      name: running
+      schema: {type: boolean}
+    since:
+      description: An RFC 3339 time, or a duration back from now such as 10m.
+      in: query
+      name: since
+      schema: {type: string}
+    step:
+      description: The length of a row in whole minutes, such as 5m. Without it, each version has one row.
+      in: query
+      name: step
+      schema: {type: string}
+    tail:
+      description: Only this many of the newest lines.
+      in: query
+      name: tail
+      schema: {minimum: 0, type: integer}
+    total: {description: Merges all versions., in: query, name: total, schema: {type: boolean}}
+    traceparent:
+      description: W3C trace context, passed on.
+      in: header
+      name: traceparent
+      schema: {type: string}
+    triggers:
+      description: If true, also deletes dependent triggers. Otherwise they block the deletion.
+      in: query
+      name: triggers
+      schema: {type: boolean}
+    ttl:
+      description: The item's lifetime, such as 10m; 0 means no expiry. Defaults to the table's TTL.
+      in: query
+      name: ttl
+      schema: {type: string}
+    until:
+      description: An RFC 3339 time, or a duration back from now.
+      in: query
+      name: until
+      schema: {type: string}
+    verbose: {description: List the checks., in: query, name: verbose, schema: {type: string}}
+    wait:
+      description: How long to wait for a first record, such as 20s; at most 30s.
+      in: query
+      name: wait
+      schema: {type: string}
   responses:
     BadRequest:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
       description: The request is invalid.
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
-    Unauthenticated:
-      description: There is no valid token.
-      headers:
-        WWW-Authenticate: {schema: {type: string}}
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
-    Denied:
-      description: The token lacks permission, or an app limit was exceeded.
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
-    NotFound:
-      description: The resource does not exist.
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
-    Conflict:
-      description: The request conflicts with the current state.
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
-    Precondition:
-      description: The resource was modified concurrently.
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
-    TooLarge:
-      description: The body is too large.
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
     Busy:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
       description: No capacity; the call did not start.
-      headers:
-        Retry-After: {schema: {type: string}}
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
+      headers: {Retry-After: {schema: {type: string}}}
+    Conflict:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+      description: The request conflicts with the current state.
+    Denied:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+      description: The token lacks permission, or an app limit was exceeded.
     FunctionError:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
       description: The function or the node failed; see the code.
-      headers:
-        X-Covey-Function-Error: {schema: {type: string}}
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
-    Unavailable:
-      description: The service is temporarily unavailable.
-      headers:
-        Retry-After: {schema: {type: string}}
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
-    Timeout:
-      description: The call timed out, and its instance is killed.
-      content:
-        application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem"}
-    NotReady:
-      description: The node is not ready.
-      content:
-        text/plain: {}
+      headers: {X-Covey-Function-Error: {schema: {type: string}}}
     LambdaError:
-      description: An error in Lambda's format.
-      headers:
-        X-Amzn-ErrorType: {schema: {type: string}}
       content:
         application/json:
           schema:
+            properties: {Message: {type: string}, Reason: {type: string}, Type: {type: string}}
             type: object
-            properties:
-              Type: {type: string}
-              Message: {type: string}
-              Reason: {type: string}
-  schemas:
-    Accepted:
-      type: object
-      required: [id]
-      properties:
-        id: {type: string, description: Identifies the call.}
-    Invocation:
-      type: object
-      required: [id, app, function, status, attempts, accepted]
-      properties:
-        id: {type: string}
-        app: {type: string}
-        function: {type: string}
-        version: {type: integer, description: The version of the last attempt.}
-        status: {type: string, enum: [waiting, running, succeeded, failed, cancelled]}
-        attempts: {type: integer, minimum: 0}
-        reason: {type: string, description: Why the last attempt failed.}
-        accepted: {type: string, format: date-time}
-        next: {type: string, format: date-time, description: The time of the next retry.}
-        finished: {type: string, format: date-time}
-        node: {type: string}
-        took_ns: {type: integer, description: Nanoseconds.}
-        http_status: {type: integer}
-        content_type: {type: string}
-        bytes: {type: integer, description: The size of the result.}
-        error: {description: The function's own failure.}
-        job: {type: boolean}
-        exit_code: {type: integer, description: "Of a finished job: 0 if it succeeded, or the code with which its process exited."}
-    Invocations:
-      type: object
-      required: [items]
-      properties:
-        items: {type: array, items: {$ref: "#/components/schemas/Invocation"}}
-        more: {type: boolean, description: The list was truncated.}
-    Alias:
-      type: object
-      required: [name, version, revision, updated]
-      properties:
-        name: {type: string}
-        version: {type: integer, minimum: 0}
-        other: {type: integer, minimum: 0}
-        other_weight: {type: number}
-        description: {type: string}
-        revision: {type: integer, minimum: 0}
-        updated: {type: string, format: date-time}
-    AliasChange:
-      type: object
-      properties:
-        version: {type: integer, minimum: 0}
-        other: {type: integer, minimum: 0}
-        other_weight: {type: number}
-        description: {type: string}
-    App:
-      type: object
-      required: [name, functions, created, limits, revision]
-      properties:
-        name: {type: string}
-        functions: {type: integer}
-        created: {type: string, format: date-time}
-        limits: {$ref: "#/components/schemas/Limits"}
-        revision: {type: integer, minimum: 0, description: "Identifies the limits, for If-Match."}
-        budget_reached: {type: integer, description: 80 or 100 once the app has used that percentage of this month's budget.}
-        storage: {$ref: "#/components/schemas/Storage"}
-    Storage:
-      type: object
-      description: What an app stores, without replicas. Omitted while the event system is unavailable.
-      required: [quota_bytes, used_bytes, code_bytes, object_bytes, queue_bytes, stream_bytes, table_bytes]
-      properties:
-        quota_bytes: {type: integer, minimum: 0}
-        used_bytes: {type: integer, minimum: 0}
-        code_bytes: {type: integer, minimum: 0}
-        object_bytes: {type: integer, minimum: 0}
-        queue_bytes: {type: integer, minimum: 0}
-        stream_bytes: {type: integer, minimum: 0}
-        table_bytes: {type: integer, minimum: 0}
-    Domain:
-      type: object
-      required: [name, app, certificate]
-      properties:
-        name: {type: string}
-        app: {type: string}
-        routes: {type: array, items: {type: string}}
-        certificate: {type: string, enum: [none, pending, acme, imported]}
-        issuer: {type: string}
-        expires: {type: string, format: date-time}
-        next_order: {type: string, format: date-time, description: The next ACME renewal or retry.}
-        problem: {type: string, description: Set if the certificate needs attention.}
-    DomainRequest:
-      type: object
-      required: [app]
-      properties:
-        app: {type: string}
-    CertificateRequest:
-      type: object
-      required: [chain, key]
-      properties:
-        chain: {type: string, description: "PEM certificates, the leaf first."}
-        key: {type: string, description: The PEM private key. The API never returns it.}
-    Artifact:
-      type: object
-      required: [digest, size]
-      properties:
-        os: {type: string}
-        arch: {type: string}
-        digest: {type: string}
-        size: {type: integer, minimum: 0}
-        image: {$ref: "#/components/schemas/Image"}
-    Image:
-      type: object
-      description: A container image. The artifact's digest is that of its OCI configuration.
-      required: [reference, layers]
-      properties:
-        reference: {type: string, description: "Where it came from, as NAME:TAG@DIGEST."}
-        layers: {type: array, maxItems: 127, description: The lowest layer comes first., items: {$ref: "#/components/schemas/Layer"}}
-    Layer:
-      type: object
-      required: [digest, size]
-      properties:
-        digest: {type: string}
-        size: {type: integer, minimum: 0}
-    Digests:
-      type: object
-      required: [digests]
-      properties:
-        digests: {type: array, items: {type: string}}
-    AWSSDK:
-      type: object
-      properties:
-        digest: {type: string, description: An uploaded zip with the directories python and nodejs/node_modules.}
-        packages: {type: array, items: {type: string}}
-    AttemptRecord:
-      type: object
-      required: [node, reason, cold, steps, took_ns, started]
-      properties:
-        node: {type: string}
-        reason: {type: string}
-        cold: {type: boolean}
-        steps: {type: array, items: {$ref: "#/components/schemas/Step"}}
-        took_ns: {type: integer, description: Nanoseconds.}
-        error: {type: string}
-        started: {type: boolean}
-        timed_out: {type: boolean}
-    Finding:
-      type: object
-      required: [node, check, result, detail]
-      properties:
-        node: {type: string}
-        check: {type: string}
-        result: {type: string, enum: [ok, warning, failed]}
-        detail: {type: string}
-        fix: {type: string}
-    Check:
-      type: object
-      required: [name, ok]
-      properties:
-        name: {type: string}
-        ok: {type: boolean}
-        detail: {type: string}
-    Deployed:
-      type: object
-      required: [app, function, version, created, spec]
-      properties:
-        app: {type: string}
-        function: {type: string}
-        version: {type: integer, minimum: 0}
-        created: {type: string, format: date-time}
-        aliases: {type: array, items: {type: string}}
-        spec: {$ref: "#/components/schemas/FunctionSpec"}
-        warnings: {type: array, items: {type: string}}
-        changes: {type: array, items: {$ref: "#/components/schemas/Change"}}
-        scan: {$ref: "#/components/schemas/Scan"}
-    AdvisoryData:
-      type: object
-      required: [ecosystem, status]
-      properties:
-        ecosystem: {type: string}
-        status: {type: string, enum: [current, old, missing]}
-        records: {type: integer, minimum: 0}
-        newest: {type: string, format: date-time}
-    AdvisoryImport:
-      type: object
-      required: [digests]
-      properties:
-        digests: {type: array, items: {type: string}}
-        force: {type: boolean, description: Accept data that is older or much smaller than the cluster's.}
-    AdvisoryPolicy:
-      type: object
-      properties:
-        fail_on: {type: string, description: "The lowest severity that blocks a deploy: critical, high, medium, low or any."}
-        exceptions: {type: array, maxItems: 200, items: {$ref: "#/components/schemas/AdvisoryException"}}
-    AdvisoryException:
-      type: object
-      required: [id, reason, expires]
-      properties:
-        id: {type: string}
-        reason: {type: string}
-        expires: {type: string, format: date-time}
-    Scan:
-      type: object
-      description: A version has no known vulnerabilities only if vulnerabilities, unchecked and old are all absent.
-      required: [app, function, version, packages]
-      properties:
-        app: {type: string}
-        function: {type: string}
-        version: {type: integer, minimum: 0}
-        packages: {type: integer}
-        vulnerabilities: {type: array, items: {$ref: "#/components/schemas/Vulnerability"}}
-        omitted: {type: integer}
-        unchecked: {type: array, items: {type: string}}
-        old: {type: array, items: {type: string}}
-    Vulnerability:
-      type: object
-      required: [id, severity, ecosystem, package, version]
-      properties:
-        id: {type: string}
-        aliases: {type: array, items: {type: string}}
-        summary: {type: string}
-        severity: {type: string, enum: [critical, high, medium, low, unrated]}
-        score: {type: number}
-        ecosystem: {type: string}
-        package: {type: string}
-        version: {type: string}
-        fixed: {type: string}
-        path: {type: string}
-        provided: {type: boolean}
-        uncertain: {type: boolean}
-        exception: {$ref: "#/components/schemas/AdvisoryException"}
-    Change:
-      type: object
-      required: [setting]
-      properties:
-        setting: {type: string}
-        from: {type: string}
-        to: {type: string}
-    UpdateRequest:
-      type: object
-      required: [settings]
-      properties:
-        settings: {type: object, description: A JSON merge patch (RFC 7396) of the live version's FunctionSpec.}
-        keep_live: {type: boolean}
-        no_check: {type: boolean}
-        fail_on: {type: string, description: "As in AdvisoryPolicy, and in addition to it."}
-    DeployRequest:
-      type: object
-      properties:
-        runtime: {type: string}
-        handler: {type: string}
-        memory_bytes: {type: integer, minimum: 0}
-        timeout_ms: {type: integer, minimum: 0}
-        start_timeout_ms: {type: integer, minimum: 0}
-        concurrency: {type: integer, minimum: 0}
-        max_queued: {type: integer, minimum: 0}
-        min: {type: integer, minimum: 0}
-        max: {type: integer, minimum: 0}
-        reserved: {type: integer, minimum: 0}
-        provisioned: {type: array, items: {$ref: "#/components/schemas/Provision"}}
-        rate: {$ref: "#/components/schemas/Rate"}
-        idle_ttl_ms: {type: integer, minimum: 0}
-        env: {type: object, additionalProperties: {type: string}}
-        secrets: {type: array, maxItems: 64, items: {type: string}, description: "Each is NAME or VARIABLE=NAME."}
-        secret_files: {type: array, maxItems: 64, items: {type: string}, description: "Like secrets, but the variable holds the path of a file."}
-        idempotent: {type: boolean}
-        job: {type: boolean, description: "Run only asynchronously, with a timeout of up to 24 hours."}
-        network: {type: array, maxItems: 64, items: {type: string}}
-        permissions: {type: array, items: {type: string}, description: "Such as \"queue/orders: send\". Without it, the function may use its own app."}
-        min_sandbox: {type: integer, minimum: 0}
-        node_selector: {type: object, additionalProperties: {type: string}}
-        affinity: {type: boolean}
-        labels: {type: object, additionalProperties: {type: string}}
-        description: {type: string}
-        artifacts: {type: array, items: {$ref: "#/components/schemas/Artifact"}}
-        keep_live: {type: boolean}
-        no_check: {type: boolean}
-        fail_on: {type: string, description: "As in AdvisoryPolicy, and in addition to it."}
-    DrainRequest:
-      type: object
-      properties:
-        on: {type: boolean}
-    Function:
-      type: object
-      required: [app, name, latest, live, versions, updated]
-      properties:
-        app: {type: string}
-        name: {type: string}
-        latest: {type: integer, minimum: 0}
-        live: {type: integer, minimum: 0}
-        versions: {type: integer}
-        updated: {type: string, format: date-time}
-        aliases: {type: array, items: {$ref: "#/components/schemas/Alias"}}
-        current: {$ref: "#/components/schemas/Version"}
-        placements: {type: array, items: {$ref: "#/components/schemas/Placement"}}
-        quotas: {type: array, items: {$ref: "#/components/schemas/Quota"}}
-    FunctionError:
-      type: object
-      required: [errorType, errorMessage]
-      properties:
-        errorType: {type: string}
-        errorMessage: {type: string}
-        stackTrace: {type: array, items: {type: string}}
-    FunctionSpec:
-      type: object
-      required: [artifacts]
-      properties:
-        runtime: {type: string}
-        handler: {type: string}
-        memory_bytes: {type: integer, minimum: 0}
-        timeout_ms: {type: integer, minimum: 0}
-        start_timeout_ms: {type: integer, minimum: 0}
-        concurrency: {type: integer, minimum: 0}
-        max_queued: {type: integer, minimum: 0}
-        min: {type: integer, minimum: 0}
-        max: {type: integer, minimum: 0}
-        reserved: {type: integer, minimum: 0}
-        provisioned: {type: array, items: {$ref: "#/components/schemas/Provision"}}
-        rate: {$ref: "#/components/schemas/Rate"}
-        idle_ttl_ms: {type: integer, minimum: 0}
-        env: {type: object, additionalProperties: {type: string}}
-        secrets: {type: array, maxItems: 64, items: {type: string}, description: "Each is NAME or VARIABLE=NAME."}
-        secret_files: {type: array, maxItems: 64, items: {type: string}, description: "Like secrets, but the variable holds the path of a file."}
-        idempotent: {type: boolean}
-        job: {type: boolean, description: "Run only asynchronously, with a timeout of up to 24 hours."}
-        network: {type: array, maxItems: 64, items: {type: string}}
-        permissions: {type: array, items: {type: string}, description: "Such as \"queue/orders: send\". Without it, the function may use its own app."}
-        min_sandbox: {type: integer, minimum: 0}
-        node_selector: {type: object, additionalProperties: {type: string}}
-        affinity: {type: boolean}
-        labels: {type: object, additionalProperties: {type: string}}
-        description: {type: string}
-        artifacts: {type: array, items: {$ref: "#/components/schemas/Artifact"}}
-    JoinToken:
-      type: object
-      required: [token]
-      properties:
-        token: {type: string}
-    JoinTokenRequest:
-      type: object
-      properties:
-        ttl_seconds: {type: integer}
-        uses: {type: integer}
-    Limits:
-      type: object
-      properties:
-        functions: {type: integer, minimum: 0}
-        memory_bytes: {type: integer, minimum: 0}
-        timeout_ms: {type: integer, minimum: 0}
-        invocations_per_second: {type: integer, minimum: 0}
-        burst: {type: integer, minimum: 0}
-        concurrency: {type: integer, minimum: 0}
-        body_bytes: {type: integer, minimum: 0}
-        storage_bytes: {type: integer, minimum: 0, description: The storage quota. 0 selects the default.}
-        budget_calls: {type: integer, minimum: 0, description: Calls per calendar month in UTC.}
-        budget_gb_seconds: {type: integer, minimum: 0, description: GB-seconds per calendar month in UTC.}
-        budget_stop: {type: boolean, description: Refuse calls with 429 once either budget is used up.}
-        advisories: {$ref: "#/components/schemas/AdvisoryPolicy"}
-        network: {$ref: "#/components/schemas/NetworkRules"}
-        require_permissions: {type: boolean}
-    Suggestion:
-      type: object
-      required: [permissions]
-      properties:
-        permissions: {type: array, items: {type: string}}
-        network: {type: array, items: {type: string}}
-        denied: {type: array, items: {type: string}, description: What the function tried without being allowed to.}
-        unused: {type: array, items: {type: string}, description: What the live version lists but never needed.}
-        warnings: {type: array, items: {type: string}}
-    Secret:
-      type: object
-      required: [app, name, updated]
-      properties:
-        app: {type: string}
-        name: {type: string}
-        updated: {type: string, format: date-time}
-        used_by: {type: array, items: {type: string}}
-    SecretValue:
-      type: object
-      required: [value]
-      properties:
-        value: {type: string, format: byte}
-    Rotation:
-      type: object
-      required: [resealed]
-      properties:
-        resealed: {type: integer}
-    Grant:
-      type: object
-      required: [permissions]
-      properties:
-        app: {type: string}
-        to: {type: string}
-        permissions: {type: array, items: {type: string}}
-    NetworkRules:
-      type: object
-      description: The list of functions that have none, a ceiling, and the private destinations that need no deploy by an admin.
-      properties:
-        default: {type: array, maxItems: 64, items: {type: string}}
-        max: {type: array, maxItems: 64, items: {type: string}}
-        private: {type: array, maxItems: 64, items: {type: string}}
-    Load:
-      type: object
-      required: [app, function, version, instances, starting, in_flight, queued]
-      properties:
-        app: {type: string}
-        function: {type: string}
-        version: {type: integer, minimum: 0}
-        instances: {type: integer}
-        starting: {type: integer}
-        in_flight: {type: integer}
-        queued: {type: integer}
-        problem: {type: string}
-    LogLine:
-      type: object
-      required: [time, app, function, version, stream, text]
-      properties:
-        time: {type: string, format: date-time}
-        app: {type: string}
-        function: {type: string}
-        version: {type: integer, minimum: 0}
-        node: {type: string}
-        instance: {type: string}
-        request_id: {type: string}
-        stream: {type: string}
-        level: {type: string}
-        text: {type: string}
-    NewToken:
-      type: object
-      required: [id, kind, created, secret]
-      properties:
-        id: {type: string}
-        kind: {type: string}
-        description: {type: string}
-        scopes: {type: array, items: {type: string}}
-        app: {type: string}
-        created: {type: string, format: date-time}
-        expires: {type: string, format: date-time}
-        last_used: {type: string, format: date-time, description: Accurate to five minutes. Absent if the token was never used.}
-        uses: {type: integer}
-        used: {type: integer}
-        secret: {type: string}
-    NodeStatus:
-      type: object
-      required: [id, name, role, leader, alive, draining, api, peer, gossip, os, arch, cpus, sandbox, memory_bytes, memory_budget_bytes, memory_used_bytes, instances, in_flight, queued, index, build, joined]
-      properties:
-        id: {type: string}
-        name: {type: string}
-        role: {type: string}
-        leader: {type: boolean}
-        alive: {type: boolean}
-        draining: {type: boolean}
-        api: {type: string}
-        peer: {type: string}
-        gossip: {type: string}
-        os: {type: string}
-        arch: {type: string}
-        cpus: {type: integer}
-        runtimes: {type: array, items: {type: string}}
-        labels: {type: object, additionalProperties: {type: string}}
-        network: {type: string, enum: [enforced, unrestricted, unavailable]}
-        sandbox: {type: string}
-        warnings: {type: array, items: {type: string}}
-        memory_bytes: {type: integer}
-        memory_budget_bytes: {type: integer}
-        memory_used_bytes: {type: integer}
-        instances: {type: integer}
-        in_flight: {type: integer}
-        queued: {type: integer}
-        index: {type: integer, minimum: 0}
-        build: {type: string}
-        joined: {type: string, format: date-time}
-        functions: {type: array, items: {$ref: "#/components/schemas/Load"}}
-        error: {type: string}
-    Platform:
-      type: object
-      required: [os, arch, nodes]
-      properties:
-        os: {type: string}
-        arch: {type: string}
-        versions: {type: object, additionalProperties: {type: string}}
-        nodes: {type: integer}
-    Placement:
-      type: object
-      required: [node, name, sandbox, app, function, version, instances, starting, in_flight, queued]
-      properties:
-        node: {type: string}
-        name: {type: string}
-        sandbox: {type: string}
-        app: {type: string}
-        function: {type: string}
-        version: {type: integer, minimum: 0}
-        instances: {type: integer}
-        starting: {type: integer}
-        in_flight: {type: integer}
-        queued: {type: integer}
-        problem: {type: string}
+      description: An error in Lambda's format.
+      headers: {X-Amzn-ErrorType: {schema: {type: string}}}
+    NotFound:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+      description: The resource does not exist.
+    NotReady: {content: {text/plain: {}}, description: The node is not ready.}
+    Precondition:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+      description: The resource was modified concurrently.
     Problem:
-      type: object
-      required: [type, title, status, code, request_id, resend]
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+      description: Another error; see the code.
+    Timeout:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+      description: The call timed out, and its instance is killed.
+    TooLarge:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+      description: The body is too large.
+    Unauthenticated:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+      description: There is no valid token.
+      headers: {WWW-Authenticate: {schema: {type: string}}}
+    Unavailable:
+      content: {application/problem+json: {schema: {$ref: '#/components/schemas/Problem'}}}
+      description: The service is temporarily unavailable.
+      headers: {Retry-After: {schema: {type: string}}}
+  schemas:
+    AWSSDK:
+      description: AWSSDK is the archive of AWS's SDKs that nodes provide to all functions.
       properties:
-        type: {type: string}
-        title: {type: string}
-        status: {type: integer}
-        detail: {type: string}
-        code: {type: string}
-        request_id: {type: string}
-        resend: {type: string, enum: ["no", "safe", "if_idempotent"]}
-        error: {$ref: "#/components/schemas/FunctionError"}
-    Record:
+        digest:
+          description: '`digest` identifies an uploaded zip with the directories python and nodejs/node_modules. It is empty if there is none.'
+          type: string
+        packages:
+          description: '`packages` lists its top-level packages as "NAME VERSION".'
+          items: {type: string}
+          type: array
       type: object
-      required: [request_id, app, function, version, entry_node, start, took_ns, outcome, bytes_in, bytes_out, attempts, usage]
+    Accepted:
+      description: Accepted confirms that an asynchronous call is durable on a majority of voters and will run.
       properties:
-        request_id: {type: string}
-        app: {type: string}
-        function: {type: string}
-        version: {type: integer, minimum: 0}
-        caller: {type: string}
-        queue: {type: string, description: The queue whose event led to the call.}
-        earlier_attempts: {type: integer, description: How often the event was tried before.}
-        keyed: {type: boolean, description: The call came with a key.}
-        entry_node: {type: string}
-        start: {type: string, format: date-time}
-        took_ns: {type: integer, description: Nanoseconds.}
-        outcome: {type: string}
-        error: {type: string}
-        bytes_in: {type: integer}
-        bytes_out: {type: integer}
-        attempts: {type: array, items: {$ref: "#/components/schemas/AttemptRecord"}}
-        usage: {$ref: "#/components/schemas/Usage"}
-    WarmRequest:
+        id:
+          description: '`id` identifies the call. A deduplicated call gets the `id` of the original.'
+          type: string
+      required: [id]
       type: object
+    AdvisoryData:
+      description: AdvisoryData describes the cluster's advisories for one ecosystem.
       properties:
-        alias: {type: string}
-        instances: {type: integer, minimum: 0}
-        nodes: {type: array, items: {$ref: "#/components/schemas/WarmNode"}}
-    WarmReport:
+        ecosystem: {type: string}
+        newest: {description: '`newest` is the latest modification of a record.', format: date-time, type: string}
+        records: {minimum: 0, type: integer}
+        status:
+          description: '`status` is "current", "old" or "missing".'
+          enum: [current, old, missing]
+          type: string
+      required: [ecosystem, status]
       type: object
-      required: [version, ready, nodes]
+    AdvisoryException:
+      description: AdvisoryException accepts a vulnerability for a limited time.
       properties:
-        version: {type: integer, minimum: 0}
-        ready: {type: boolean}
-        failed: {type: boolean}
-        nodes: {type: array, items: {$ref: "#/components/schemas/WarmNode"}}
-    WarmNode:
+        expires: {format: date-time, type: string}
+        id: {description: '`id` is any of the advisory''s names.', type: string}
+        reason: {type: string}
+      required: [id, reason, expires]
       type: object
-      required: [node, wanted, ready]
+    AdvisoryImport:
+      description: AdvisoryImport replaces the data of some ecosystems, all or none.
       properties:
-        node: {type: string}
-        name: {type: string}
-        wanted: {type: integer, minimum: 0}
-        ready: {type: integer, minimum: 0}
-        starting: {type: integer, minimum: 0}
-        problem: {type: string}
-        failed: {type: boolean}
-    RollbackRequest:
+        digests:
+          description: '`digests` identifies uploaded indexes, one per ecosystem.'
+          items: {type: string}
+          type: array
+        force:
+          description: '`force` accepts data that is older or much smaller than the cluster''s.'
+          type: boolean
+      required: [digests]
       type: object
+    AdvisoryPolicy:
+      description: AdvisoryPolicy says which vulnerabilities block an app's deploys.
       properties:
-        alias: {type: string}
-        version: {type: integer, minimum: 0}
-    Provision:
+        exceptions:
+          description: '`exceptions` has at most 200 items.'
+          items: {$ref: '#/components/schemas/AdvisoryException'}
+          type: array
+        fail_on:
+          description: '`fail_on` is the lowest severity that blocks: critical, high, medium, low or any.'
+          type: string
       type: object
-      required: [count]
-      properties:
-        count: {type: integer, minimum: 0}
-        from: {type: string}
-        to: {type: string}
-        days: {type: string}
-        zone: {type: string}
-    Rate:
-      type: object
-      required: [per_second]
-      properties:
-        per_second: {type: integer, minimum: 0}
-        burst: {type: integer, minimum: 0}
-    Quota:
-      type: object
-      required: [node, name, quota]
-      properties:
-        node: {type: string}
-        name: {type: string}
-        quota: {type: integer}
-        releasing: {type: integer}
-    GroupStatus:
-      type: object
-      required: [name, voters, healthy]
-      properties:
-        name: {type: string, enum: [control, events]}
-        leader: {type: string, description: Absent if no leader responded.}
-        voters: {type: integer}
-        healthy: {type: integer, description: The voters that respond and are up to date.}
-    BlobStoreStatus:
-      type: object
-      required: [url, cached_bytes, pending, pending_bytes, unreported]
-      properties:
-        url: {type: string, description: The prefix that belongs to the cluster.}
-        cached_bytes: {type: integer}
-        pending: {type: integer, description: Replicas on the nodes' disks that await migration.}
-        pending_bytes: {type: integer}
-        unreported: {type: integer, description: Nodes that the figures omit.}
-    Status:
-      type: object
-      required: [cluster_id, node, name, role, quorum, fault_tolerance, groups, voters, standbys, observers, alive, index, feature_level, apps, functions, build, started]
-      properties:
-        cluster_id: {type: string}
-        node: {type: string}
-        name: {type: string}
-        role: {type: string}
-        leader: {type: string}
-        quorum: {type: boolean}
-        fault_tolerance: {type: integer, description: How many more nodes may fail before a Raft group loses its quorum.}
-        groups: {type: array, items: {$ref: "#/components/schemas/GroupStatus"}}
-        voters: {type: integer}
-        standbys: {type: integer}
-        observers: {type: integer}
-        alive: {type: integer}
-        index: {type: integer, minimum: 0}
-        feature_level: {type: integer, minimum: 0}
-        apps: {type: integer}
-        functions: {type: integer}
-        build: {type: string}
-        started: {type: string, format: date-time}
-        blob_store: {$ref: "#/components/schemas/BlobStoreStatus"}
-        problems: {type: array, items: {$ref: "#/components/schemas/Alert"}}
-        warnings: {type: array, items: {type: string}}
-    ConsoleLink:
-      type: object
-      required: [url, expires]
-      properties:
-        url: {type: string}
-        expires: {type: string, format: date-time}
     Alert:
-      type: object
-      required: [severity, text, remedy]
+      description: Alert is a problem of the cluster, and what to do about it. Commands are in backquotes.
       properties:
-        severity: {type: string, enum: [critical, warning]}
-        text: {type: string}
         remedy: {type: string}
-    History:
+        severity: {enum: [critical, warning], type: string}
+        text: {type: string}
+      required: [severity, text, remedy]
       type: object
-      required: [rows, groups]
+    Alias:
+      description: Alias is a movable name for a version, or for a weighted pair.
       properties:
-        rows: {type: array, items: {$ref: "#/components/schemas/HistoryRow"}}
-        groups: {type: array, items: {$ref: "#/components/schemas/CallGroup"}}
-        truncated: {type: boolean, description: "There were more than 5,000 rows."}
-        missing: {type: array, items: {type: string}, description: The nodes that did not respond.}
-    HistoryRow:
-      type: object
-      required: [app, function, version, start, calls, errors, cold, p50_ns, p99_ns]
-      properties:
-        app: {type: string}
-        function: {type: string}
-        start: {type: string, format: date-time}
-        version: {type: integer}
-        calls: {type: integer}
-        errors: {type: integer}
-        cold: {type: integer}
-        p50_ns: {type: integer}
-        p99_ns: {type: integer}
-    CallGroup:
-      type: object
-      description: Calls that failed alike, or that took at least a second, and the latest of them.
-      required: [app, function, version, failed, calls, last, request_id, took_ns]
-      properties:
-        app: {type: string}
-        function: {type: string}
-        request_id: {type: string}
-        error: {type: string}
-        failed: {type: boolean}
-        last: {type: string, format: date-time}
-        version: {type: integer}
-        calls: {type: integer}
-        took_ns: {type: integer}
-    Top:
-      type: object
-      required: [time, window_ms, cluster_id, alive, calls_per_second, in_flight, queued, nodes, functions]
-      properties:
-        time: {type: string, format: date-time}
-        window_ms: {type: integer, description: The measured length of the interval.}
-        cluster_id: {type: string}
-        leader: {type: string, description: A name; absent when there is none.}
-        alive: {type: integer}
-        calls_per_second: {type: number}
-        in_flight: {type: integer}
-        queued: {type: integer}
-        nodes: {type: array, items: {$ref: "#/components/schemas/TopNode"}}
-        functions: {type: array, items: {$ref: "#/components/schemas/TopFunction"}}
-        missing: {type: array, items: {type: string}, description: Nodes that did not respond.}
-    TopNode:
-      type: object
-      required: [id, name, role, leader, alive, draining, memory_used_bytes, memory_budget_bytes, idle, busy, starting, in_flight, queued, calls_per_second]
-      properties:
-        id: {type: string}
-        name: {type: string}
-        role: {type: string}
-        leader: {type: boolean}
-        alive: {type: boolean}
-        draining: {type: boolean}
-        error: {type: string}
-        cpu_percent: {type: number, description: "Utilization of all CPUs by all processes."}
-        memory_used_bytes: {type: integer}
-        memory_budget_bytes: {type: integer}
-        idle: {type: integer}
-        busy: {type: integer}
-        starting: {type: integer}
-        in_flight: {type: integer}
-        queued: {type: integer}
-        calls_per_second: {type: number, description: "Calls that ran on the node, from any entry node."}
-    TopFunction:
-      type: object
-      required: [app, function, version, calls, errors, cold, forwarded, resent, calls_per_second, errors_per_second, in_flight, queued, instances, starting, nodes]
-      properties:
-        app: {type: string}
-        function: {type: string}
-        version: {type: integer, minimum: 0}
-        aliases: {type: array, items: {type: string}}
-        calls: {type: integer, minimum: 0}
-        errors: {type: integer, minimum: 0}
-        cold: {type: integer, minimum: 0}
-        forwarded: {type: integer, minimum: 0}
-        resent: {type: integer, minimum: 0}
-        calls_per_second: {type: number}
-        errors_per_second: {type: number}
-        in_flight: {type: integer}
-        queued: {type: integer}
-        instances: {type: integer}
-        starting: {type: integer}
-        nodes: {type: integer}
-        cold_ratio: {type: number}
-        p50_ms: {type: number}
-        p99_ms: {type: number}
-    Step:
-      type: object
-      required: [name, took_ns]
-      properties:
-        name: {type: string}
-        took_ns: {type: integer, description: Nanoseconds.}
-    Token:
-      type: object
-      required: [id, kind, created]
-      properties:
-        id: {type: string}
-        kind: {type: string}
         description: {type: string}
-        scopes: {type: array, items: {type: string}}
-        app: {type: string}
-        created: {type: string, format: date-time}
-        expires: {type: string, format: date-time}
-        last_used: {type: string, format: date-time, description: Accurate to five minutes. Absent if the token was never used.}
-        uses: {type: integer}
-        used: {type: integer}
-    TokenRequest:
+        name: {type: string}
+        other:
+          description: '`other` is the second version of a pair, and `other_weight` its fraction of the calls, from 0 to 1.'
+          minimum: 0
+          type: integer
+        other_weight:
+          description: '`other` is the second version of a pair, and `other_weight` its fraction of the calls, from 0 to 1.'
+          type: number
+        revision:
+          description: '`revision` counts changes, and is the ETag of the alias.'
+          minimum: 0
+          type: integer
+        updated: {format: date-time, type: string}
+        version: {minimum: 0, type: integer}
+      required: [name, version, revision, updated]
       type: object
+    AliasChange:
+      description: AliasChange is the body of a PUT on an alias.
       properties:
-        kind: {type: string, enum: [api, aws-key], description: Default api. An aws-key is an access key for AWS's clients.}
         description: {type: string}
-        scopes: {type: array, items: {type: string}}
-        app: {type: string}
-        ttl_seconds: {type: integer}
-    Upload:
+        other: {minimum: 0, type: integer}
+        other_weight: {type: number}
+        version: {description: '`version` is the target; 0 means the newest.', minimum: 0, type: integer}
       type: object
+    App:
+      description: App is a namespace with its limits. A limit of 0 is unset.
+      properties:
+        budget_reached:
+          description: '`budget_reached` is 80 or 100 once the app has used that percentage of this month''s budget.'
+          minimum: 0
+          type: integer
+        created: {format: date-time, type: string}
+        functions: {type: integer}
+        limits: {$ref: '#/components/schemas/Limits'}
+        name: {type: string}
+        revision: {description: '`revision` identifies the limits, for If-Match.', minimum: 0, type: integer}
+        storage:
+          $ref: '#/components/schemas/Storage'
+          description: '`storage` is absent while the event system is unavailable.'
+      required: [name, functions, created, limits, revision]
+      type: object
+    Artifact:
+      description: Artifact is the code of a version for one operating system and architecture.
+      properties:
+        arch: {description: '`os` and `arch` are Go''s names; empty means any.', type: string}
+        digest:
+          description: '`digest` is "sha256:" and the hexadecimal digest, as the upload returned it.'
+          type: string
+        image:
+          $ref: '#/components/schemas/Image'
+          description: '`image` is set for a container image. `digest` is then that of its OCI configuration.'
+        os: {description: '`os` and `arch` are Go''s names; empty means any.', type: string}
+        size: {minimum: 0, type: integer}
       required: [digest, size]
-      properties:
-        digest: {type: string}
-        size: {type: integer}
-    Usage:
       type: object
-      required: [billed_ns, init_ns, cpu_ns, memory_limit_bytes, memory_peak_bytes]
+    AttemptRecord:
+      description: AttemptRecord describes one attempt on one node.
       properties:
-        billed_ns: {type: integer, description: Nanoseconds.}
-        init_ns: {type: integer, description: Nanoseconds.}
-        cpu_ns: {type: integer, description: Nanoseconds.}
-        memory_limit_bytes: {type: integer}
-        memory_peak_bytes: {type: integer}
+        cold: {type: boolean}
+        error: {type: string}
+        node: {type: string}
+        reason: {description: '`reason` is why the node was chosen.', type: string}
+        started:
+          description: '`started` is set if the function may have started in a failed attempt.'
+          type: boolean
+        steps: {items: {$ref: '#/components/schemas/Step'}, type: array}
+        timed_out: {description: '`timed_out` is set if the function ran until its time was up.', type: boolean}
+        took_ns: {type: integer}
+      required: [node, reason, cold, steps, took_ns, started]
+      type: object
     AuditRecord:
-      type: object
-      required: [seq, time, actor, action, object, outcome]
+      description: AuditRecord says who did or attempted what.
       properties:
-        seq: {type: integer}
-        time: {type: string, format: date-time}
-        actor: {type: string, description: "The id of a token or access key, a function's APP/NAME:VERSION, local, covey or anonymous."}
+        action: {type: string}
+        actor:
+          description: '`actor` is the id of a token or access key, a function''s "app/name:version", "local" for a node''s own token, "covey" for the cluster itself, or "anonymous".'
+          type: string
         actor_description: {type: string}
         address: {type: string}
-        request_id: {type: string}
-        action: {type: string}
-        app: {type: string, description: Absent for an object that belongs to the cluster.}
-        object: {type: string}
+        app: {description: '`app` is empty for an object that belongs to the cluster.', type: string}
         detail: {type: string}
-        outcome: {type: string, enum: [ok, refused, denied, failed]}
-        reason: {type: string}
-        suppressed: {type: integer, description: How many earlier records of this actor a rate limit dropped.}
+        object: {type: string}
+        outcome:
+          description: '`outcome` is "ok", "refused", "denied" or "failed". `reason` explains the last three.'
+          enum: [ok, refused, denied, failed]
+          type: string
+        reason:
+          description: '`outcome` is "ok", "refused", "denied" or "failed". `reason` explains the last three.'
+          type: string
+        request_id: {type: string}
+        seq: {minimum: 0, type: integer}
+        suppressed:
+          description: '`suppressed` counts the earlier records of this actor that a rate limit dropped.'
+          minimum: 0
+          type: integer
+        time: {format: date-time, type: string}
+      required: [seq, time, actor, action, object, outcome]
+      type: object
     AuditRecords:
-      type: object
+      description: AuditRecords is a page of the audit log, newest first.
+      properties:
+        items: {items: {$ref: '#/components/schemas/AuditRecord'}, type: array}
+        more: {description: '`more` reports that older records match too.', type: boolean}
       required: [items, more]
-      properties:
-        items: {type: array, items: {$ref: "#/components/schemas/AuditRecord"}}
-        more: {type: boolean, description: Older records match too.}
-    UsageReport:
       type: object
-      required: [rows]
-      properties:
-        rows: {type: array, items: {$ref: "#/components/schemas/UsageRow"}}
-        missing: {type: array, items: {type: string}}
-    UsageRow:
-      type: object
-      required: [app, function, hour, invocations, errors, cold_starts, billed_ms, init_ms, cpu_ms, memory_mib_ms, bytes_in, bytes_out, network_bytes_in, network_bytes_out]
-      properties:
-        app: {type: string}
-        function: {type: string}
-        hour: {type: string, format: date-time}
-        invocations: {type: integer, minimum: 0}
-        errors: {type: integer, minimum: 0}
-        cold_starts: {type: integer, minimum: 0}
-        billed_ms: {type: integer, minimum: 0}
-        init_ms: {type: integer, minimum: 0}
-        cpu_ms: {type: integer, minimum: 0}
-        memory_mib_ms: {type: integer, minimum: 0}
-        bytes_in: {type: integer, minimum: 0}
-        bytes_out: {type: integer, minimum: 0}
-        network_bytes_in: {type: integer, minimum: 0}
-        network_bytes_out: {type: integer, minimum: 0}
-    Version:
-      type: object
-      required: [app, function, version, created, spec]
-      properties:
-        app: {type: string}
-        function: {type: string}
-        version: {type: integer, minimum: 0}
-        created: {type: string, format: date-time}
-        aliases: {type: array, items: {type: string}}
-        spec: {$ref: "#/components/schemas/FunctionSpec"}
-    SourceSpec:
-      type: object
-      properties:
-        # Begin generated source settings.
-        ordered: {"description":"Deliver messages in order even if they have no key.","type":"boolean"}
-        delay_ms: {"description":"How long to delay the delivery of a new message (at most 168h).","maximum":604800000,"minimum":0,"type":"integer"}
-        visibility_timeout_ms: {"description":"How long a received message stays hidden from other consumers (default 30s; at most 12h).","maximum":43200000,"minimum":0,"type":"integer"}
-        max_receives: {"description":"Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
-        connection: {"description":"Connection to the server that holds the events.","type":"string"}
-        remote: {"description":"Name of the topic or stream on the connection's server (default the source's name).","type":"string"}
-        description: {"description":"Free-form description.","type":"string"}
-        retention_ms: {"description":"How long events are retained for reading and replay (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
-        item_ttl_ms: {"description":"Lifetime of items that are written without a TTL (at most 87600h).","maximum":315360000000,"minimum":0,"type":"integer"}
-        tables: {"description":"Tables whose changes become events, each as TABLE or SCHEMA.TABLE.","items":{"type":"string"},"type":"array"}
-        # End generated settings.
-    Source:
-      type: object
-      required: [kind, app, name, revision, created, updated]
-      properties:
-        kind: {type: string}
-        app: {type: string}
-        name: {type: string}
-        # Begin generated source settings.
-        ordered: {"description":"Deliver messages in order even if they have no key.","type":"boolean"}
-        delay_ms: {"description":"How long to delay the delivery of a new message (at most 168h).","maximum":604800000,"minimum":0,"type":"integer"}
-        visibility_timeout_ms: {"description":"How long a received message stays hidden from other consumers (default 30s; at most 12h).","maximum":43200000,"minimum":0,"type":"integer"}
-        max_receives: {"description":"Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
-        connection: {"description":"Connection to the server that holds the events.","type":"string"}
-        remote: {"description":"Name of the topic or stream on the connection's server (default the source's name).","type":"string"}
-        description: {"description":"Free-form description.","type":"string"}
-        retention_ms: {"description":"How long events are retained for reading and replay (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
-        item_ttl_ms: {"description":"Lifetime of items that are written without a TTL (at most 87600h).","maximum":315360000000,"minimum":0,"type":"integer"}
-        tables: {"description":"Tables whose changes become events, each as TABLE or SCHEMA.TABLE.","items":{"type":"string"},"type":"array"}
-        # End generated settings.
-        revision: {type: integer, minimum: 0}
-        created: {type: string, format: date-time}
-        updated: {type: string, format: date-time}
-        triggers: {type: array, items: {type: string}}
-    ConnectionSpec:
-      type: object
-      required: [url]
-      properties:
-        url: {type: string, description: "kafka, nats or postgres, then [+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS]."}
-        password_secret: {type: string, description: "The secret that holds the password, or a NATS token or credentials file."}
-        ca: {type: string, description: The server's CA in PEM.}
-        certificate: {type: string, description: A client certificate in PEM.}
-        key_secret: {type: string, description: The secret that holds the certificate's key.}
-    Connection:
-      type: object
-      required: [app, name, url, checked, updated]
-      properties:
-        app: {type: string}
-        name: {type: string}
-        url: {type: string, description: "kafka, nats or postgres, then [+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS]."}
-        password_secret: {type: string, description: "The secret that holds the password, or a NATS token or credentials file."}
-        ca: {type: string, description: The server's CA in PEM.}
-        certificate: {type: string, description: A client certificate in PEM.}
-        key_secret: {type: string, description: The secret that holds the certificate's key.}
-        checked: {type: boolean, description: The server has answered or failed.}
-        error: {type: string}
-        feeds: {type: array, items: {$ref: "#/components/schemas/Feed"}}
-        updated: {type: string, format: date-time}
-    Feed:
-      type: object
-      description: A trigger or a source that uses a connection.
-      required: [name, group, lag]
-      properties:
-        name: {type: string}
-        group: {type: string, description: "Its consumer group, durable consumer or replication slot."}
-        lag: {type: integer, description: Events that are not acknowledged.}
-        retained_bytes: {type: integer, description: Write-ahead log that a replication slot holds back.}
-        error: {type: string}
-    EndpointSpec:
-      type: object
-      properties:
-        # Begin generated endpoint settings.
-        url: {"description":"The server's http, https, smtp, smtps or smtp+insecure URL, with USER:PASSWORD@ if it needs them.","type":"string"}
-        header: {"additionalProperties":{"type":"string"},"description":"Header of each request or email.","type":"object"}
-        method: {"description":"HTTP method, if it is not POST (POST, PUT, PATCH).","enum":["POST","PUT","PATCH"],"type":"string"}
-        content_type: {"description":"Media type of the payload.","type":"string"}
-        body: {"description":"Template to send instead of the event's payload.","type":"string"}
-        mail_from: {"description":"Sender of the email.","type":"string"}
-        mail_to: {"description":"Recipients of the email, as addresses or templates.","items":{"type":"string"},"type":"array"}
-        mail_subject: {"description":"Template of the email's subject.","type":"string"}
-        # End generated settings.
-    Endpoint:
-      type: object
-      description: A response never contains url or header.
-      required: [app, name, server, updated]
-      properties:
-        app: {type: string}
-        name: {type: string}
-        server: {type: string, description: The scheme and host of the URL.}
-        header_names: {type: array, items: {type: string}}
-        # Begin generated endpoint settings.
-        url: {"description":"The server's http, https, smtp, smtps or smtp+insecure URL, with USER:PASSWORD@ if it needs them.","type":"string"}
-        header: {"additionalProperties":{"type":"string"},"description":"Header of each request or email.","type":"object"}
-        method: {"description":"HTTP method, if it is not POST (POST, PUT, PATCH).","enum":["POST","PUT","PATCH"],"type":"string"}
-        content_type: {"description":"Media type of the payload.","type":"string"}
-        body: {"description":"Template to send instead of the event's payload.","type":"string"}
-        mail_from: {"description":"Sender of the email.","type":"string"}
-        mail_to: {"description":"Recipients of the email, as addresses or templates.","items":{"type":"string"},"type":"array"}
-        mail_subject: {"description":"Template of the email's subject.","type":"string"}
-        # End generated settings.
-        updated: {type: string, format: date-time}
-    EndpointTest:
-      type: object
-      properties:
-        content_type: {type: string}
-        attributes: {type: object, additionalProperties: {type: string}}
-        data: {type: string, contentEncoding: base64}
-    EndpointTestResult:
-      type: object
-      properties:
-        error: {type: string, description: Absent if the server accepted the event.}
-    TriggerSpec:
-      type: object
-      properties:
-        # Begin generated trigger settings.
-        function: {"description":"Function to call: NAME[:QUALIFIER], or endpoint/NAME.","type":"string"}
-        queue: {"description":"Name of the queue that supplies the events.","type":"string"}
-        pattern: {"description":"EventBridge pattern that an event must match.","type":["object","boolean"]}
-        batch: {"description":"Maximum number of events per call (default 1; at most 10000).","maximum":10000,"minimum":1,"type":"integer"}
-        window_ms: {"description":"How long to wait for a batch to fill (at most 5m).","maximum":300000,"minimum":0,"type":"integer"}
-        format: {"description":"Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).","enum":["auto","raw","lambda","cloudevents","google"],"type":"string"}
-        max_concurrency: {"description":"Maximum number of events in progress across the cluster (at most 1000000).","maximum":1000000,"minimum":1,"type":"integer"}
-        attempts: {"description":"Number of attempts before an event is dead-lettered (default 3; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
-        min_backoff_ms: {"description":"Minimum delay before a retry (default 10s; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
-        max_backoff_ms: {"description":"Maximum delay before a retry (default 2m; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
-        max_age_ms: {"description":"Age at which an event is dead-lettered (default 6h; at most 8760h).","maximum":31536000000,"minimum":0,"type":"integer"}
-        on_success: {"description":"Destination for a record of each processed event: KIND/NAME or a URL.","type":"string"}
-        on_failure: {"description":"Destination for a record of each failed event: KIND/NAME or a URL.","type":"string"}
-        schema: {"description":"JSON Schema that each event must satisfy.","type":["object","boolean"]}
-        disabled: {"description":"Create the trigger in the disabled state.","type":"boolean"}
-        description: {"description":"Free-form description.","type":"string"}
-        topic: {"description":"Name of the topic that supplies the events.","type":"string"}
-        start: {"description":"Where the subscription starts: now, all or an RFC 3339 time (default now).","type":"string"}
-        bus: {"description":"Name of the bus that supplies the events.","type":"string"}
-        stream: {"description":"Name of the stream that supplies the events.","type":"string"}
-        bucket: {"description":"Name of the bucket that supplies the events.","type":"string"}
-        prefix: {"description":"Match only keys with this prefix.","type":"string"}
-        suffix: {"description":"Match only keys with this suffix.","type":"string"}
-        changes: {"description":"Match only these types of change (created, removed).","items":{"enum":["created","removed"],"type":"string"},"type":"array"}
-        table: {"description":"Name of the table that supplies the events.","type":"string"}
-        kafka: {"description":"Topic that supplies the events, as CONNECTION/TOPIC.","type":"string"}
-        jetstream: {"description":"Stream that supplies the events, as CONNECTION/STREAM.","type":"string"}
-        postgres: {"description":"Name of the postgres that supplies the events.","type":"string"}
-        schedule: {"description":"When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).","type":"string"}
-        zone: {"description":"Time zone of the schedule, such as Europe/Berlin (default UTC).","type":"string"}
-        jitter_ms: {"description":"Maximum random delay added to each run (at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
-        misfire: {"description":"What to do with missed runs (once, skip, all; default once).","enum":["once","skip","all"],"type":"string"}
-        no_overlap: {"description":"Skip a run while the previous one is still running.","type":"boolean"}
-        input: {"description":"JSON text to send instead of a description of the run.","type":"string"}
-        route: {"description":"Requests to serve: [METHOD ]PATH, or $default for all that match no other route.","type":"string"}
-        domains: {"description":"Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.","items":{"type":"string"},"type":"array"}
-        auth: {"description":"Whether requests need a token, nothing or a signature (private, public, webhook; default private).","enum":["private","public","webhook"],"type":"string"}
-        webhook: {"description":"Signature scheme of the webhook (github, stripe, slack, hmac).","enum":["github","stripe","slack","hmac"],"type":"string"}
-        webhook_secret: {"description":"Environment variables of the function that hold the signing keys.","items":{"type":"string"},"type":"array"}
-        webhook_header: {"description":"Header that carries an hmac signature.","type":"string"}
-        cors: {"description":"Origins that may send cross-origin requests, or * for all.","items":{"type":"string"},"type":"array"}
-        cors_methods: {"description":"Methods allowed in cross-origin requests.","items":{"type":"string"},"type":"array"}
-        cors_headers: {"description":"Headers allowed in cross-origin requests.","items":{"type":"string"},"type":"array"}
-        cors_expose: {"description":"Response headers that other origins may read.","items":{"type":"string"},"type":"array"}
-        cors_credentials: {"description":"Allow credentials in cross-origin requests.","type":"boolean"}
-        cors_max_age_ms: {"description":"How long browsers may cache a preflight response (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
-        static_dir: {"description":"Folder of the function's package to serve files from, instead of calling it.","type":"string"}
-        static_bucket: {"description":"Bucket to serve files from, as NAME or NAME/PREFIX.","type":"string"}
-        static_index: {"description":"File to serve for a folder (default index.html).","type":"string"}
-        static_fallback: {"description":"File to serve instead of a 404, for single-page apps.","type":"string"}
-        static_max_age_ms: {"description":"How long clients may cache a file without revalidating it (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
-        response_status: {"description":"Status of a static response, sent instead of calling a function (at least 200; at most 599).","maximum":599,"minimum":200,"type":"integer"}
-        response_headers: {"additionalProperties":{"type":"string"},"description":"Headers of the static response.","type":"object"}
-        response_body: {"description":"Body of the static response.","type":"string"}
-        payload: {"description":"Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).","enum":["1.0","2.0"],"type":"string"}
-        async: {"description":"Use the function's queue of asynchronous calls.","type":"boolean"}
-        # End generated settings.
-    Trigger:
-      type: object
-      required: [app, name, revision, created, updated]
-      properties:
-        app: {type: string}
-        name: {type: string}
-        # Begin generated trigger settings.
-        function: {"description":"Function to call: NAME[:QUALIFIER], or endpoint/NAME.","type":"string"}
-        queue: {"description":"Name of the queue that supplies the events.","type":"string"}
-        pattern: {"description":"EventBridge pattern that an event must match.","type":["object","boolean"]}
-        batch: {"description":"Maximum number of events per call (default 1; at most 10000).","maximum":10000,"minimum":1,"type":"integer"}
-        window_ms: {"description":"How long to wait for a batch to fill (at most 5m).","maximum":300000,"minimum":0,"type":"integer"}
-        format: {"description":"Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).","enum":["auto","raw","lambda","cloudevents","google"],"type":"string"}
-        max_concurrency: {"description":"Maximum number of events in progress across the cluster (at most 1000000).","maximum":1000000,"minimum":1,"type":"integer"}
-        attempts: {"description":"Number of attempts before an event is dead-lettered (default 3; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
-        min_backoff_ms: {"description":"Minimum delay before a retry (default 10s; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
-        max_backoff_ms: {"description":"Maximum delay before a retry (default 2m; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
-        max_age_ms: {"description":"Age at which an event is dead-lettered (default 6h; at most 8760h).","maximum":31536000000,"minimum":0,"type":"integer"}
-        on_success: {"description":"Destination for a record of each processed event: KIND/NAME or a URL.","type":"string"}
-        on_failure: {"description":"Destination for a record of each failed event: KIND/NAME or a URL.","type":"string"}
-        schema: {"description":"JSON Schema that each event must satisfy.","type":["object","boolean"]}
-        disabled: {"description":"Create the trigger in the disabled state.","type":"boolean"}
-        description: {"description":"Free-form description.","type":"string"}
-        topic: {"description":"Name of the topic that supplies the events.","type":"string"}
-        start: {"description":"Where the subscription starts: now, all or an RFC 3339 time (default now).","type":"string"}
-        bus: {"description":"Name of the bus that supplies the events.","type":"string"}
-        stream: {"description":"Name of the stream that supplies the events.","type":"string"}
-        bucket: {"description":"Name of the bucket that supplies the events.","type":"string"}
-        prefix: {"description":"Match only keys with this prefix.","type":"string"}
-        suffix: {"description":"Match only keys with this suffix.","type":"string"}
-        changes: {"description":"Match only these types of change (created, removed).","items":{"enum":["created","removed"],"type":"string"},"type":"array"}
-        table: {"description":"Name of the table that supplies the events.","type":"string"}
-        kafka: {"description":"Topic that supplies the events, as CONNECTION/TOPIC.","type":"string"}
-        jetstream: {"description":"Stream that supplies the events, as CONNECTION/STREAM.","type":"string"}
-        postgres: {"description":"Name of the postgres that supplies the events.","type":"string"}
-        schedule: {"description":"When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).","type":"string"}
-        zone: {"description":"Time zone of the schedule, such as Europe/Berlin (default UTC).","type":"string"}
-        jitter_ms: {"description":"Maximum random delay added to each run (at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
-        misfire: {"description":"What to do with missed runs (once, skip, all; default once).","enum":["once","skip","all"],"type":"string"}
-        no_overlap: {"description":"Skip a run while the previous one is still running.","type":"boolean"}
-        input: {"description":"JSON text to send instead of a description of the run.","type":"string"}
-        route: {"description":"Requests to serve: [METHOD ]PATH, or $default for all that match no other route.","type":"string"}
-        domains: {"description":"Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.","items":{"type":"string"},"type":"array"}
-        auth: {"description":"Whether requests need a token, nothing or a signature (private, public, webhook; default private).","enum":["private","public","webhook"],"type":"string"}
-        webhook: {"description":"Signature scheme of the webhook (github, stripe, slack, hmac).","enum":["github","stripe","slack","hmac"],"type":"string"}
-        webhook_secret: {"description":"Environment variables of the function that hold the signing keys.","items":{"type":"string"},"type":"array"}
-        webhook_header: {"description":"Header that carries an hmac signature.","type":"string"}
-        cors: {"description":"Origins that may send cross-origin requests, or * for all.","items":{"type":"string"},"type":"array"}
-        cors_methods: {"description":"Methods allowed in cross-origin requests.","items":{"type":"string"},"type":"array"}
-        cors_headers: {"description":"Headers allowed in cross-origin requests.","items":{"type":"string"},"type":"array"}
-        cors_expose: {"description":"Response headers that other origins may read.","items":{"type":"string"},"type":"array"}
-        cors_credentials: {"description":"Allow credentials in cross-origin requests.","type":"boolean"}
-        cors_max_age_ms: {"description":"How long browsers may cache a preflight response (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
-        static_dir: {"description":"Folder of the function's package to serve files from, instead of calling it.","type":"string"}
-        static_bucket: {"description":"Bucket to serve files from, as NAME or NAME/PREFIX.","type":"string"}
-        static_index: {"description":"File to serve for a folder (default index.html).","type":"string"}
-        static_fallback: {"description":"File to serve instead of a 404, for single-page apps.","type":"string"}
-        static_max_age_ms: {"description":"How long clients may cache a file without revalidating it (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
-        response_status: {"description":"Status of a static response, sent instead of calling a function (at least 200; at most 599).","maximum":599,"minimum":200,"type":"integer"}
-        response_headers: {"additionalProperties":{"type":"string"},"description":"Headers of the static response.","type":"object"}
-        response_body: {"description":"Body of the static response.","type":"string"}
-        payload: {"description":"Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).","enum":["1.0","2.0"],"type":"string"}
-        async: {"description":"Use the function's queue of asynchronous calls.","type":"boolean"}
-        # End generated settings.
-        revision: {type: integer, minimum: 0}
-        created: {type: string, format: date-time}
-        updated: {type: string, format: date-time}
-        last: {type: string, format: date-time, description: When a schedule last ran}
-        next: {type: string, format: date-time, description: When a schedule runs next}
-        warnings: {type: array, items: {type: string}}
-    Switch:
-      type: object
-      required: [on]
-      properties:
-        on: {type: boolean}
-    Event:
-      type: object
-      properties:
-        id: {type: string}
-        key: {type: string}
-        content_type: {type: string}
-        attributes: {type: object, additionalProperties: {type: string}}
-        text: {type: string}
-        bytes: {type: string, contentEncoding: base64}
-        size: {type: integer, minimum: 0}
-        time: {type: string, format: date-time}
-    Publication:
-      type: object
-      properties:
-        id: {type: string}
-        key: {type: string}
-        content_type: {type: string}
-        attributes: {type: object, additionalProperties: {type: string}}
-        text: {type: string}
-        bytes: {type: string, contentEncoding: base64}
-        size: {type: integer, minimum: 0}
-        time: {type: string, format: date-time}
-        delay_ms: {type: integer, minimum: 0}
-        dedup: {type: string}
-    PublishRequest:
-      type: object
-      required: [events]
-      properties:
-        events: {type: array, items: {$ref: "#/components/schemas/Publication"}}
-    Published:
-      type: object
-      required: [id, position]
-      properties:
-        id: {type: string}
-        position: {type: integer, minimum: 0}
-        duplicate: {type: boolean}
-    StreamRecords:
-      type: object
-      required: [items, next]
-      properties:
-        items: {type: array, items: {$ref: "#/components/schemas/StreamRecord"}}
-        next: {type: integer, minimum: 0}
-    ReceiveRequest:
-      type: object
-      properties:
-        max: {type: integer, minimum: 0}
-        wait_ms: {type: integer, minimum: 0}
-        visibility_timeout_ms: {type: integer, minimum: 0}
-    Received:
-      type: object
-      required: [lease, attempt, until]
-      properties:
-        lease: {type: string}
-        attempt: {type: integer, minimum: 0}
-        until: {type: string, format: date-time}
-        reason: {type: string}
-        id: {type: string}
-        key: {type: string}
-        content_type: {type: string}
-        attributes: {type: object, additionalProperties: {type: string}}
-        text: {type: string}
-        bytes: {type: string, contentEncoding: base64}
-        size: {type: integer, minimum: 0}
-        time: {type: string, format: date-time}
-    SettleRequest:
-      type: object
-      required: [leases]
-      properties:
-        leases: {type: array, items: {$ref: "#/components/schemas/Settlement"}}
-    Settlement:
-      type: object
-      required: [lease, verdict]
-      properties:
-        lease: {type: string}
-        verdict: {type: string, enum: [done, retry, release, dead]}
-        delay_ms: {type: integer, minimum: 0}
-        reason: {type: string}
-    Item:
-      type: object
-      required: [key, revision, modified]
-      properties:
-        key: {type: string}
-        text: {type: string, description: The value if it is UTF-8}
-        bytes: {type: string, format: byte, description: Any other value}
-        revision: {type: integer, minimum: 1}
-        modified: {type: string, format: date-time}
-        expires: {type: string, format: date-time}
-    Items:
-      type: object
-      required: [items]
-      properties:
-        items: {type: array, items: {$ref: "#/components/schemas/Item"}}
-        more: {type: boolean, description: There is another page}
-    Revision:
-      type: object
-      required: [revision]
-      properties:
-        revision: {type: integer, minimum: 1}
     Backlog:
-      type: object
+      description: Backlog holds the sizes of an app's queues and streams.
+      properties:
+        queues: {items: {$ref: '#/components/schemas/QueueStatus'}, type: array}
+        streams: {items: {$ref: '#/components/schemas/StreamStatus'}, type: array}
       required: [queues, streams]
-      properties:
-        queues: {type: array, items: {$ref: "#/components/schemas/QueueStatus"}}
-        streams: {type: array, items: {$ref: "#/components/schemas/StreamStatus"}}
-    QueueStatus:
       type: object
-      required: [kind, name, ready, delayed, leased, dead, bytes]
+    BlobStoreStatus:
+      description: BlobStoreStatus describes the cluster's S3 store. The figures are sums over the nodes.
       properties:
-        kind: {type: string}
+        cached_bytes: {type: integer}
+        pending:
+          description: '`pending` counts the replicas that await migration, and `pending_bytes` is their size.'
+          type: integer
+        pending_bytes:
+          description: '`pending` counts the replicas that await migration, and `pending_bytes` is their size.'
+          type: integer
+        unreported:
+          description: '`unreported` counts the nodes that the figures omit. Migration is done when it and `pending` are 0.'
+          type: integer
+        url: {description: '`url` is the prefix that belongs to the cluster.', type: string}
+      required: [url, cached_bytes, pending, pending_bytes, unreported]
+      type: object
+    CallGroup:
+      description: CallGroup counts a version's calls that failed alike, or that took at least a second.
+      properties:
+        app: {type: string}
+        calls: {minimum: 0, type: integer}
+        error: {type: string}
+        failed: {type: boolean}
+        function: {type: string}
+        last: {description: The rest describes the latest of the calls., format: date-time, type: string}
+        request_id: {type: string}
+        took_ns: {type: integer}
+        version: {minimum: 0, type: integer}
+      required: [app, function, version, failed, calls, last, request_id, took_ns]
+      type: object
+    CertificateRequest:
+      description: CertificateRequest imports a certificate chain and its private key, both in PEM.
+      properties:
+        chain: {description: '`chain` has the leaf first.', type: string}
+        key: {description: '`key` is never returned by the API.', type: string}
+      required: [chain, key]
+      type: object
+    Change:
+      description: Change is a setting in which a new version differs from the one that was live.
+      properties:
+        from:
+          description: '`from` and `to` are for display. They are empty if not set, and "(redacted)" for a variable.'
+          type: string
+        setting:
+          description: '`setting` is a flag''s name, such as "memory", or an entry, such as "env.TOKEN".'
+          type: string
+        to:
+          description: '`from` and `to` are for display. They are empty if not set, and "(redacted)" for a variable.'
+          type: string
+      required: [setting]
+      type: object
+    Code:
+      description: Code is the stable name of an error. Clients switch on it, never on the text.
+      type: string
+    Connection:
+      description: Connection is a server outside the cluster, as the answering node has last seen it.
+      properties:
+        app: {type: string}
+        ca:
+          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          type: string
+        certificate:
+          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          type: string
+        checked:
+          description: '`checked` is false if the server has neither answered nor failed yet.'
+          type: boolean
+        error: {type: string}
+        feeds: {items: {$ref: '#/components/schemas/Feed'}, type: array}
+        key_secret:
+          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          type: string
         name: {type: string}
-        ready: {type: integer, minimum: 0}
-        delayed: {type: integer, minimum: 0}
-        leased: {type: integer, minimum: 0}
-        dead: {type: integer, minimum: 0}
-        bytes: {type: integer, minimum: 0}
-        oldest: {type: string, format: date-time}
-    StreamStatus:
+        password_secret:
+          description: '`password_secret` names the app''s secret that holds the password, or a NATS token or credentials file.'
+          type: string
+        updated: {format: date-time, type: string}
+        url:
+          description: '`url` is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS].'
+          type: string
+      required: [app, name, url, checked, updated]
       type: object
-      required: [kind, name, first, last, bytes]
+    ConnectionSpec:
+      description: ConnectionSpec says how to reach a Kafka, NATS or PostgreSQL server. It holds no secret values.
       properties:
-        kind: {type: string}
+        ca:
+          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          type: string
+        certificate:
+          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          type: string
+        key_secret:
+          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          type: string
+        password_secret:
+          description: '`password_secret` names the app''s secret that holds the password, or a NATS token or credentials file.'
+          type: string
+        url:
+          description: '`url` is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS].'
+          type: string
+      required: [url]
+      type: object
+    ConsoleLink:
+      description: ConsoleLink signs one browser in to the console.
+      properties: {expires: {format: date-time, type: string}, url: {type: string}}
+      required: [url, expires]
+      type: object
+    DeployRequest:
+      description: DeployRequest is the body of a PUT on a function.
+      properties:
+        affinity:
+          description: '`affinity` routes calls with the same key to the same node while it remains eligible.'
+          type: boolean
+        artifacts:
+          description: '`artifacts` holds the code, at most one artifact per platform.'
+          items: {$ref: '#/components/schemas/Artifact'}
+          type: array
+        concurrency:
+          description: '`concurrency` is the number of concurrent calls per instance. By default it is automatic for the runtimes "go" and "plugin", and 1 for the others.'
+          minimum: 0
+          type: integer
+        description: {type: string}
+        env:
+          additionalProperties: {type: string}
+          description: '`env` is the environment. Responses show its values as "(redacted)".'
+          type: object
+        fail_on:
+          description: '`fail_on` is a threshold as in AdvisoryPolicy, which applies in addition to the app''s.'
+          type: string
+        handler: {type: string}
+        idempotent:
+          description: '`idempotent` allows a call whose outcome is unknown to be run again.'
+          type: boolean
+        idle_ttl_ms:
+          description: '`idle_ttl_ms` is how long an unused instance is kept; default 600,000.'
+          minimum: 0
+          type: integer
+        job:
+          description: '`job` makes the version run only asynchronously, one call per instance.'
+          type: boolean
+        keep_live: {description: '`keep_live` leaves the alias "live" where it is.', type: boolean}
+        labels: {additionalProperties: {type: string}, type: object}
+        max:
+          description: '`min` and `max` bound the number of instances in the cluster. If `max` is 0, only memory limits it.'
+          minimum: 0
+          type: integer
+        max_queued:
+          description: '`max_queued` limits waiting calls: across the cluster if `max` is set, otherwise per node. The default is 10,000; 0 disables queueing.'
+          minimum: 0
+          type: integer
+        memory_bytes: {description: '`memory_bytes` limits one instance; default 256 MiB.', minimum: 0, type: integer}
+        min:
+          description: '`min` and `max` bound the number of instances in the cluster. If `max` is 0, only memory limits it.'
+          minimum: 0
+          type: integer
+        min_sandbox:
+          description: '`min_sandbox` is the minimum sandbox level that a node must provide.'
+          minimum: 0
+          type: integer
+        network:
+          description: '`network` lists what the function may connect to. If it is empty, the default of the app or the cluster applies, or else "internet".'
+          items: {type: string}
+          type: array
+        no_check:
+          description: '`no_check` creates the version without starting an instance of it first.'
+          type: boolean
+        node_selector:
+          additionalProperties: {type: string}
+          description: '`node_selector` lists the labels that a node must have to run the version.'
+          type: object
+        permissions:
+          description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
+          items: {type: string}
+          type: array
+        provisioned:
+          description: '`provisioned` keeps instances warm on a schedule.'
+          items: {$ref: '#/components/schemas/Provision'}
+          type: array
+        rate:
+          $ref: '#/components/schemas/Rate'
+          description: '`rate` limits the function''s calls per entry node. As with `reserved`, the value in the "live" version applies.'
+        reserved:
+          description: '`reserved` limits the function''s concurrent calls across the cluster; 0 means no limit. The value in the "live" version applies to all versions.'
+          minimum: 0
+          type: integer
+        runtime: {description: '`runtime` says how the code is hosted; default "go".', type: string}
+        secret_files:
+          description: '`secrets` and `secret_files` list secrets of the app, each as NAME or VARIABLE=NAME. The variable holds the value, or the path of a file with the value.'
+          items: {type: string}
+          type: array
+        secrets:
+          description: '`secrets` and `secret_files` list secrets of the app, each as NAME or VARIABLE=NAME. The variable holds the value, or the path of a file with the value.'
+          items: {type: string}
+          type: array
+        start_timeout_ms: {description: '`start_timeout_ms` limits the start of an instance.', minimum: 0, type: integer}
+        timeout_ms:
+          description: '`timeout_ms` limits one invocation; default 30,000, at most 900,000. For a job, the default is an hour and the limit a day.'
+          minimum: 0
+          type: integer
+      required: [artifacts]
+      type: object
+    Deployed:
+      description: Deployed is the response to DeployRequest.
+      properties:
+        aliases: {items: {type: string}, type: array}
+        app: {type: string}
+        changes: {items: {$ref: '#/components/schemas/Change'}, type: array}
+        created: {format: date-time, type: string}
+        function: {type: string}
+        scan: {$ref: '#/components/schemas/Scan'}
+        spec: {$ref: '#/components/schemas/FunctionSpec'}
+        version: {minimum: 0, type: integer}
+        warnings:
+          description: '`warnings` explains, for example, why some nodes cannot run the version.'
+          items: {type: string}
+          type: array
+      required: [app, function, version, created, spec]
+      type: object
+    Digests:
+      description: Digests is a list of layers and image configurations.
+      properties: {digests: {items: {type: string}, type: array}}
+      required: [digests]
+      type: object
+    Domain:
+      description: Domain is a host name that belongs to an app.
+      properties:
+        app: {type: string}
+        certificate:
+          description: '`certificate` is "none", "pending", "acme" or "imported".'
+          enum: [none, pending, acme, imported]
+          type: string
+        expires: {format: date-time, type: string}
+        issuer: {type: string}
         name: {type: string}
-        first: {type: integer, minimum: 0}
-        last: {type: integer, minimum: 0}
-        bytes: {type: integer, minimum: 0}
-        triggers: {type: object, additionalProperties: {type: integer}}
-    StoredEvent:
+        next_order:
+          description: '`next_order` is the time of the next ACME renewal or retry.'
+          format: date-time
+          type: string
+        problem: {description: '`problem` is set if the certificate needs attention.', type: string}
+        routes: {items: {type: string}, type: array}
+      required: [name, app, certificate]
       type: object
-      required: [seq, attempt, state]
+    DomainRequest:
+      description: DomainRequest assigns a domain to an app.
+      properties: {app: {type: string}}
+      required: [app]
+      type: object
+    DrainRequest:
+      description: DrainRequest is the body of a drain.
+      properties: {"on": {type: boolean}}
+      required: ["on"]
+      type: object
+    Endpoint:
+      description: Endpoint is a server outside the cluster that receives events.
       properties:
-        seq: {type: integer, minimum: 0}
-        attempt: {type: integer, minimum: 0}
-        state: {type: string, enum: [ready, delayed, leased, dead]}
-        not_before: {type: string, format: date-time}
-        reason: {type: string}
-        node: {type: string}
-        id: {type: string}
-        key: {type: string}
+        app: {type: string}
+        body: {description: '`body` is the event''s payload if empty.', type: string}
         content_type: {type: string}
-        attributes: {type: object, additionalProperties: {type: string}}
-        text: {type: string}
-        bytes: {type: string, contentEncoding: base64}
-        size: {type: integer, minimum: 0}
-        time: {type: string, format: date-time}
-    StoredEvents:
+        header:
+          additionalProperties: {type: string}
+          description: '`url` and `header` are stored sealed, and no response contains them.'
+          type: object
+        header_names: {items: {type: string}, type: array}
+        mail_from: {type: string}
+        mail_subject: {type: string}
+        mail_to: {items: {type: string}, type: array}
+        method: {description: '`method` is POST if empty.', enum: [POST, PUT, PATCH], type: string}
+        name: {type: string}
+        server: {description: '`server` is the scheme and host of the URL.', type: string}
+        updated: {format: date-time, type: string}
+        url: {description: '`url` and `header` are stored sealed, and no response contains them.', type: string}
+      required: [app, name, server, updated]
       type: object
+    EndpointSpec:
+      description: EndpointSpec holds the settings of an HTTP or SMTP endpoint. `body` and the mail fields are templates with placeholders such as {{data.total}}.
+      properties:
+        body: {description: '`body` is the event''s payload if empty.', type: string}
+        content_type: {type: string}
+        header:
+          additionalProperties: {type: string}
+          description: '`url` and `header` are stored sealed, and no response contains them.'
+          type: object
+        mail_from: {type: string}
+        mail_subject: {type: string}
+        mail_to: {items: {type: string}, type: array}
+        method: {description: '`method` is POST if empty.', enum: [POST, PUT, PATCH], type: string}
+        url: {description: '`url` and `header` are stored sealed, and no response contains them.', type: string}
+      type: object
+    EndpointTest:
+      description: EndpointTest is an event to send to an endpoint once.
+      properties:
+        attributes: {additionalProperties: {type: string}, type: object}
+        content_type: {type: string}
+        data: {contentEncoding: base64, type: string}
+      type: object
+    EndpointTestResult:
+      description: EndpointTestResult is the outcome of an EndpointTest.
+      properties: {error: {description: '`error` is empty if the server accepted the event.', type: string}}
+      type: object
+    Feed:
+      description: Feed is a trigger or a source that uses a connection.
+      properties:
+        error: {type: string}
+        group:
+          description: '`group` names its consumer group, durable consumer or replication slot.'
+          type: string
+        lag: {description: '`lag` counts the events that are not acknowledged.', minimum: 0, type: integer}
+        name: {description: '`name` is KIND/APP/NAME.', type: string}
+        retained_bytes:
+          description: '`retained_bytes` is the write-ahead log that a replication slot holds back.'
+          minimum: 0
+          type: integer
+      required: [name, group, lag]
+      type: object
+    Finding:
+      description: Finding is the result of one of `covey doctor`'s checks on one node.
+      properties:
+        check: {type: string}
+        detail: {type: string}
+        fix: {description: '`fix` says what to do. It is empty if the check passed.', type: string}
+        node: {description: '`node` is the name of the node that ran the check.', type: string}
+        result: {enum: [ok, warning, failed], type: string}
+      required: [node, check, result, detail]
+      type: object
+    Function:
+      description: Function describes a function and its aliases.
+      properties:
+        aliases: {items: {$ref: '#/components/schemas/Alias'}, type: array}
+        app: {type: string}
+        current:
+          $ref: '#/components/schemas/Version'
+          description: '`current` is the version that unqualified calls run. Lists omit it.'
+        latest:
+          description: '`latest` is the newest version''s number, `versions` how many there are.'
+          minimum: 0
+          type: integer
+        live: {minimum: 0, type: integer}
+        name: {type: string}
+        placements:
+          description: '`placements` are the nodes that have instances. Lists omit them.'
+          items: {$ref: '#/components/schemas/Placement'}
+          type: array
+        quotas:
+          description: '`quotas` divide the reserved concurrency among nodes. Lists omit them.'
+          items: {$ref: '#/components/schemas/Quota'}
+          type: array
+        updated: {format: date-time, type: string}
+        versions: {type: integer}
+      required: [app, name, latest, live, versions, updated]
+      type: object
+    FunctionError:
+      description: FunctionError is an error raised by a function, in Lambda's format.
+      properties:
+        errorMessage: {type: string}
+        errorType: {type: string}
+        stackTrace: {items: {type: string}, type: array}
+      required: [errorType, errorMessage]
+      type: object
+    FunctionSpec:
+      description: FunctionSpec defines a version. A zero field selects the default.
+      properties:
+        affinity:
+          description: '`affinity` routes calls with the same key to the same node while it remains eligible.'
+          type: boolean
+        artifacts:
+          description: '`artifacts` holds the code, at most one artifact per platform.'
+          items: {$ref: '#/components/schemas/Artifact'}
+          type: array
+        concurrency:
+          description: '`concurrency` is the number of concurrent calls per instance. By default it is automatic for the runtimes "go" and "plugin", and 1 for the others.'
+          minimum: 0
+          type: integer
+        description: {type: string}
+        env:
+          additionalProperties: {type: string}
+          description: '`env` is the environment. Responses show its values as "(redacted)".'
+          type: object
+        handler: {type: string}
+        idempotent:
+          description: '`idempotent` allows a call whose outcome is unknown to be run again.'
+          type: boolean
+        idle_ttl_ms:
+          description: '`idle_ttl_ms` is how long an unused instance is kept; default 600,000.'
+          minimum: 0
+          type: integer
+        job:
+          description: '`job` makes the version run only asynchronously, one call per instance.'
+          type: boolean
+        labels: {additionalProperties: {type: string}, type: object}
+        max:
+          description: '`min` and `max` bound the number of instances in the cluster. If `max` is 0, only memory limits it.'
+          minimum: 0
+          type: integer
+        max_queued:
+          description: '`max_queued` limits waiting calls: across the cluster if `max` is set, otherwise per node. The default is 10,000; 0 disables queueing.'
+          minimum: 0
+          type: integer
+        memory_bytes: {description: '`memory_bytes` limits one instance; default 256 MiB.', minimum: 0, type: integer}
+        min:
+          description: '`min` and `max` bound the number of instances in the cluster. If `max` is 0, only memory limits it.'
+          minimum: 0
+          type: integer
+        min_sandbox:
+          description: '`min_sandbox` is the minimum sandbox level that a node must provide.'
+          minimum: 0
+          type: integer
+        network:
+          description: '`network` lists what the function may connect to. If it is empty, the default of the app or the cluster applies, or else "internet".'
+          items: {type: string}
+          type: array
+        node_selector:
+          additionalProperties: {type: string}
+          description: '`node_selector` lists the labels that a node must have to run the version.'
+          type: object
+        permissions:
+          description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
+          items: {type: string}
+          type: array
+        provisioned:
+          description: '`provisioned` keeps instances warm on a schedule.'
+          items: {$ref: '#/components/schemas/Provision'}
+          type: array
+        rate:
+          $ref: '#/components/schemas/Rate'
+          description: '`rate` limits the function''s calls per entry node. As with `reserved`, the value in the "live" version applies.'
+        reserved:
+          description: '`reserved` limits the function''s concurrent calls across the cluster; 0 means no limit. The value in the "live" version applies to all versions.'
+          minimum: 0
+          type: integer
+        runtime: {description: '`runtime` says how the code is hosted; default "go".', type: string}
+        secret_files:
+          description: '`secrets` and `secret_files` list secrets of the app, each as NAME or VARIABLE=NAME. The variable holds the value, or the path of a file with the value.'
+          items: {type: string}
+          type: array
+        secrets:
+          description: '`secrets` and `secret_files` list secrets of the app, each as NAME or VARIABLE=NAME. The variable holds the value, or the path of a file with the value.'
+          items: {type: string}
+          type: array
+        start_timeout_ms: {description: '`start_timeout_ms` limits the start of an instance.', minimum: 0, type: integer}
+        timeout_ms:
+          description: '`timeout_ms` limits one invocation; default 30,000, at most 900,000. For a job, the default is an hour and the limit a day.'
+          minimum: 0
+          type: integer
+      required: [artifacts]
+      type: object
+    Grant:
+      description: Grant lets the functions of the app `to` list some resources of `app`.
+      properties: {app: {type: string}, permissions: {items: {type: string}, type: array}, to: {type: string}}
+      required: [permissions]
+      type: object
+    GroupStatus:
+      description: GroupStatus describes a Raft group as its leader sees it. Without a leader, only `name` is set.
+      properties:
+        healthy: {description: '`healthy` counts the voters that respond and are up to date.', type: integer}
+        leader: {type: string}
+        name: {description: '`name` is "control" or "events".', enum: [control, events], type: string}
+        voters: {type: integer}
+      required: [name, voters, healthy]
+      type: object
+    History:
+      description: History reports the calls of all nodes.
+      properties:
+        groups:
+          description: '`groups` has the failed and the slow calls, the most frequent first.'
+          items: {$ref: '#/components/schemas/CallGroup'}
+          type: array
+        missing:
+          description: '`missing` names the nodes that did not respond. The calls that entered there are not counted.'
+          items: {type: string}
+          type: array
+        rows:
+          description: '`rows` is ordered by time, and omits steps without calls.'
+          items: {$ref: '#/components/schemas/HistoryRow'}
+          type: array
+        truncated:
+          description: '`truncated` means that there were more than 5,000 rows, so some are missing or incomplete.'
+          type: boolean
+      required: [rows, groups]
+      type: object
+    HistoryRow:
+      description: HistoryRow is a version's traffic in one step. Percentiles are estimates.
+      properties:
+        app: {type: string}
+        calls: {minimum: 0, type: integer}
+        cold: {minimum: 0, type: integer}
+        errors: {minimum: 0, type: integer}
+        function: {type: string}
+        p50_ns: {type: integer}
+        p99_ns: {type: integer}
+        start: {format: date-time, type: string}
+        version: {minimum: 0, type: integer}
+      required: [app, function, version, start, calls, errors, cold, p50_ns, p99_ns]
+      type: object
+    Image:
+      description: Image is a container image for one platform.
+      properties:
+        layers:
+          description: '`layers` has at most 127 layers, the lowest first.'
+          items: {$ref: '#/components/schemas/Layer'}
+          type: array
+        reference: {description: '`reference` says where it came from, as NAME:TAG@DIGEST.', type: string}
+      required: [reference, layers]
+      type: object
+    Invocation:
+      description: Invocation is the status of an asynchronous call. It is retained for a day after the call finishes.
+      properties:
+        accepted: {format: date-time, type: string}
+        app: {type: string}
+        attempts: {minimum: 0, type: integer}
+        bytes:
+          description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
+          type: integer
+        content_type:
+          description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
+          type: string
+        error: {description: '`error` is the function''s own failure.'}
+        exit_code:
+          description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
+          type: integer
+        finished: {format: date-time, type: string}
+        function: {type: string}
+        http_status:
+          description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
+          type: integer
+        id: {type: string}
+        job:
+          description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
+          type: boolean
+        next: {description: '`next` is the time of the next retry.', format: date-time, type: string}
+        node:
+          description: '`node` and `took_ns` are the node and duration of the current or last attempt.'
+          type: string
+        reason: {description: '`reason` says why the last attempt failed.', type: string}
+        status: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
+        took_ns:
+          description: '`node` and `took_ns` are the node and duration of the current or last attempt.'
+          type: integer
+        version:
+          description: '`version` is the version of the last attempt, or 0 before the first.'
+          minimum: 0
+          type: integer
+      required: [id, app, function, status, attempts, accepted]
+      type: object
+    Invocations:
+      description: Invocations is a list of calls.
+      properties:
+        items: {items: {$ref: '#/components/schemas/Invocation'}, type: array}
+        more: {description: '`more` is set if the list was truncated.', type: boolean}
       required: [items]
-      properties:
-        items: {type: array, items: {$ref: "#/components/schemas/StoredEvent"}}
-        more: {type: boolean}
-    Selection:
       type: object
+    Item:
+      description: Item is an item of a table.
       properties:
-        seqs: {type: array, items: {type: integer}}
-        dead: {type: boolean}
-    Moved:
-      type: object
-      required: [moved]
-      properties:
-        moved: {type: integer, minimum: 0}
-    StreamRecord:
-      type: object
-      required: [position]
-      properties:
-        position: {type: integer, minimum: 0}
-        id: {type: string}
+        bytes:
+          contentEncoding: base64
+          description: The value is in `text` if it is UTF-8, else in `bytes`.
+          type: string
+        expires: {format: date-time, type: string}
         key: {type: string}
-        content_type: {type: string}
-        attributes: {type: object, additionalProperties: {type: string}}
-        text: {type: string}
-        bytes: {type: string, contentEncoding: base64}
-        size: {type: integer, minimum: 0}
-        time: {type: string, format: date-time}
-    ReplayRequest:
+        modified: {format: date-time, type: string}
+        revision: {description: '`revision` grows with each write of any item.', minimum: 0, type: integer}
+        text: {description: 'The value is in `text` if it is UTF-8, else in `bytes`.', type: string}
+      required: [key, revision, modified]
       type: object
-      required: [from]
+    Items:
+      description: Items is a page of a table.
       properties:
-        from: {type: string, description: "all, or a time"}
+        items: {items: {$ref: '#/components/schemas/Item'}, type: array}
+        more: {description: '`more` is set if there is another page.', type: boolean}
+      required: [items]
+      type: object
+    JoinToken:
+      description: JoinToken is the response to JoinTokenRequest.
+      properties: {token: {type: string}}
+      required: [token]
+      type: object
+    JoinTokenRequest:
+      description: JoinTokenRequest asks for a token that lets machines join the cluster.
+      properties:
+        ttl_seconds: {description: '`ttl_seconds` is its lifetime; default one hour.', type: integer}
+        uses: {description: '`uses` is how many nodes may join with it; default one.', type: integer}
+      type: object
+    Layer:
+      description: Layer is a tar archive, either plain or compressed with gzip or zstd.
+      properties: {digest: {type: string}, size: {minimum: 0, type: integer}}
+      required: [digest, size]
+      type: object
+    Limits:
+      description: Limits caps an app's resource use.
+      properties:
+        advisories: {$ref: '#/components/schemas/AdvisoryPolicy'}
+        body_bytes: {minimum: 0, type: integer}
+        budget_calls:
+          description: '`budget_calls` and `budget_gb_seconds` are the budget for one calendar month in UTC. With `budget_stop`, calls are refused once either is used up.'
+          minimum: 0
+          type: integer
+        budget_gb_seconds:
+          description: '`budget_calls` and `budget_gb_seconds` are the budget for one calendar month in UTC. With `budget_stop`, calls are refused once either is used up.'
+          minimum: 0
+          type: integer
+        budget_stop:
+          description: '`budget_calls` and `budget_gb_seconds` are the budget for one calendar month in UTC. With `budget_stop`, calls are refused once either is used up.'
+          type: boolean
+        burst: {minimum: 0, type: integer}
+        concurrency: {minimum: 0, type: integer}
+        functions: {minimum: 0, type: integer}
+        invocations_per_second: {minimum: 0, type: integer}
+        memory_bytes: {minimum: 0, type: integer}
+        network: {$ref: '#/components/schemas/NetworkRules'}
+        require_permissions:
+          description: '`require_permissions` refuses deploys without a list of permissions, and denies existing versions without one everything.'
+          type: boolean
+        storage_bytes:
+          description: '`storage_bytes` is the storage quota. 0 selects the default.'
+          minimum: 0
+          type: integer
+        timeout_ms: {minimum: 0, type: integer}
+      type: object
+    Load:
+      description: Load is how busy one version is on one node.
+      properties:
+        app: {type: string}
+        function: {type: string}
+        in_flight: {type: integer}
+        instances: {type: integer}
+        problem: {description: '`problem` says why instances do not start, such as a crash loop.', type: string}
+        queued: {type: integer}
+        starting: {type: integer}
+        version: {minimum: 0, type: integer}
+      required: [app, function, version, instances, starting, in_flight, queued]
+      type: object
+    LogLine:
+      description: LogLine is one line that a function wrote.
+      properties:
+        app: {type: string}
+        function: {type: string}
+        instance: {type: string}
+        level: {type: string}
+        node: {type: string}
+        request_id: {type: string}
+        stream: {description: '`stream` is "stdout", "stderr" or "platform".', type: string}
+        text: {type: string}
+        time: {format: date-time, type: string}
+        version: {minimum: 0, type: integer}
+      required: [time, app, function, version, stream, text]
+      type: object
+    Moved:
+      description: Moved is the number of messages purged or redriven.
+      properties: {moved: {minimum: 0, type: integer}}
+      required: [moved]
+      type: object
+    NetworkRules:
+      description: NetworkRules govern the network lists of an app's functions, or of all functions. An empty list is not set, and a list has at most 64 items.
+      properties:
+        default:
+          description: '`default` is the list of functions that have none. An app''s overrides the cluster''s.'
+          items: {type: string}
+          type: array
+        max:
+          description: '`max` is a ceiling: a destination must also be on this list.'
+          items: {type: string}
+          type: array
+        private:
+          description: '`private` lists the private destinations that need no deploy by an admin.'
+          items: {type: string}
+          type: array
+      type: object
+    NewToken:
+      description: NewToken is the response to TokenRequest, and the only place where `secret` appears. For an access key, ID is the AWS access key ID.
+      properties:
+        app: {type: string}
+        created: {format: date-time, type: string}
+        description: {type: string}
+        expires: {description: '`expires` is zero if the token never expires.', format: date-time, type: string}
+        id: {type: string}
+        kind: {type: string}
+        last_used:
+          description: '`last_used` is accurate to five minutes, and zero if the token was never used.'
+          format: date-time
+          type: string
+        scopes: {items: {type: string}, type: array}
+        secret: {type: string}
+        used:
+          description: '`uses` is how many nodes may join with a join token, `used` how many did.'
+          type: integer
+        uses:
+          description: '`uses` is how many nodes may join with a join token, `used` how many did.'
+          type: integer
+      required: [id, kind, created, secret]
+      type: object
+    NodeStatus:
+      description: NodeStatus describes one node.
+      properties:
+        alive: {description: '`alive` comes from gossip and is only advisory.', type: boolean}
+        api: {description: '`api`, `peer` and `gossip` are the advertised addresses.', type: string}
+        arch: {type: string}
+        build: {description: '`build` is the version of its binary.', type: string}
+        cpus: {type: integer}
+        draining: {type: boolean}
+        error:
+          description: '`functions` is the load by version. If the node did not respond, `error` says why and the fields that it reports itself are zero.'
+          type: string
+        functions:
+          description: '`functions` is the load by version. If the node did not respond, `error` says why and the fields that it reports itself are zero.'
+          items: {$ref: '#/components/schemas/Load'}
+          type: array
+        gossip: {description: '`api`, `peer` and `gossip` are the advertised addresses.', type: string}
+        id: {type: string}
+        in_flight: {type: integer}
+        index:
+          description: '`index` is the last control log index that the node has applied.'
+          minimum: 0
+          type: integer
+        instances: {type: integer}
+        joined: {format: date-time, type: string}
+        labels:
+          additionalProperties: {type: string}
+          description: '`labels` are set by the operator and matched by node selectors.'
+          type: object
+        leader: {type: boolean}
+        memory_budget_bytes: {type: integer}
+        memory_bytes: {type: integer}
+        memory_used_bytes: {type: integer}
+        name: {type: string}
+        network:
+          description: '`network` is "enforced", or "unrestricted" or "unavailable" if the node cannot enforce network rules.'
+          enum: [enforced, unrestricted, unavailable]
+          type: string
+        os: {type: string}
+        peer: {description: '`api`, `peer` and `gossip` are the advertised addresses.', type: string}
+        queued: {type: integer}
+        role: {description: '`role` is "voter", "standby" or "observer".', type: string}
+        runtimes: {items: {type: string}, type: array}
+        sandbox:
+          description: '`sandbox` is the node''s sandbox level. `warnings` lists missing capabilities.'
+          type: string
+        warnings:
+          description: '`sandbox` is the node''s sandbox level. `warnings` lists missing capabilities.'
+          items: {type: string}
+          type: array
+      required:
+        - id
+        - name
+        - role
+        - leader
+        - alive
+        - draining
+        - api
+        - peer
+        - gossip
+        - os
+        - arch
+        - cpus
+        - sandbox
+        - memory_bytes
+        - memory_budget_bytes
+        - memory_used_bytes
+        - instances
+        - in_flight
+        - queued
+        - index
+        - build
+        - joined
+      type: object
+    Placement:
+      description: Placement is a function's current load on one node.
+      properties:
+        app: {type: string}
+        function: {type: string}
+        in_flight: {type: integer}
+        instances: {type: integer}
+        name: {type: string}
+        node: {type: string}
+        problem: {description: '`problem` says why instances do not start, such as a crash loop.', type: string}
+        queued: {type: integer}
+        sandbox: {type: string}
+        starting: {type: integer}
+        version: {minimum: 0, type: integer}
+      required: [node, name, sandbox, app, function, version, instances, starting, in_flight, queued]
+      type: object
+    Platform:
+      description: Platform is a kind of node that code is built for.
+      properties:
+        arch: {type: string}
+        nodes: {description: '`nodes` is the number of such nodes.', type: integer}
+        os: {type: string}
+        versions:
+          additionalProperties: {type: string}
+          description: '`versions` holds the interpreters'' versions by runtime, such as "3.11" for "python" and "20" for "nodejs".'
+          type: object
+      required: [os, arch, nodes]
+      type: object
+    Problem:
+      description: Problem is the error document (RFC 9457, application/problem+json).
+      properties:
+        code: {$ref: '#/components/schemas/Code'}
+        detail: {type: string}
+        error:
+          $ref: '#/components/schemas/FunctionError'
+          description: '`error` is set only for "function_error".'
+        request_id: {type: string}
+        resend: {$ref: '#/components/schemas/Resend', enum: ["no", safe, if_idempotent]}
+        status: {type: integer}
+        title: {type: string}
+        type: {description: '`type` is "urn:covey:error:" and the code.', type: string}
+      required: [type, title, status, code, request_id, resend]
+      type: object
+    Provision:
+      description: Provision keeps instances warm at certain times of the week.
+      properties:
+        count:
+          description: '`count` is the number of warm instances in the cluster. The largest of Min and all active windows applies.'
+          minimum: 0
+          type: integer
+        days:
+          description: '`days` lists the days on which the window starts, such as mon-fri or sat,sun. Empty means every day.'
+          type: string
+        from:
+          description: '`from` and `to` are times of day such as 08:00. `to` is exclusive and may be 24:00 or fall on the next day. If both are empty, the window is the whole day.'
+          type: string
+        to:
+          description: '`from` and `to` are times of day such as 08:00. `to` is exclusive and may be 24:00 or fall on the next day. If both are empty, the window is the whole day.'
+          type: string
+        zone: {description: '`zone` is an IANA time zone. Empty means UTC.', type: string}
+      required: [count]
+      type: object
+    Publication:
+      description: Publication is an event to publish.
+      properties:
+        attributes:
+          additionalProperties: {type: string}
+          description: '`attributes` is metadata. The platform interprets type, source, subject and trace.'
+          type: object
+        bytes:
+          contentEncoding: base64
+          description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
+          type: string
+        content_type: {type: string}
+        dedup: {description: '`dedup` suppresses later events with the same value for ten minutes.', type: string}
+        delay_ms:
+          description: '`delay_ms` delays a queue message. It defaults to the queue''s delay.'
+          type: integer
+        id: {type: string}
+        key:
+          description: '`key` is the ordering key. Events with the same key are delivered in order.'
+          type: string
+        size: {description: '`size` replaces a payload that is too large to list.', type: integer}
+        text:
+          description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
+          type: string
+        time: {format: date-time, type: string}
+      type: object
+    PublishRequest:
+      description: PublishRequest publishes events atomically.
+      properties: {events: {items: {$ref: '#/components/schemas/Publication'}, type: array}}
+      required: [events]
+      type: object
+    Published:
+      description: Published acknowledges a published event.
+      properties:
+        duplicate: {type: boolean}
+        id: {type: string}
+        position:
+          description: '`position` is the sequence number in the queue or stream.'
+          minimum: 0
+          type: integer
+      required: [id, position]
+      type: object
+    QueueStatus:
+      description: QueueStatus counts a queue's messages. Besides user queues, there are internal queues for triggers, asynchronous calls and deliveries to URLs.
+      properties:
+        bytes: {minimum: 0, type: integer}
+        dead:
+          description: '`ready` messages can be delivered now, and `delayed` ones are not yet due. `leased` messages are in flight, and `dead` ones are dead-lettered.'
+          minimum: 0
+          type: integer
+        delayed:
+          description: '`ready` messages can be delivered now, and `delayed` ones are not yet due. `leased` messages are in flight, and `dead` ones are dead-lettered.'
+          minimum: 0
+          type: integer
+        kind:
+          description: '`kind` is "queue", "trigger", "async" or "send". `name` identifies the queue, trigger or function.'
+          type: string
+        leased:
+          description: '`ready` messages can be delivered now, and `delayed` ones are not yet due. `leased` messages are in flight, and `dead` ones are dead-lettered.'
+          minimum: 0
+          type: integer
+        name:
+          description: '`kind` is "queue", "trigger", "async" or "send". `name` identifies the queue, trigger or function.'
+          type: string
+        oldest:
+          description: '`oldest` is when the oldest live message was accepted.'
+          format: date-time
+          type: string
+        ready:
+          description: '`ready` messages can be delivered now, and `delayed` ones are not yet due. `leased` messages are in flight, and `dead` ones are dead-lettered.'
+          minimum: 0
+          type: integer
+      required: [kind, name, ready, delayed, leased, dead, bytes]
+      type: object
+    Quota:
+      description: Quota is a node's part of a function's reserved concurrency.
+      properties:
+        name: {type: string}
+        node: {type: string}
+        quota: {description: '`quota` is the node''s limit on concurrent calls.', type: integer}
+        releasing:
+          description: '`releasing` is former quota that the node may still be using. It is reassigned once the node confirms the release or its calls must have timed out.'
+          type: integer
+      required: [node, name, quota]
+      type: object
+    Rate:
+      description: Rate limits a function's calls per entry node.
+      properties:
+        burst:
+          description: '`burst` is the maximum burst size. It is at least `per_second`.'
+          minimum: 0
+          type: integer
+        per_second: {minimum: 0, type: integer}
+      required: [per_second]
+      type: object
+    ReceiveRequest:
+      description: ReceiveRequest asks a queue for messages.
+      properties:
+        max:
+          description: '`max` messages, 1 by default; the request waits up to `wait_ms` for the first.'
+          type: integer
+        visibility_timeout_ms:
+          description: '`visibility_timeout_ms` is the lease duration. It defaults to the queue''s setting.'
+          type: integer
+        wait_ms:
+          description: '`max` messages, 1 by default; the request waits up to `wait_ms` for the first.'
+          type: integer
+      type: object
+    Received:
+      description: Received is a message that is leased until it is settled or its visibility timeout expires.
+      properties:
+        attempt: {minimum: 0, type: integer}
+        attributes:
+          additionalProperties: {type: string}
+          description: '`attributes` is metadata. The platform interprets type, source, subject and trace.'
+          type: object
+        bytes:
+          contentEncoding: base64
+          description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
+          type: string
+        content_type: {type: string}
+        id: {type: string}
+        key:
+          description: '`key` is the ordering key. Events with the same key are delivered in order.'
+          type: string
+        lease: {description: '`lease` identifies this delivery in a Settlement.', type: string}
+        reason: {description: '`reason` is why the previous attempt failed.', type: string}
+        size: {description: '`size` replaces a payload that is too large to list.', type: integer}
+        text:
+          description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
+          type: string
+        time: {format: date-time, type: string}
+        until: {format: date-time, type: string}
+      required: [lease, attempt, until]
+      type: object
+    Record:
+      description: Record describes the path and outcome of one invocation.
+      properties:
+        app: {type: string}
+        attempts: {items: {$ref: '#/components/schemas/AttemptRecord'}, type: array}
+        bytes_in: {type: integer}
+        bytes_out: {type: integer}
+        caller: {type: string}
+        earlier_attempts:
+          description: '`queue` is the source of the triggering event, if any. `earlier_attempts` counts that event''s previous deliveries.'
+          minimum: 0
+          type: integer
+        entry_node: {type: string}
+        error: {type: string}
+        function: {type: string}
+        keyed: {description: '`keyed` is set if the call had a key.', type: boolean}
+        outcome: {type: string}
+        queue:
+          description: '`queue` is the source of the triggering event, if any. `earlier_attempts` counts that event''s previous deliveries.'
+          type: string
+        request_id: {type: string}
+        start: {format: date-time, type: string}
+        took_ns: {type: integer}
+        usage: {$ref: '#/components/schemas/Usage'}
+        version: {minimum: 0, type: integer}
+      required:
+        - request_id
+        - app
+        - function
+        - version
+        - entry_node
+        - start
+        - took_ns
+        - outcome
+        - bytes_in
+        - bytes_out
+        - attempts
+        - usage
+      type: object
+    ReplayRequest:
+      description: ReplayRequest redelivers retained events to a trigger.
+      properties: {from: {description: '`from` is "all", or a time in RFC 3339.', type: string}}
+      required: [from]
+      type: object
+    Resend: {description: Resend indicates whether a failed call may be retried., type: string}
+    Revision:
+      description: Revision is the response to a write.
+      properties: {revision: {minimum: 0, type: integer}}
+      required: [revision]
+      type: object
+    RollbackRequest:
+      description: RollbackRequest moves an alias back.
+      properties:
+        alias: {description: '`alias` to move; default "live".', type: string}
+        version:
+          description: '`version` is the target; 0 means the newest version before the alias''s current one.'
+          minimum: 0
+          type: integer
+      type: object
+    Rotation:
+      description: Rotation is the result of rotating the sealing key.
+      properties:
+        resealed: {description: '`resealed` counts the values that were sealed with the new key.', type: integer}
+      required: [resealed]
+      type: object
+    Scan:
+      description: Scan is the result of matching a version's packages against the advisories. A version is free of known vulnerabilities only if `vulnerabilities`, `unchecked` and `old` are all empty.
+      properties:
+        app: {type: string}
+        function: {type: string}
+        old:
+          description: '`unchecked` says why some packages were not checked, and `old` which data is out of date.'
+          items: {type: string}
+          type: array
+        omitted:
+          description: '`vulnerabilities` has the most severe first, and those with an exception last. `omitted` counts those beyond the list''s limit.'
+          type: integer
+        packages: {description: '`packages` is the number of packages that were checked.', type: integer}
+        unchecked:
+          description: '`unchecked` says why some packages were not checked, and `old` which data is out of date.'
+          items: {type: string}
+          type: array
+        version: {minimum: 0, type: integer}
+        vulnerabilities:
+          description: '`vulnerabilities` has the most severe first, and those with an exception last. `omitted` counts those beyond the list''s limit.'
+          items: {$ref: '#/components/schemas/Vulnerability'}
+          type: array
+      required: [app, function, version, packages]
+      type: object
+    Secret:
+      description: Secret describes a secret, without its value.
+      properties:
+        app: {type: string}
+        name: {type: string}
+        updated: {format: date-time, type: string}
+        used_by:
+          description: '`used_by` lists the functions with an alias whose version names the secret.'
+          items: {type: string}
+          type: array
+      required: [app, name, updated]
+      type: object
+    SecretValue:
+      description: SecretValue sets a secret.
+      properties:
+        value:
+          contentEncoding: base64
+          description: '`value` has 1 byte to 32 KiB. JSON carries it in base64.'
+          type: string
+      required: [value]
+      type: object
+    Selection:
+      description: Selection selects queue messages. Empty `seqs` selects all.
+      properties:
+        dead: {description: '`dead` makes a purge apply to dead letters.', type: boolean}
+        seqs: {items: {minimum: 0, type: integer}, type: array}
+      type: object
+    SettleRequest:
+      description: SettleRequest settles leases atomically.
+      properties: {leases: {items: {$ref: '#/components/schemas/Settlement'}, type: array}}
+      required: [leases]
+      type: object
+    Settlement:
+      description: Settlement reports the outcome of a received message.
+      properties:
+        delay_ms:
+          description: '`verdict` is "done", "retry" (after `delay_ms`), "release" (returned unprocessed) or "dead".'
+          type: integer
+        lease: {type: string}
+        reason: {type: string}
+        verdict:
+          description: '`verdict` is "done", "retry" (after `delay_ms`), "release" (returned unprocessed) or "dead".'
+          enum: [done, retry, release, dead]
+          type: string
+      required: [lease, verdict]
+      type: object
+    Source:
+      description: Source is a queue, topic, bus, stream, bucket or table.
+      properties:
+        app: {type: string}
+        connection: {description: '`connection` to the server that holds the events.', type: string}
+        created: {format: date-time, type: string}
+        delay_ms:
+          description: How long to delay the delivery of a new message (at most 168h).
+          minimum: 0
+          type: integer
+        description: {description: Free-form description., type: string}
+        item_ttl_ms:
+          description: Lifetime of items that are written without a TTL (at most 87600h).
+          minimum: 0
+          type: integer
+        kind:
+          description: '`kind` is "queue", "topic", "bus", "stream", "bucket", "table" or "postgres".'
+          type: string
+        max_receives:
+          description: Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).
+          minimum: 0
+          type: integer
+        name: {type: string}
+        ordered: {description: Deliver messages in order even if they have no key., type: boolean}
+        remote:
+          description: Name of the topic or stream on the connection's server (default the source's name).
+          type: string
+        retention_ms:
+          description: How long events are retained for reading and replay (at least 1s; at most 8760h).
+          minimum: 0
+          type: integer
+        revision:
+          description: '`revision` changes on every update and serves as the ETag.'
+          minimum: 0
+          type: integer
+        tables:
+          description: '`tables` whose changes become events, each as TABLE or SCHEMA.TABLE.'
+          items: {type: string}
+          type: array
+        triggers:
+          description: '`triggers` names the triggers that receive the source''s events.'
+          items: {type: string}
+          type: array
+        updated: {format: date-time, type: string}
+        visibility_timeout_ms:
+          description: How long a received message stays hidden from other consumers (default 30s; at most 12h).
+          minimum: 0
+          type: integer
+      required: [kind, app, name, revision, created, updated]
+      type: object
+    SourceSpec:
+      description: SourceSpec holds the settings of a source. A zero field selects the default.
+      properties:
+        connection: {description: '`connection` to the server that holds the events.', type: string}
+        delay_ms:
+          description: How long to delay the delivery of a new message (at most 168h).
+          minimum: 0
+          type: integer
+        description: {description: Free-form description., type: string}
+        item_ttl_ms:
+          description: Lifetime of items that are written without a TTL (at most 87600h).
+          minimum: 0
+          type: integer
+        max_receives:
+          description: Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).
+          minimum: 0
+          type: integer
+        ordered: {description: Deliver messages in order even if they have no key., type: boolean}
+        remote:
+          description: Name of the topic or stream on the connection's server (default the source's name).
+          type: string
+        retention_ms:
+          description: How long events are retained for reading and replay (at least 1s; at most 8760h).
+          minimum: 0
+          type: integer
+        tables:
+          description: '`tables` whose changes become events, each as TABLE or SCHEMA.TABLE.'
+          items: {type: string}
+          type: array
+        visibility_timeout_ms:
+          description: How long a received message stays hidden from other consumers (default 30s; at most 12h).
+          minimum: 0
+          type: integer
+      type: object
+    Status:
+      description: Status describes the cluster as seen by the responding node.
+      properties:
+        alive: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
+        apps: {type: integer}
+        blob_store:
+          $ref: '#/components/schemas/BlobStoreStatus'
+          description: '`blob_store` is absent if blobs are on the nodes'' disks.'
+        build: {type: string}
+        cluster_id: {type: string}
+        fault_tolerance:
+          description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum.'
+          type: integer
+        feature_level: {minimum: 0, type: integer}
+        functions: {type: integer}
+        groups:
+          description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum.'
+          items: {$ref: '#/components/schemas/GroupStatus'}
+          type: array
+        index: {minimum: 0, type: integer}
+        leader: {description: '`leader` is the leader''s ID, or empty if there is no leader.', type: string}
+        name: {description: '`node` and `name` identify the responding node.', type: string}
+        node: {description: '`node` and `name` identify the responding node.', type: string}
+        observers: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
+        problems:
+          description: '`problems` lists what is wrong, the most urgent first. `warnings` has the same as lines of text.'
+          items: {$ref: '#/components/schemas/Alert'}
+          type: array
+        quorum: {description: '`quorum` reports whether the control plane can accept writes.', type: boolean}
+        role: {type: string}
+        standbys: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
+        started: {format: date-time, type: string}
+        voters: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
+        warnings:
+          description: '`problems` lists what is wrong, the most urgent first. `warnings` has the same as lines of text.'
+          items: {type: string}
+          type: array
+      required:
+        - cluster_id
+        - node
+        - name
+        - role
+        - quorum
+        - fault_tolerance
+        - groups
+        - voters
+        - standbys
+        - observers
+        - alive
+        - index
+        - feature_level
+        - apps
+        - functions
+        - build
+        - started
+      type: object
+    Step:
+      description: Step is a timed phase of an invocation.
+      properties: {name: {type: string}, took_ns: {type: integer}}
+      required: [name, took_ns]
+      type: object
+    Storage:
+      description: Storage is what an app stores, without replicas, and the quota that applies to it.
+      properties:
+        code_bytes: {minimum: 0, type: integer}
+        object_bytes: {minimum: 0, type: integer}
+        queue_bytes: {minimum: 0, type: integer}
+        quota_bytes: {minimum: 0, type: integer}
+        stream_bytes: {minimum: 0, type: integer}
+        table_bytes: {minimum: 0, type: integer}
+        used_bytes: {minimum: 0, type: integer}
+      required: [quota_bytes, used_bytes, code_bytes, object_bytes, queue_bytes, stream_bytes, table_bytes]
+      type: object
+    StoredEvent:
+      description: StoredEvent is a queue message with its delivery state.
+      properties:
+        attempt: {minimum: 0, type: integer}
+        attributes:
+          additionalProperties: {type: string}
+          description: '`attributes` is metadata. The platform interprets type, source, subject and trace.'
+          type: object
+        bytes:
+          contentEncoding: base64
+          description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
+          type: string
+        content_type: {type: string}
+        id: {type: string}
+        key:
+          description: '`key` is the ordering key. Events with the same key are delivered in order.'
+          type: string
+        node: {description: '`node` holds the lease, if any.', type: string}
+        not_before: {format: date-time, type: string}
+        reason:
+          description: '`reason` is why the last attempt failed or the message was dead-lettered.'
+          type: string
+        seq: {minimum: 0, type: integer}
+        size: {description: '`size` replaces a payload that is too large to list.', type: integer}
+        state:
+          description: '`state` is "ready", "delayed", "leased" or "dead".'
+          enum: [ready, delayed, leased, dead]
+          type: string
+        text:
+          description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
+          type: string
+        time: {format: date-time, type: string}
+      required: [seq, attempt, state]
+      type: object
+    StoredEvents:
+      description: StoredEvents is a page of queue messages.
+      properties:
+        items: {items: {$ref: '#/components/schemas/StoredEvent'}, type: array}
+        more: {description: '`more` is set if there is another page.', type: boolean}
+      required: [items]
+      type: object
+    StreamRecord:
+      description: StreamRecord is an event of a topic, bus, stream, bucket or table.
+      properties:
+        attributes:
+          additionalProperties: {type: string}
+          description: '`attributes` is metadata. The platform interprets type, source, subject and trace.'
+          type: object
+        bytes:
+          contentEncoding: base64
+          description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
+          type: string
+        content_type: {type: string}
+        id: {type: string}
+        key:
+          description: '`key` is the ordering key. Events with the same key are delivered in order.'
+          type: string
+        position: {minimum: 0, type: integer}
+        size: {description: '`size` replaces a payload that is too large to list.', type: integer}
+        text:
+          description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
+          type: string
+        time: {format: date-time, type: string}
+      required: [position]
+      type: object
+    StreamRecords:
+      description: StreamRecords is a page of records and the position of the next page.
+      properties:
+        items: {items: {$ref: '#/components/schemas/StreamRecord'}, type: array}
+        next: {minimum: 0, type: integer}
+      required: [items, next]
+      type: object
+    StreamStatus:
+      description: StreamStatus reports a stream's size and the progress of its triggers.
+      properties:
+        bytes: {minimum: 0, type: integer}
+        first: {minimum: 0, type: integer}
+        kind: {type: string}
+        last: {minimum: 0, type: integer}
+        name: {type: string}
+        triggers:
+          additionalProperties: {minimum: 0, type: integer}
+          description: '`triggers` maps each trigger to the last position that it has read.'
+          type: object
+      required: [kind, name, first, last, bytes]
+      type: object
+    Suggestion:
+      description: Suggestion holds the lists that cover what a function was seen to do.
+      properties:
+        denied:
+          description: '`denied` is the part of both lists that the function tried without being allowed to.'
+          items: {type: string}
+          type: array
+        network: {description: '`network` is empty if it cannot be determined.', items: {type: string}, type: array}
+        permissions: {items: {type: string}, type: array}
+        unused:
+          description: '`unused` is the part of the live version''s lists that the function never needed.'
+          items: {type: string}
+          type: array
+        warnings: {items: {type: string}, type: array}
+      required: [permissions]
+      type: object
+    Switch:
+      description: Switch is the body of a request that turns something on or off.
+      properties: {"on": {type: boolean}}
+      required: ["on"]
+      type: object
+    Token:
+      description: Token is a token's metadata. It never includes the secret.
+      properties:
+        app: {type: string}
+        created: {format: date-time, type: string}
+        description: {type: string}
+        expires: {description: '`expires` is zero if the token never expires.', format: date-time, type: string}
+        id: {type: string}
+        kind: {type: string}
+        last_used:
+          description: '`last_used` is accurate to five minutes, and zero if the token was never used.'
+          format: date-time
+          type: string
+        scopes: {items: {type: string}, type: array}
+        used:
+          description: '`uses` is how many nodes may join with a join token, `used` how many did.'
+          type: integer
+        uses:
+          description: '`uses` is how many nodes may join with a join token, `used` how many did.'
+          type: integer
+      required: [id, kind, created]
+      type: object
+    TokenRequest:
+      description: TokenRequest asks for a new API token or access key.
+      properties:
+        app: {description: '`app` scopes the token to one app. Empty means all apps.', type: string}
+        description: {description: '`description` is shown in token lists.', type: string}
+        kind:
+          description: '`kind` is "api", which is the default, or "aws-key" for AWS''s clients.'
+          enum: [api, aws-key]
+          type: string
+        scopes:
+          description: '`scopes` is required for an API token. For an access key it defaults to "invoke".'
+          items: {type: string}
+          type: array
+        ttl_seconds:
+          description: '`ttl_seconds` is the token''s lifetime. 0 means 90 days; a negative value means no expiry.'
+          type: integer
+      type: object
+    Top:
+      description: Top reports the cluster's activity during one interval and its load at the end.
+      properties:
+        alive: {description: '`alive` counts the nodes that gossip considers alive.', type: integer}
+        calls_per_second: {type: number}
+        cluster_id: {type: string}
+        functions:
+          description: '`nodes` is sorted by name, and `functions` by app, name and version. Versions without calls or instances are omitted.'
+          items: {$ref: '#/components/schemas/TopFunction'}
+          type: array
+        in_flight: {type: integer}
+        leader: {description: '`leader` is a name; empty when there is none.', type: string}
+        missing:
+          description: '`missing` lists the nodes that did not respond. All totals exclude them.'
+          items: {type: string}
+          type: array
+        nodes:
+          description: '`nodes` is sorted by name, and `functions` by app, name and version. Versions without calls or instances are omitted.'
+          items: {$ref: '#/components/schemas/TopNode'}
+          type: array
+        queued: {type: integer}
+        time: {format: date-time, type: string}
+        window_ms: {description: '`window_ms` is the measured length of the interval.', type: integer}
+      required: [time, window_ms, cluster_id, alive, calls_per_second, in_flight, queued, nodes, functions]
+      type: object
+    TopFunction:
+      description: TopFunction reports one version's activity. `calls` are counted when they finish.
+      properties:
+        aliases:
+          description: '`aliases` lists the aliases that point to the version, including weighted ones.'
+          items: {type: string}
+          type: array
+        app: {type: string}
+        calls: {minimum: 0, type: integer}
+        calls_per_second: {type: number}
+        cold: {minimum: 0, type: integer}
+        cold_ratio:
+          description: '`cold_ratio` is `cold` ÷ `calls`; it and the response times are absent without calls. `p50_ms` and `p99_ms` are off by at most a sixteenth.'
+          type: number
+        errors: {minimum: 0, type: integer}
+        errors_per_second: {type: number}
+        forwarded: {minimum: 0, type: integer}
+        function: {type: string}
+        in_flight: {type: integer}
+        instances:
+          description: '`instances` counts ready instances, `nodes` the nodes that host them, and `starting` the instances that are not yet ready.'
+          type: integer
+        nodes:
+          description: '`instances` counts ready instances, `nodes` the nodes that host them, and `starting` the instances that are not yet ready.'
+          type: integer
+        p50_ms:
+          description: '`cold_ratio` is `cold` ÷ `calls`; it and the response times are absent without calls. `p50_ms` and `p99_ms` are off by at most a sixteenth.'
+          type: number
+        p99_ms:
+          description: '`cold_ratio` is `cold` ÷ `calls`; it and the response times are absent without calls. `p50_ms` and `p99_ms` are off by at most a sixteenth.'
+          type: number
+        queued: {type: integer}
+        resent: {description: '`resent` counts attempts beyond the first of each call.', minimum: 0, type: integer}
+        starting:
+          description: '`instances` counts ready instances, `nodes` the nodes that host them, and `starting` the instances that are not yet ready.'
+          type: integer
+        version: {minimum: 0, type: integer}
+      required:
+        - app
+        - function
+        - version
+        - calls
+        - errors
+        - cold
+        - forwarded
+        - resent
+        - calls_per_second
+        - errors_per_second
+        - in_flight
+        - queued
+        - instances
+        - starting
+        - nodes
+      type: object
+    TopNode:
+      description: TopNode reports one node's activity.
+      properties:
+        alive: {type: boolean}
+        busy: {description: '`idle`, `busy` and `starting` count instances.', type: integer}
+        calls_per_second:
+          description: '`calls_per_second` counts calls that ran on the node, regardless of their entry node.'
+          type: number
+        cpu_percent:
+          description: '`cpu_percent` is the utilization of all the machine''s CPUs by all processes, or absent if unknown.'
+          type: number
+        draining: {type: boolean}
+        error:
+          description: '`error` is set if the node did not respond, in which case the numbers are zero.'
+          type: string
+        id: {type: string}
+        idle: {description: '`idle`, `busy` and `starting` count instances.', type: integer}
+        in_flight: {type: integer}
+        leader: {type: boolean}
+        memory_budget_bytes: {type: integer}
+        memory_used_bytes: {type: integer}
+        name: {type: string}
+        queued: {type: integer}
+        role: {type: string}
+        starting: {description: '`idle`, `busy` and `starting` count instances.', type: integer}
+      required:
+        - id
+        - name
+        - role
+        - leader
+        - alive
+        - draining
+        - memory_used_bytes
+        - memory_budget_bytes
+        - idle
+        - busy
+        - starting
+        - in_flight
+        - queued
+        - calls_per_second
+      type: object
+    Trigger:
+      description: Trigger binds a function to an event source.
+      properties:
+        app: {type: string}
+        async: {description: Use the function's queue of asynchronous calls., type: boolean}
+        attempts:
+          description: Number of attempts before an event is dead-lettered (default 3; at most 1000).
+          minimum: 0
+          type: integer
+        auth:
+          description: Whether requests need a token, nothing or a signature (private, public, webhook; default private).
+          enum: [private, public, webhook]
+          type: string
+        batch:
+          description: Maximum number of events per call (default 1; at most 10000).
+          minimum: 0
+          type: integer
+        bucket: {description: Name of the bucket that supplies the events., type: string}
+        bus: {description: Name of the bus that supplies the events., type: string}
+        changes:
+          description: Match only these types of change (created, removed).
+          items: {type: string}
+          type: array
+        cors:
+          description: Origins that may send cross-origin requests, or * for all.
+          items: {type: string}
+          type: array
+        cors_credentials: {description: Allow credentials in cross-origin requests., type: boolean}
+        cors_expose: {description: Response headers that other origins may read., items: {type: string}, type: array}
+        cors_headers: {description: Headers allowed in cross-origin requests., items: {type: string}, type: array}
+        cors_max_age_ms:
+          description: How long browsers may cache a preflight response (at least 1s; at most 8760h).
+          minimum: 0
+          type: integer
+        cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
+        created: {format: date-time, type: string}
+        description: {description: Free-form description., type: string}
+        disabled: {description: Create the trigger in the disabled state., type: boolean}
+        domains:
+          description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
+          items: {type: string}
+          type: array
+        format:
+          description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
+          enum: [auto, raw, lambda, cloudevents, google]
+          type: string
+        function: {description: '`function` to call: NAME[:QUALIFIER], or endpoint/NAME.', type: string}
+        input: {description: JSON text to send instead of a description of the run., type: string}
+        jetstream: {description: '`stream` that supplies the events, as CONNECTION/STREAM.', type: string}
+        jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}
+        kafka: {description: '`topic` that supplies the events, as CONNECTION/TOPIC.', type: string}
+        last:
+          description: '`last` is when a schedule last ran. Only lists have it, and only if the event store responds.'
+          format: date-time
+          type: string
+        max_age_ms:
+          description: Age at which an event is dead-lettered (default 6h; at most 8760h).
+          minimum: 0
+          type: integer
+        max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
+        max_concurrency:
+          description: Maximum number of events in progress across the cluster (at most 1000000).
+          minimum: 0
+          type: integer
+        min_backoff_ms:
+          description: Minimum delay before a retry (default 10s; at most 24h).
+          minimum: 0
+          type: integer
+        misfire:
+          description: What to do with missed runs (once, skip, all; default once).
+          enum: [once, skip, all]
+          type: string
+        name: {type: string}
+        next:
+          description: '`next` is when a schedule runs next. It is zero if no run is planned.'
+          format: date-time
+          type: string
+        no_overlap: {description: Skip a run while the previous one is still running., type: boolean}
+        on_failure: {description: 'Destination for a record of each failed event: KIND/NAME or a URL.', type: string}
+        on_success:
+          description: 'Destination for a record of each processed event: KIND/NAME or a URL.'
+          type: string
+        pattern: {description: EventBridge pattern that an event must match.}
+        payload:
+          description: Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).
+          enum: ["1.0", "2.0"]
+          type: string
+        postgres: {description: Name of the postgres that supplies the events., type: string}
+        prefix: {description: Match only keys with this prefix., type: string}
+        queue: {description: Name of the queue that supplies the events., type: string}
+        response_body: {description: Body of the static response., type: string}
+        response_headers:
+          additionalProperties: {type: string}
+          description: Headers of the static response.
+          type: object
+        response_status:
+          description: Status of a static response, sent instead of calling a function (at least 200; at most 599).
+          minimum: 0
+          type: integer
+        revision:
+          description: '`revision` changes on every update and serves as the ETag.'
+          minimum: 0
+          type: integer
+        route:
+          description: 'Requests to serve: [METHOD ]PATH, or $default for all that match no other route.'
+          type: string
+        schedule:
+          description: 'When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).'
+          type: string
+        schema: {description: JSON `schema` that each event must satisfy.}
+        start:
+          description: 'Where the subscription starts: now, all or an RFC 3339 time (default now).'
+          type: string
+        static_bucket: {description: '`bucket` to serve files from, as NAME or NAME/PREFIX.', type: string}
+        static_dir:
+          description: Folder of the function's package to serve files from, instead of calling it.
+          type: string
+        static_fallback: {description: 'File to serve instead of a 404, for single-page apps.', type: string}
+        static_index: {description: File to serve for a folder (default index.html)., type: string}
+        static_max_age_ms:
+          description: How long clients may cache a file without revalidating it (at least 1s; at most 8760h).
+          minimum: 0
+          type: integer
+        stream: {description: Name of the stream that supplies the events., type: string}
+        suffix: {description: Match only keys with this suffix., type: string}
+        table: {description: Name of the table that supplies the events., type: string}
+        topic: {description: Name of the topic that supplies the events., type: string}
+        updated: {format: date-time, type: string}
+        warnings:
+          description: '`warnings` is set in the response to a create or update.'
+          items: {type: string}
+          type: array
+        webhook:
+          description: Signature scheme of the webhook (github, stripe, slack, hmac).
+          enum: [github, stripe, slack, hmac]
+          type: string
+        webhook_header: {description: Header that carries an hmac signature., type: string}
+        webhook_secret:
+          description: Environment variables of the function that hold the signing keys.
+          items: {type: string}
+          type: array
+        window_ms: {description: How long to wait for a batch to fill (at most 5m)., minimum: 0, type: integer}
+        zone: {description: 'Time zone of the schedule, such as Europe/Berlin (default UTC).', type: string}
+      required: [app, name, revision, created, updated]
+      type: object
+    TriggerSpec:
+      description: TriggerSpec holds the settings of a trigger. It must name exactly one event source. A zero field selects the default.
+      properties:
+        async: {description: Use the function's queue of asynchronous calls., type: boolean}
+        attempts:
+          description: Number of attempts before an event is dead-lettered (default 3; at most 1000).
+          minimum: 0
+          type: integer
+        auth:
+          description: Whether requests need a token, nothing or a signature (private, public, webhook; default private).
+          enum: [private, public, webhook]
+          type: string
+        batch:
+          description: Maximum number of events per call (default 1; at most 10000).
+          minimum: 0
+          type: integer
+        bucket: {description: Name of the bucket that supplies the events., type: string}
+        bus: {description: Name of the bus that supplies the events., type: string}
+        changes:
+          description: Match only these types of change (created, removed).
+          items: {type: string}
+          type: array
+        cors:
+          description: Origins that may send cross-origin requests, or * for all.
+          items: {type: string}
+          type: array
+        cors_credentials: {description: Allow credentials in cross-origin requests., type: boolean}
+        cors_expose: {description: Response headers that other origins may read., items: {type: string}, type: array}
+        cors_headers: {description: Headers allowed in cross-origin requests., items: {type: string}, type: array}
+        cors_max_age_ms:
+          description: How long browsers may cache a preflight response (at least 1s; at most 8760h).
+          minimum: 0
+          type: integer
+        cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
+        description: {description: Free-form description., type: string}
+        disabled: {description: Create the trigger in the disabled state., type: boolean}
+        domains:
+          description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
+          items: {type: string}
+          type: array
+        format:
+          description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
+          enum: [auto, raw, lambda, cloudevents, google]
+          type: string
+        function: {description: '`function` to call: NAME[:QUALIFIER], or endpoint/NAME.', type: string}
+        input: {description: JSON text to send instead of a description of the run., type: string}
+        jetstream: {description: '`stream` that supplies the events, as CONNECTION/STREAM.', type: string}
+        jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}
+        kafka: {description: '`topic` that supplies the events, as CONNECTION/TOPIC.', type: string}
+        max_age_ms:
+          description: Age at which an event is dead-lettered (default 6h; at most 8760h).
+          minimum: 0
+          type: integer
+        max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
+        max_concurrency:
+          description: Maximum number of events in progress across the cluster (at most 1000000).
+          minimum: 0
+          type: integer
+        min_backoff_ms:
+          description: Minimum delay before a retry (default 10s; at most 24h).
+          minimum: 0
+          type: integer
+        misfire:
+          description: What to do with missed runs (once, skip, all; default once).
+          enum: [once, skip, all]
+          type: string
+        no_overlap: {description: Skip a run while the previous one is still running., type: boolean}
+        on_failure: {description: 'Destination for a record of each failed event: KIND/NAME or a URL.', type: string}
+        on_success:
+          description: 'Destination for a record of each processed event: KIND/NAME or a URL.'
+          type: string
+        pattern: {description: EventBridge pattern that an event must match.}
+        payload:
+          description: Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).
+          enum: ["1.0", "2.0"]
+          type: string
+        postgres: {description: Name of the postgres that supplies the events., type: string}
+        prefix: {description: Match only keys with this prefix., type: string}
+        queue: {description: Name of the queue that supplies the events., type: string}
+        response_body: {description: Body of the static response., type: string}
+        response_headers:
+          additionalProperties: {type: string}
+          description: Headers of the static response.
+          type: object
+        response_status:
+          description: Status of a static response, sent instead of calling a function (at least 200; at most 599).
+          minimum: 0
+          type: integer
+        route:
+          description: 'Requests to serve: [METHOD ]PATH, or $default for all that match no other route.'
+          type: string
+        schedule:
+          description: 'When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).'
+          type: string
+        schema: {description: JSON `schema` that each event must satisfy.}
+        start:
+          description: 'Where the subscription starts: now, all or an RFC 3339 time (default now).'
+          type: string
+        static_bucket: {description: '`bucket` to serve files from, as NAME or NAME/PREFIX.', type: string}
+        static_dir:
+          description: Folder of the function's package to serve files from, instead of calling it.
+          type: string
+        static_fallback: {description: 'File to serve instead of a 404, for single-page apps.', type: string}
+        static_index: {description: File to serve for a folder (default index.html)., type: string}
+        static_max_age_ms:
+          description: How long clients may cache a file without revalidating it (at least 1s; at most 8760h).
+          minimum: 0
+          type: integer
+        stream: {description: Name of the stream that supplies the events., type: string}
+        suffix: {description: Match only keys with this suffix., type: string}
+        table: {description: Name of the table that supplies the events., type: string}
+        topic: {description: Name of the topic that supplies the events., type: string}
+        webhook:
+          description: Signature scheme of the webhook (github, stripe, slack, hmac).
+          enum: [github, stripe, slack, hmac]
+          type: string
+        webhook_header: {description: Header that carries an hmac signature., type: string}
+        webhook_secret:
+          description: Environment variables of the function that hold the signing keys.
+          items: {type: string}
+          type: array
+        window_ms: {description: How long to wait for a batch to fill (at most 5m)., minimum: 0, type: integer}
+        zone: {description: 'Time zone of the schedule, such as Europe/Berlin (default UTC).', type: string}
+      type: object
+    UpdateRequest:
+      description: UpdateRequest is the body of a PATCH on a function. See DeployRequest for its options.
+      properties:
+        fail_on:
+          description: '`fail_on` is a threshold as in AdvisoryPolicy, which applies in addition to the app''s.'
+          type: string
+        keep_live: {type: boolean}
+        no_check: {type: boolean}
+        settings:
+          additionalProperties: {}
+          description: '`settings` is a JSON merge patch (RFC 7396) of the live version''s FunctionSpec.'
+          type: object
+      required: [settings]
+      type: object
+    Upload:
+      description: Upload is the response to a code upload.
+      properties: {digest: {type: string}, size: {type: integer}}
+      required: [digest, size]
+      type: object
+    Usage:
+      description: Usage is the metered usage of one invocation.
+      properties:
+        billed_ns: {type: integer}
+        cpu_ns: {type: integer}
+        init_ns: {type: integer}
+        memory_limit_bytes: {type: integer}
+        memory_peak_bytes: {type: integer}
+      required: [billed_ns, init_ns, cpu_ns, memory_limit_bytes, memory_peak_bytes]
+      type: object
+    UsageReport:
+      description: UsageReport combines committed usage with the uncommitted usage of live nodes.
+      properties:
+        missing:
+          description: '`missing` lists the nodes that did not respond. Their recent usage is not included.'
+          items: {type: string}
+          type: array
+        rows: {items: {$ref: '#/components/schemas/UsageRow'}, type: array}
+      required: [rows]
+      type: object
+    UsageRow:
+      description: UsageRow is one function's usage in one hour.
+      properties:
+        app: {type: string}
+        billed_ms: {minimum: 0, type: integer}
+        bytes_in: {minimum: 0, type: integer}
+        bytes_out: {minimum: 0, type: integer}
+        cold_starts: {minimum: 0, type: integer}
+        cpu_ms: {minimum: 0, type: integer}
+        errors: {minimum: 0, type: integer}
+        function: {type: string}
+        hour: {format: date-time, type: string}
+        init_ms: {minimum: 0, type: integer}
+        invocations: {minimum: 0, type: integer}
+        memory_mib_ms:
+          description: '`memory_mib_ms` is the memory limit in MiB times the billed milliseconds.'
+          minimum: 0
+          type: integer
+        network_bytes_in:
+          description: '`network_bytes_in` and `network_bytes_out` count the payload of outbound connections.'
+          minimum: 0
+          type: integer
+        network_bytes_out:
+          description: '`network_bytes_in` and `network_bytes_out` count the payload of outbound connections.'
+          minimum: 0
+          type: integer
+      required:
+        - app
+        - function
+        - hour
+        - invocations
+        - errors
+        - cold_starts
+        - billed_ms
+        - init_ms
+        - cpu_ms
+        - memory_mib_ms
+        - bytes_in
+        - bytes_out
+        - network_bytes_in
+        - network_bytes_out
+      type: object
+    Version:
+      description: Version is one immutable version of a function.
+      properties:
+        aliases: {items: {type: string}, type: array}
+        app: {type: string}
+        created: {format: date-time, type: string}
+        function: {type: string}
+        spec: {$ref: '#/components/schemas/FunctionSpec'}
+        version: {minimum: 0, type: integer}
+      required: [app, function, version, created, spec]
+      type: object
+    Vulnerability:
+      description: Vulnerability is an advisory that affects a package.
+      properties:
+        aliases: {items: {type: string}, type: array}
+        ecosystem: {type: string}
+        exception:
+          $ref: '#/components/schemas/AdvisoryException'
+          description: '`exception` is set while the app accepts the vulnerability.'
+        fixed:
+          description: '`fixed` is the next version without the vulnerability, if one is known.'
+          type: string
+        id: {type: string}
+        package: {type: string}
+        path:
+          description: '`path` locates the package in the code or, if `provided` is set, in the cluster''s AWSSDK.'
+          type: string
+        provided:
+          description: '`path` locates the package in the code or, if `provided` is set, in the cluster''s AWSSDK.'
+          type: boolean
+        score:
+          description: '`severity` is critical, high, medium, low or unrated. `score` is the CVSS score, if any.'
+          type: number
+        severity:
+          description: '`severity` is critical, high, medium, low or unrated. `score` is the CVSS score, if any.'
+          enum: [critical, high, medium, low, unrated]
+          type: string
+        summary: {type: string}
+        uncertain:
+          description: '`uncertain` is set if the package''s version is invalid, or its Maven group is a guess.'
+          type: boolean
+        version: {type: string}
+      required: [id, severity, ecosystem, package, version]
+      type: object
+    WarmNode:
+      description: WarmNode is one node of a warm-up.
+      properties:
+        failed:
+          description: '`problem` explains missing instances. `failed` marks the problem as permanent.'
+          type: boolean
+        name: {type: string}
+        node: {type: string}
+        problem:
+          description: '`problem` explains missing instances. `failed` marks the problem as permanent.'
+          type: string
+        ready: {description: '`wanted`, `ready` and `starting` count instances.', type: integer}
+        starting: {description: '`wanted`, `ready` and `starting` count instances.', type: integer}
+        wanted: {description: '`wanted`, `ready` and `starting` count instances.', type: integer}
+      required: [node, wanted, ready]
+      type: object
+    WarmReport:
+      description: WarmReport reports the progress of a warm-up.
+      properties:
+        failed:
+          description: '`ready` is set when every node has its instances, and `failed` when a node cannot start them.'
+          type: boolean
+        nodes: {items: {$ref: '#/components/schemas/WarmNode'}, type: array}
+        ready:
+          description: '`ready` is set when every node has its instances, and `failed` when a node cannot start them.'
+          type: boolean
+        version: {minimum: 0, type: integer}
+      required: [version, ready, nodes]
+      type: object
+    WarmRequest:
+      description: WarmRequest starts instances of a version ahead of traffic.
+      properties:
+        alias:
+          description: '`alias` is the alias that the version will take over; default "live". The version is warmed on as many nodes as the alias''s versions, and on at least one.'
+          type: string
+        instances:
+          description: '`instances` is the count per node; 0 matches the node''s instances of the alias''s versions. It is capped at the node''s share of the version''s Max.'
+          type: integer
+        nodes:
+          description: '`nodes` is copied from the previous report when polling. If it is empty, nodes are chosen again.'
+          items: {$ref: '#/components/schemas/WarmNode'}
+          type: array
+      type: object
+  securitySchemes:
+    signature:
+      description: AWS4-HMAC-SHA256 with an access key of this cluster. On Lambda's routes only.
+      in: header
+      name: Authorization
+      type: apiKey
+    token:
+      description: A token with a scope (read, invoke, deploy, admin), optionally restricted to one app.
+      scheme: bearer
+      type: http
+# Generated from openapi.in.yaml and the routes by make generate. DO NOT EDIT.

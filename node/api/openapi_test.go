@@ -3,7 +3,6 @@ package api
 import (
 	"fmt"
 	"net/http"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"go.yaml.in/yaml/v3"
-
-	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // document is the part of openapi.yaml that the tests read.
@@ -27,16 +24,15 @@ type document struct {
 }
 
 type operation struct {
-	ID         string `yaml:"operationId"`
-	Summary    string `yaml:"summary"`
-	Security   []any  `yaml:"security"`
-	Parameters []struct {
-		Ref string `yaml:"$ref"`
-	} `yaml:"parameters"`
-	Responses map[string]any `yaml:"responses"`
+	ID         string         `yaml:"operationId"`
+	Summary    string         `yaml:"summary"`
+	Security   []any          `yaml:"security"`
+	Parameters []parameter    `yaml:"parameters"`
+	Responses  map[string]any `yaml:"responses"`
 }
 
 type parameter struct {
+	Ref  string `yaml:"$ref"`
 	Name string `yaml:"name"`
 	In   string `yaml:"in"`
 }
@@ -98,7 +94,9 @@ func TestSpecNamesEachPathParameterAndTellsWhatIsOpen(t *testing.T) {
 			var in []string
 			for _, p := range op.Parameters {
 				known, ok := doc.Parts.Parameters[strings.TrimPrefix(p.Ref, "#/components/parameters/")]
-				if !ok {
+				if p.Ref == "" {
+					known = p
+				} else if !ok {
 					t.Errorf("%s: %s does not exist", where, p.Ref)
 				}
 				if known.In == "path" {
@@ -119,7 +117,7 @@ func TestSpecNamesEachPathParameterAndTellsWhatIsOpen(t *testing.T) {
 func TestSpecReferencesExist(t *testing.T) {
 	t.Parallel()
 	doc := parseSpec(t)
-	for _, m := range regexp.MustCompile(`#/components/(\w+)/(\w+)`).FindAllStringSubmatch(string(spec), -1) {
+	for _, m := range regexp.MustCompile(`#/components/(\w+)/([\w.-]+)`).FindAllStringSubmatch(string(spec), -1) {
 		ok := false
 		switch m[1] {
 		case "schemas":
@@ -136,155 +134,6 @@ func TestSpecReferencesExist(t *testing.T) {
 	if !strings.HasPrefix(doc.OpenAPI, "3.1.") {
 		t.Errorf("openapi is %q", doc.OpenAPI)
 	}
-}
-
-// TestSpecHasTheFieldsOfTheTypes keeps the schemas and package wire together.
-func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
-	t.Parallel()
-	schemas := parseSpec(t).Parts.Schemas
-	types := []any{
-		wire.Problem{},
-		wire.FunctionError{},
-		wire.Connection{},
-		wire.ConnectionSpec{},
-		wire.Feed{},
-		wire.Endpoint{},
-		wire.EndpointSpec{},
-		wire.EndpointTest{},
-		wire.EndpointTestResult{},
-		wire.Artifact{},
-		wire.Image{},
-		wire.Layer{},
-		wire.Digests{},
-		wire.AWSSDK{},
-		wire.Suggestion{},
-		wire.Grant{},
-		wire.Alert{},
-		wire.ConsoleLink{},
-		wire.History{},
-		wire.HistoryRow{},
-		wire.CallGroup{},
-		wire.Secret{},
-		wire.SecretValue{},
-		wire.Rotation{},
-		wire.FunctionSpec{},
-		wire.DeployRequest{},
-		wire.Version{},
-		wire.Deployed{},
-		wire.Change{},
-		wire.UpdateRequest{},
-		wire.Alias{},
-		wire.AliasChange{},
-		wire.RollbackRequest{},
-		wire.WarmRequest{},
-		wire.WarmReport{},
-		wire.WarmNode{},
-		wire.Function{},
-		wire.Placement{},
-		wire.Platform{},
-		wire.Quota{},
-		wire.Provision{},
-		wire.Rate{},
-		wire.Load{},
-		wire.Upload{},
-		wire.NodeStatus{},
-		wire.Status{},
-		wire.GroupStatus{},
-		wire.BlobStoreStatus{},
-		wire.Check{},
-		wire.Finding{},
-		wire.DrainRequest{},
-		wire.TokenRequest{},
-		wire.Token{},
-		wire.NewToken{},
-		wire.JoinTokenRequest{},
-		wire.JoinToken{},
-		wire.App{},
-		wire.Storage{},
-		wire.Domain{},
-		wire.DomainRequest{},
-		wire.CertificateRequest{},
-		wire.Limits{},
-		wire.NetworkRules{},
-		wire.LogLine{},
-		wire.AuditRecord{},
-		wire.AuditRecords{},
-		wire.UsageRow{},
-		wire.UsageReport{},
-		wire.AdvisoryData{},
-		wire.AdvisoryImport{},
-		wire.AdvisoryPolicy{},
-		wire.AdvisoryException{},
-		wire.Scan{},
-		wire.Vulnerability{},
-		wire.Top{},
-		wire.TopNode{},
-		wire.TopFunction{},
-		wire.Step{},
-		wire.Usage{},
-		wire.Record{},
-		wire.AttemptRecord{},
-		wire.Source{},
-		wire.SourceSpec{},
-		wire.Trigger{},
-		wire.TriggerSpec{},
-		wire.Switch{},
-		wire.ReplayRequest{},
-		wire.Accepted{},
-		wire.Invocation{},
-		wire.Invocations{},
-		wire.Event{},
-		wire.Publication{},
-		wire.PublishRequest{},
-		wire.Published{},
-		wire.StreamRecord{},
-		wire.StreamRecords{},
-		wire.ReceiveRequest{},
-		wire.Received{},
-		wire.SettleRequest{},
-		wire.Settlement{},
-		wire.Item{},
-		wire.Items{},
-		wire.Revision{},
-		wire.Backlog{},
-		wire.QueueStatus{},
-		wire.StreamStatus{},
-		wire.StoredEvent{},
-		wire.StoredEvents{},
-		wire.Selection{},
-		wire.Moved{},
-	}
-	for _, value := range types {
-		typ := reflect.TypeOf(value)
-		properties, _ := schemas[typ.Name()]["properties"].(map[string]any)
-		var described []string
-		for name := range properties {
-			described = append(described, name)
-		}
-		fields := jsonFields(typ)
-		slices.Sort(fields)
-		slices.Sort(described)
-		if diff := cmp.Diff(fields, described); diff != "" {
-			t.Errorf("%s: fields (-) and schema (+) differ:\n%s", typ.Name(), diff)
-		}
-	}
-	if len(schemas) != len(types) {
-		t.Errorf("%d schemas for %d types", len(schemas), len(types))
-	}
-}
-
-func jsonFields(typ reflect.Type) []string {
-	var names []string
-	for i := range typ.NumField() {
-		f := typ.Field(i)
-		if f.Anonymous && f.Tag == "" {
-			names = append(names, jsonFields(f.Type)...)
-			continue
-		}
-		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		names = append(names, name)
-	}
-	return names
 }
 
 func TestSpecIsServed(t *testing.T) {

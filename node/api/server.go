@@ -3,7 +3,7 @@
 // The endpoints live in the packages invocation, management and eventing. Package gateway
 // diverts requests for domains, package rest routes and authorizes the others, and
 // package httpserver owns the connections.
-// openapi.yaml describes every endpoint, and a test compares it with the routes.
+// openapi.yaml describes every endpoint. Command gen writes it from the routes.
 //
 // The API keeps no cluster state, and it neither places nor retries calls.
 package api

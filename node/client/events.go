@@ -67,12 +67,6 @@ func (c *Client) Settle(ctx context.Context, app, queue string, leases ...wire.S
 	return c.fetch(ctx, http.MethodPost, appPath(app, "sources", "queue", queue, "settle"), wire.SettleRequest{Leases: leases}, nil, false)
 }
 
-// Backlog returns the sizes of an app's queues and streams.
-func (c *Client) Backlog(ctx context.Context, app string) (*wire.Backlog, error) {
-	var out wire.Backlog
-	return &out, c.fetch(ctx, http.MethodGet, appPath(app, "backlog"), nil, &out, true)
-}
-
 // BrowseQuery selects messages of a queue.
 type BrowseQuery struct {
 	// Dead selects dead letters instead of live messages.

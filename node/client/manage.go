@@ -98,20 +98,6 @@ func (c *Client) Platforms(ctx context.Context, labels map[string]string) ([]wir
 	return list[wire.Platform](ctx, c, "/v1/platforms?"+query.Encode())
 }
 
-// Deploy creates a new version of a function.
-func (c *Client) Deploy(ctx context.Context, app, name string, in wire.DeployRequest) (*wire.Deployed, error) {
-	var out wire.Deployed
-	// Retries are safe because the cluster deduplicates deploys by request ID.
-	return &out, c.fetch(ctx, http.MethodPut, functionPath(app, name), in, &out, true)
-}
-
-// Update creates a version with the live version's code and changed settings.
-func (c *Client) Update(ctx context.Context, app, name string, in wire.UpdateRequest) (*wire.Deployed, error) {
-	var out wire.Deployed
-	// At worst, a retry creates an identical version.
-	return &out, c.fetch(ctx, http.MethodPatch, functionPath(app, name), in, &out, true)
-}
-
 // Download writes a version's code to w. An empty arch selects its first artifact.
 func (c *Client) Download(ctx context.Context, v *wire.Version, arch string, w io.Writer) error {
 	_, err := c.copyTo(ctx, w, functionPath(v.App, v.Function, "versions", strconv.FormatUint(v.Number, 10), "code")+"?arch="+url.QueryEscape(arch))
@@ -133,91 +119,7 @@ func (c *Client) Functions(ctx context.Context, app string) ([]wire.Function, er
 	return list[wire.Function](ctx, c, functionPath(app, ""))
 }
 
-// Function describes a function.
-func (c *Client) Function(ctx context.Context, app, name string) (*wire.Function, error) {
-	var out wire.Function
-	return &out, c.fetch(ctx, http.MethodGet, functionPath(app, name), nil, &out, true)
-}
-
-// DeleteFunction deletes a function with its versions and aliases. It fails if a
-// trigger uses the function.
-func (c *Client) DeleteFunction(ctx context.Context, app, name string) error {
-	return c.fetch(ctx, http.MethodDelete, functionPath(app, name), nil, nil, true)
-}
-
 // DeleteFunctionWithTriggers removes a function and the triggers that run it.
 func (c *Client) DeleteFunctionWithTriggers(ctx context.Context, app, name string) error {
 	return c.fetch(ctx, http.MethodDelete, functionPath(app, name)+cascadeQuery(true), nil, nil, true)
-}
-
-// Versions lists the versions of a function, oldest first.
-func (c *Client) Versions(ctx context.Context, app, name string) ([]wire.Version, error) {
-	return list[wire.Version](ctx, c, functionPath(app, name, "versions"))
-}
-
-// DeleteVersion deletes a version that no alias points to.
-func (c *Client) DeleteVersion(ctx context.Context, app, name string, version uint64) error {
-	path := functionPath(app, name, "versions", strconv.FormatUint(version, 10))
-	return c.fetch(ctx, http.MethodDelete, path, nil, nil, true)
-}
-
-// Aliases lists the aliases of a function by name.
-func (c *Client) Aliases(ctx context.Context, app, name string) ([]wire.Alias, error) {
-	return list[wire.Alias](ctx, c, functionPath(app, name, "aliases"))
-}
-
-// PutAlias creates or moves an alias. It returns [ErrConflict] if revision is neither 0
-// nor the alias's current revision.
-func (c *Client) PutAlias(ctx context.Context, app, name, alias string, in wire.AliasChange, revision uint64) (*wire.Alias, error) {
-	var out wire.Alias
-	return &out, c.fetch(ctx, http.MethodPut, functionPath(app, name, "aliases", alias), in, &out, true, ifMatch(revision)...)
-}
-
-// DeleteAlias removes an alias.
-func (c *Client) DeleteAlias(ctx context.Context, app, name, alias string) error {
-	return c.fetch(ctx, http.MethodDelete, functionPath(app, name, "aliases", alias), nil, nil, true)
-}
-
-// Rollback moves an alias to an older version and returns it.
-func (c *Client) Rollback(ctx context.Context, app, name string, in wire.RollbackRequest) (*wire.Alias, error) {
-	var out wire.Alias
-	return &out, c.fetch(ctx, http.MethodPost, functionPath(app, name, "rollback"), in, &out, true)
-}
-
-// Apps lists the apps.
-func (c *Client) Apps(ctx context.Context) ([]wire.App, error) {
-	return list[wire.App](ctx, c, "/v1/apps")
-}
-
-// PutLimits sets the limits of an app. It returns [ErrConflict] if revision is neither 0
-// nor the app's current revision.
-func (c *Client) PutLimits(ctx context.Context, app string, in wire.Limits, revision uint64) error {
-	return c.fetch(ctx, http.MethodPut, "/v1/apps/"+url.PathEscape(app)+"/limits", in, nil, true, ifMatch(revision)...)
-}
-
-// NetworkRules returns the cluster's network rules.
-func (c *Client) NetworkRules(ctx context.Context) (*wire.NetworkRules, error) {
-	var out wire.NetworkRules
-	return &out, c.fetch(ctx, http.MethodGet, "/v1/network", nil, &out, true)
-}
-
-// PutNetworkRules replaces the cluster's network rules.
-func (c *Client) PutNetworkRules(ctx context.Context, in wire.NetworkRules) error {
-	return c.fetch(ctx, http.MethodPut, "/v1/network", in, nil, true)
-}
-
-// AWSSDK describes the SDKs that nodes provide to functions.
-func (c *Client) AWSSDK(ctx context.Context) (*wire.AWSSDK, error) {
-	var out wire.AWSSDK
-	return &out, c.fetch(ctx, http.MethodGet, "/v1/aws-sdk", nil, &out, true)
-}
-
-// PutAWSSDK replaces those SDKs for new instances. The zero value removes them.
-func (c *Client) PutAWSSDK(ctx context.Context, in wire.AWSSDK) error {
-	return c.fetch(ctx, http.MethodPut, "/v1/aws-sdk", in, nil, true)
-}
-
-// DeleteApp deletes an app with its functions, triggers, data, limits and tokens.
-func (c *Client) DeleteApp(ctx context.Context, app string) error {
-	return c.fetch(ctx, http.MethodDelete, "/v1/apps/"+url.PathEscape(app), nil, nil, true)
 }

@@ -19,53 +19,9 @@ import (
 // maxLine bounds one line of a log stream.
 const maxLine = 1 << 20
 
-// Status returns the cluster's status as seen by the responding node.
-func (c *Client) Status(ctx context.Context) (*wire.Status, error) {
-	var out wire.Status
-	return &out, c.fetch(ctx, http.MethodGet, "/v1/status", nil, &out, true)
-}
-
-// Nodes lists the nodes.
-func (c *Client) Nodes(ctx context.Context) ([]wire.NodeStatus, error) {
-	return list[wire.NodeStatus](ctx, c, "/v1/nodes")
-}
-
-// Diagnose runs the checks of `covey doctor` on every node. It can take several seconds.
-func (c *Client) Diagnose(ctx context.Context) ([]wire.Finding, error) {
-	return list[wire.Finding](ctx, c, "/v1/diagnosis")
-}
-
 // Drain starts or stops draining a node.
 func (c *Client) Drain(ctx context.Context, node string, on bool) error {
 	return c.fetch(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/drain", wire.DrainRequest{On: on}, nil, true)
-}
-
-// RemoveNode removes a node and permanently retires its ID.
-func (c *Client) RemoveNode(ctx context.Context, node string) error {
-	return c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node), nil, nil, true)
-}
-
-// Tokens lists the tokens, without their secrets.
-func (c *Client) Tokens(ctx context.Context) ([]wire.Token, error) {
-	return list[wire.Token](ctx, c, "/v1/tokens")
-}
-
-// CreateToken creates an API token. It does not retry after an unknown outcome, which
-// could leave behind a valid token whose secret was lost.
-func (c *Client) CreateToken(ctx context.Context, in wire.TokenRequest) (*wire.NewToken, error) {
-	var out wire.NewToken
-	return &out, c.fetch(ctx, http.MethodPost, "/v1/tokens", in, &out, false)
-}
-
-// CreateJoinToken creates a token that lets machines join the cluster.
-func (c *Client) CreateJoinToken(ctx context.Context, in wire.JoinTokenRequest) (*wire.JoinToken, error) {
-	var out wire.JoinToken
-	return &out, c.fetch(ctx, http.MethodPost, "/v1/join-tokens", in, &out, false)
-}
-
-// RevokeToken revokes a token.
-func (c *Client) RevokeToken(ctx context.Context, id string) error {
-	return c.fetch(ctx, http.MethodDelete, "/v1/tokens/"+url.PathEscape(id), nil, nil, true)
 }
 
 // Usage returns metered usage.
@@ -183,12 +139,6 @@ func (c *Client) History(ctx context.Context, query wire.HistoryQuery) (*wire.Hi
 	setTime(values, "since", query.Since)
 	var out wire.History
 	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/history", values), nil, &out, true)
-}
-
-// ConsoleLink returns a link to the console of the node that responds.
-func (c *Client) ConsoleLink(ctx context.Context) (*wire.ConsoleLink, error) {
-	var out wire.ConsoleLink
-	return &out, c.fetch(ctx, http.MethodPost, "/v1/console/links", nil, &out, true)
 }
 
 // logsPath returns the path and query of a log request.

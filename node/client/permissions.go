@@ -18,11 +18,6 @@ func (c *Client) Suggest(ctx context.Context, app, name string, since time.Time)
 	return &out, c.fetch(ctx, http.MethodGet, withQuery(appPath(app, "functions", name, "permissions"), values), nil, &out, true)
 }
 
-// Grants lists the grants that an app has given or received.
-func (c *Client) Grants(ctx context.Context, app string) ([]wire.Grant, error) {
-	return list[wire.Grant](ctx, c, appPath(app, "grants"))
-}
-
 // PutGrant replaces what one app grants another. No permissions revoke the grant.
 func (c *Client) PutGrant(ctx context.Context, g wire.Grant) error {
 	return c.fetch(ctx, http.MethodPut, appPath(g.App, "grants", g.To), g, nil, true)

@@ -39,19 +39,6 @@ func (c *Client) Sources(ctx context.Context, app, kind string) ([]wire.Source, 
 	return list[wire.Source](ctx, c, withQuery(path, values))
 }
 
-// Source describes a source.
-func (c *Client) Source(ctx context.Context, app, kind, name string) (*wire.Source, error) {
-	var out wire.Source
-	return &out, c.fetch(ctx, http.MethodGet, appPath(app, "sources", kind, name), nil, &out, true)
-}
-
-// PutSource creates a source or replaces its settings. A non-zero revision must match
-// the current one.
-func (c *Client) PutSource(ctx context.Context, app, kind, name string, in wire.SourceSpec, revision uint64) (*wire.Source, error) {
-	var out wire.Source
-	return &out, c.fetch(ctx, http.MethodPut, appPath(app, "sources", kind, name), in, &out, true, ifMatch(revision)...)
-}
-
 // DeleteSource deletes a source and its data. If the source has triggers, it deletes
 // them too when triggers is set, and otherwise returns [ErrConflict].
 func (c *Client) DeleteSource(ctx context.Context, app, kind, name string, triggers bool) error {
@@ -76,19 +63,6 @@ func (c *Client) Triggers(ctx context.Context, app, function string) ([]wire.Tri
 	values := url.Values{}
 	setString(values, "function", function)
 	return list[wire.Trigger](ctx, c, withQuery(path, values))
-}
-
-// Trigger describes a trigger.
-func (c *Client) Trigger(ctx context.Context, app, name string) (*wire.Trigger, error) {
-	var out wire.Trigger
-	return &out, c.fetch(ctx, http.MethodGet, appPath(app, "triggers", name), nil, &out, true)
-}
-
-// PutTrigger creates or replaces a trigger. A non-zero revision must match the current
-// one.
-func (c *Client) PutTrigger(ctx context.Context, app, name string, in wire.TriggerSpec, revision uint64) (*wire.Trigger, error) {
-	var out wire.Trigger
-	return &out, c.fetch(ctx, http.MethodPut, appPath(app, "triggers", name), in, &out, true, ifMatch(revision)...)
 }
 
 // SwitchTrigger turns a trigger on or off.

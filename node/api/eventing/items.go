@@ -30,10 +30,17 @@ type Items struct {
 func (s *Items) Routes() []rest.Route {
 	const items = "/v1/apps/{app}/tables/{table}/items"
 	return []rest.Route{
-		{Method: "GET", Path: items, Action: auth.Read, Handle: s.listItems},
-		{Method: "GET", Path: items + "/{key...}", Action: auth.Read, Handle: s.getItem},
-		{Method: "PUT", Path: items + "/{key...}", Action: auth.Invoke, Handle: s.putItem},
-		{Method: "DELETE", Path: items + "/{key...}", Action: auth.Invoke, Handle: s.deleteItem},
+		// Items lists a table's items in key order.
+		{Method: "GET", Path: items, Action: auth.Read, Handle: s.listItems, Out: wire.Items{}, Params: "prefix after-key max"},
+		// Item returns the value of an item. Its revision is the ETag.
+		{Method: "GET", Path: items + "/{key...}", Action: auth.Read, Handle: s.getItem, Out: rest.Media("application/octet-stream")},
+		// PutItem writes an item durably. If-Match requires a revision, and If-None-Match with * a new key.
+		{
+			Method: "PUT", Path: items + "/{key...}", Action: auth.Invoke, Handle: s.putItem,
+			In: rest.Media("application/octet-stream"), Out: wire.Revision{}, Params: "ttl If-Match",
+		},
+		// DeleteItem deletes an item. If-Match requires a revision.
+		{Method: "DELETE", Path: items + "/{key...}", Action: auth.Invoke, Handle: s.deleteItem, Params: "If-Match"},
 	}
 }
 

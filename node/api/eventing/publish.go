@@ -58,15 +58,36 @@ func (s *Messages) Routes() []rest.Route {
 	const source = "/v1/apps/{app}/sources/{kind}/{source}"
 	const waiting = "/v1/apps/{app}/backlog/{waiting}/{queue}"
 	return []rest.Route{
-		{Method: "POST", Path: source + "/events", Action: auth.Invoke, Handle: s.publishOne},
-		{Method: "POST", Path: source + "/events/batch", Action: auth.Invoke, Handle: s.publishBatch},
-		{Method: "GET", Path: source + "/events", Action: auth.Read, Handle: s.readRecords},
-		{Method: "POST", Path: source + "/receive", Action: auth.Invoke, Handle: s.receive},
-		{Method: "POST", Path: source + "/settle", Action: auth.Invoke, Handle: s.settle},
-		{Method: "GET", Path: "/v1/apps/{app}/backlog", Action: auth.Read, Handle: s.backlog},
-		{Method: "GET", Path: waiting, Action: auth.Read, Handle: s.browse},
-		{Method: "POST", Path: waiting + "/purge", Action: auth.Deploy, Handle: s.purge},
-		{Method: "POST", Path: waiting + "/redrive", Action: auth.Deploy, Handle: s.redrive},
+		// PublishOne publishes an event, or sends a message to a queue. The body is the payload, or a CloudEvent in
+		// binary, structured or batch mode. X-Covey-Attribute-NAME headers become attributes. Requests with the same ID
+		// are deduplicated for ten minutes. A full source answers 429.
+		{
+			Method: "POST", Path: source + "/events", Action: auth.Invoke, Handle: s.publishOne,
+			In: rest.Media("*/*"), Out: wire.List[wire.Published]{}, Status: 202, Params: "delay X-Covey-Key X-Covey-Request-Id traceparent",
+		},
+		// Publish publishes several events atomically. On success they are durable on a majority of voters. A full source
+		// answers 429.
+		{
+			Method: "POST", Path: source + "/events/batch", Action: auth.Invoke, Handle: s.publishBatch,
+			In: wire.PublishRequest{}, Out: wire.List[wire.Published]{}, Status: 202, Params: "X-Covey-Request-Id",
+		},
+		// Read returns the records of a source, in order.
+		{Method: "GET", Path: source + "/events", Action: auth.Read, Handle: s.readRecords, Out: wire.StreamRecords{}, Params: "from since max wait"},
+		// Receive receives messages from a queue.
+		{
+			Method: "POST", Path: source + "/receive", Action: auth.Invoke, Handle: s.receive,
+			In: wire.ReceiveRequest{}, Out: wire.List[wire.Received]{}, Once: true,
+		},
+		// Settle settles received messages.
+		{Method: "POST", Path: source + "/settle", Action: auth.Invoke, Handle: s.settle, In: wire.SettleRequest{}, Once: true},
+		// Backlog returns the sizes of an app's queues and streams.
+		{Method: "GET", Path: "/v1/apps/{app}/backlog", Action: auth.Read, Handle: s.backlog, Out: wire.Backlog{}},
+		// Browse lists messages in order, without receiving them.
+		{Method: "GET", Path: waiting, Action: auth.Read, Handle: s.browse, Out: wire.StoredEvents{}, Params: "dead after max"},
+		// Purge deletes messages that are not in flight.
+		{Method: "POST", Path: waiting + "/purge", Action: auth.Deploy, Handle: s.purge, In: wire.Selection{}, Out: wire.Moved{}},
+		// Redrive redrives dead letters.
+		{Method: "POST", Path: waiting + "/redrive", Action: auth.Deploy, Handle: s.redrive, In: wire.Selection{}, Out: wire.Moved{}},
 	}
 }
 

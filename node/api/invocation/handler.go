@@ -83,9 +83,17 @@ func (s *Handler) Routes() []rest.Route {
 		{Method: "POST", Path: "/async-function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSAsync},
 		{Method: "POST", Path: "/async-function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSAsync},
 		{Method: "DELETE", Path: "/async-function/{id}", Action: auth.Invoke, Handle: s.cancelOpenFaaS},
-		{Method: "GET", Path: "/v1/apps/{app}/invocations", Action: auth.Read, Handle: s.listInvocations},
-		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.getInvocation},
-		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}/result", Action: auth.Invoke, Handle: s.getResult},
+		// Invocations lists asynchronous calls. Unfinished calls come first, then those that finished since the given
+		// time, oldest first.
+		{
+			Method: "GET", Path: "/v1/apps/{app}/invocations", Action: auth.Read, Handle: s.listInvocations,
+			Out: wire.Invocations{}, Params: "function since limit jobs running",
+		},
+		// Invocation returns the status of an asynchronous call.
+		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.getInvocation, Out: wire.Invocation{}},
+		// InvocationResult returns the function's response to an asynchronous call, or 409 if there is none.
+		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}/result", Action: auth.Invoke, Handle: s.getResult, Out: rest.Media("*/*")},
+		// CancelInvocation cancels an asynchronous call. A waiting call will not run, and a running call is stopped.
 		{Method: "DELETE", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.cancelInvocation},
 		{Path: routedPrefix + "{app}/{path...}", Public: s.serveApp},
 	}

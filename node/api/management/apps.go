@@ -38,11 +38,16 @@ type Apps struct {
 // Routes lists the endpoints that s serves.
 func (s *Apps) Routes() []rest.Route {
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/apps", Action: auth.Read, On: rest.OnVisible, Handle: s.list},
+		// Apps lists the apps that the caller may see.
+		{Method: "GET", Path: "/v1/apps", Action: auth.Read, On: rest.OnVisible, Handle: s.list, Out: wire.List[wire.App]{}, Params: "consistent"},
+		// DeleteApp deletes an app with its functions, triggers, data, limits and tokens.
 		{Method: "DELETE", Path: "/v1/apps/{app}", Action: auth.Admin, On: rest.OnCluster, Handle: s.remove},
-		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits},
-		{Method: "GET", Path: "/v1/network", Action: auth.Read, On: rest.OnCluster, Handle: s.getNetwork},
-		{Method: "PUT", Path: "/v1/network", Action: auth.Admin, On: rest.OnCluster, Handle: s.putNetwork},
+		// PutLimits sets the limits of an app.
+		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits, In: wire.Limits{}, Params: "If-Match"},
+		// NetworkRules returns the network rules for all apps.
+		{Method: "GET", Path: "/v1/network", Action: auth.Read, On: rest.OnCluster, Handle: s.getNetwork, Out: wire.NetworkRules{}},
+		// PutNetworkRules replaces the network rules for all apps.
+		{Method: "PUT", Path: "/v1/network", Action: auth.Admin, On: rest.OnCluster, Handle: s.putNetwork, In: wire.NetworkRules{}},
 	}
 }
 

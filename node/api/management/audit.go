@@ -20,7 +20,14 @@ type Audit struct{}
 
 // Routes returns the endpoint of the audit log.
 func (s Audit) Routes() []rest.Route {
-	return []rest.Route{{Method: "GET", Path: "/v1/audit", Action: auth.Read, On: rest.OnVisible, Handle: s.list}}
+	return []rest.Route{
+		// Audit returns a page of the audit log, newest first. A token that is limited to an app sees only that app's
+		// records.
+		{
+			Method: "GET", Path: "/v1/audit", Action: auth.Read, On: rest.OnVisible, Handle: s.list,
+			Out: wire.AuditRecords{}, Params: "app actor object outcome before since until limit",
+		},
+	}
 }
 
 // list serves GET /v1/audit, newest first.

@@ -73,12 +73,19 @@ type Cluster struct {
 // Routes lists the endpoints that s serves.
 func (s *Cluster) Routes() []rest.Route {
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/status", Action: auth.Read, On: rest.OnCluster, Handle: s.status},
-		{Method: "GET", Path: "/v1/diagnosis", Action: auth.Read, On: rest.OnCluster, Handle: s.diagnose},
-		{Method: "GET", Path: "/v1/nodes", Action: auth.Read, On: rest.OnCluster, Handle: s.listNodes},
-		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode},
+		// Status describes the cluster as the responding node sees it.
+		{Method: "GET", Path: "/v1/status", Action: auth.Read, On: rest.OnCluster, Handle: s.status, Out: wire.Status{}},
+		// Diagnose checks every node's ports, clock, disk and sandbox. It can take several seconds.
+		{Method: "GET", Path: "/v1/diagnosis", Action: auth.Read, On: rest.OnCluster, Handle: s.diagnose, Out: wire.List[wire.Finding]{}},
+		// Nodes lists nodes.
+		{Method: "GET", Path: "/v1/nodes", Action: auth.Read, On: rest.OnCluster, Handle: s.listNodes, Out: wire.List[wire.NodeStatus]{}},
+		// Drain starts or stops draining a node.
+		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode, In: wire.DrainRequest{}},
+		// RemoveNode removes a node and permanently retires its ID.
 		{Method: "DELETE", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.removeNode},
-		{Method: "GET", Path: "/v1/backup", Action: auth.Admin, On: rest.OnCluster, Handle: s.backup},
+		// Backup takes a backup of state and code at one index. Without a recipient, the header Covey-Warning says what a
+		// restore would lose.
+		{Method: "GET", Path: "/v1/backup", Action: auth.Admin, On: rest.OnCluster, Handle: s.backup, Out: rest.Media("*/*"), Params: "recipient"},
 	}
 }
 

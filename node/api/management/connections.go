@@ -30,8 +30,11 @@ type Connections struct{ Connector Connector }
 func (s Connections) Routes() []rest.Route {
 	const one = "/v1/apps/{app}/connections/{connection}"
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/apps/{app}/connections", Action: auth.Read, Handle: s.list},
-		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put},
+		// Connections lists an app's connections, with their lag and errors.
+		{Method: "GET", Path: "/v1/apps/{app}/connections", Action: auth.Read, Handle: s.list, Out: wire.List[wire.Connection]{}, Params: "consistent"},
+		// PutConnection creates or replaces a connection, after a test that takes up to 15 s.
+		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: wire.ConnectionSpec{}},
+		// DeleteConnection deletes a connection. It fails if a trigger or a source uses it.
 		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: s.delete},
 	}
 }

@@ -32,20 +32,56 @@ type Domains struct {
 	Clock        clock.Clock
 }
 
+// Domain is a host name that belongs to an app.
+type Domain struct {
+	Name   string   `json:"name"`
+	App    string   `json:"app"`
+	Routes []string `json:"routes,omitempty"`
+	// Certificate is "none", "pending", "acme" or "imported".
+	Certificate string    `json:"certificate" enum:"none,pending,acme,imported"`
+	Issuer      string    `json:"issuer,omitempty"`
+	Expires     time.Time `json:"expires,omitzero"`
+	// NextOrder is the time of the next ACME renewal or retry.
+	NextOrder time.Time `json:"next_order,omitzero"`
+	// Problem is set if the certificate needs attention.
+	Problem string `json:"problem,omitempty"`
+}
+
+// DomainRequest assigns a domain to an app.
+type DomainRequest struct {
+	App string `json:"app"`
+}
+
+// CertificateRequest imports a certificate chain and its private key, both in PEM.
+type CertificateRequest struct {
+	// Chain has the leaf first.
+	Chain string `json:"chain"`
+	// Key is never returned by the API.
+	Key string `json:"key"`
+}
+
 // Routes lists the endpoints that s serves.
 func (s *Domains) Routes() []rest.Route {
 	const domain = "/v1/domains/{domain}"
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/domains", Action: auth.Read, On: rest.OnVisible, Handle: s.list},
-		{Method: "PUT", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: s.create},
+		// Domains lists the domains that the caller may see, with their certificates.
+		{Method: "GET", Path: "/v1/domains", Action: auth.Read, On: rest.OnVisible, Handle: s.list, Out: wire.List[Domain]{}, Params: "consistent"},
+		// CreateDomain assigns a domain to an app. It fails if another app has it.
+		{Method: "PUT", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: s.create, In: DomainRequest{}, Out: Domain{}},
+		// DeleteDomain deletes a domain and its certificate. It fails while a route uses it.
 		{Method: "DELETE", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: s.remove},
-		{Method: "POST", Path: domain + "/renew", Action: auth.Admin, On: rest.OnCluster, Handle: s.renew},
-		{Method: "PUT", Path: domain + "/certificate", Action: auth.Deploy, On: rest.OnVisible, Handle: s.importCertificate},
+		// RenewCertificate has the leader order a certificate with ACME. It does not wait for it.
+		{Method: "POST", Path: domain + "/renew", Action: auth.Admin, On: rest.OnCluster, Handle: s.renew, Out: Domain{}},
+		// ImportCertificate replaces a domain's certificate and ends its ACME renewals.
+		{
+			Method: "PUT", Path: domain + "/certificate", Action: auth.Deploy, On: rest.OnVisible, Handle: s.importCertificate,
+			In: CertificateRequest{}, Out: Domain{},
+		},
 	}
 }
 
-func (s *Domains) view(view *state.View, d *clusterpb.Domain) wire.Domain {
-	out := wire.Domain{
+func (s *Domains) view(view *state.View, d *clusterpb.Domain) Domain {
+	out := Domain{
 		Name: d.GetName(), App: d.GetApp(), Routes: view.DomainRoutes(d), Certificate: "none", Problem: certs.Problem(d, s.Clock.Now(), s.ACME != nil),
 	}
 	c := d.GetCertificate()
@@ -72,7 +108,7 @@ func (s *Domains) list(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	out := wire.List[wire.Domain]{Items: []wire.Domain{}}
+	out := wire.List[Domain]{Items: []Domain{}}
 	for d := range view.Domains() {
 		if c.Caller.Sees(state.AppName(d.GetApp())) {
 			out.Items = append(out.Items, s.view(view, d))
@@ -83,7 +119,7 @@ func (s *Domains) list(c *rest.Request) error {
 
 // create serves PUT on a domain, which assigns it to an app.
 func (s *Domains) create(c *rest.Request) error {
-	var in wire.DomainRequest
+	var in DomainRequest
 	if err := c.Decode(&in); err != nil {
 		return err
 	}
@@ -176,7 +212,7 @@ func (s *Domains) renew(c *rest.Request) error {
 
 // importCertificate serves PUT …/certificate, which also ends ACME renewals.
 func (s *Domains) importCertificate(c *rest.Request) error {
-	var in wire.CertificateRequest
+	var in CertificateRequest
 	if err := c.Decode(&in); err != nil {
 		return err
 	}

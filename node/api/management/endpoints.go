@@ -30,11 +30,16 @@ type Endpoints struct {
 func (s *Endpoints) Routes() []rest.Route {
 	const one = "/v1/apps/{app}/endpoints/{endpoint}"
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/apps/{app}/endpoints", Action: auth.Read, Handle: s.list},
-		{Method: "GET", Path: one, Action: auth.Read, Handle: s.get},
-		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put},
+		// Endpoints lists an app's endpoints.
+		{Method: "GET", Path: "/v1/apps/{app}/endpoints", Action: auth.Read, Handle: s.list, Out: wire.List[wire.Endpoint]{}, Params: "consistent"},
+		// Endpoint describes an endpoint, without its credentials.
+		{Method: "GET", Path: one, Action: auth.Read, Handle: s.get, Out: wire.Endpoint{}, Params: "consistent"},
+		// PutEndpoint creates or replace an endpoint.
+		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: wire.EndpointSpec{}, Out: wire.Endpoint{}},
+		// DeleteEndpoint deletes an endpoint that no trigger uses.
 		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: s.delete},
-		{Method: "POST", Path: one + "/test", Action: auth.Deploy, Handle: s.test},
+		// TestEndpoint sends one event to an endpoint without retries, and waits up to 30 s for the answer.
+		{Method: "POST", Path: one + "/test", Action: auth.Deploy, Handle: s.test, In: wire.EndpointTest{}, Out: wire.EndpointTestResult{}, Once: true},
 	}
 }
 

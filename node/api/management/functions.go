@@ -61,35 +61,106 @@ type Functions struct {
 func (s *Functions) Routes() []rest.Route {
 	const function = "/v1/apps/{app}/functions/{name}"
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/functions", Action: auth.Read, On: rest.OnVisible, Handle: s.listFunctions},
-		{Method: "GET", Path: "/v1/apps/{app}/functions", Action: auth.Read, Handle: s.listFunctions},
-		{Method: "PUT", Path: function, Action: auth.Deploy, Handle: s.deploy},
-		{Method: "PATCH", Path: function, Action: auth.Deploy, Handle: s.update},
-		{Method: "GET", Path: function, Action: auth.Read, Handle: s.describe},
-		{Method: "DELETE", Path: function, Action: auth.Deploy, Handle: s.deleteFunction},
-		{Method: "GET", Path: function + "/versions", Action: auth.Read, Handle: s.listVersions},
-		{Method: "GET", Path: function + "/versions/{version}", Action: auth.Read, Handle: s.getVersion},
-		{Method: "GET", Path: function + "/versions/{version}/code", Action: auth.Deploy, Handle: s.downloadCode},
-		{Method: "POST", Path: function + "/versions/{version}/warm", Action: auth.Deploy, Unaudited: true, Handle: s.warmVersion},
+		// AllFunctions lists the functions of all apps that the caller may see.
+		{
+			Method: "GET", Path: "/v1/functions", Action: auth.Read, On: rest.OnVisible, Handle: s.listFunctions,
+			Out: wire.List[wire.Function]{}, Params: "consistent",
+		},
+		// Functions lists the functions of an app.
+		{
+			Method: "GET", Path: "/v1/apps/{app}/functions", Action: auth.Read, Handle: s.listFunctions,
+			Out: wire.List[wire.Function]{}, Params: "consistent",
+		},
+		// Deploy creates a new version of a function. The cluster deduplicates deploys by request ID. With 422, nothing
+		// has changed: the version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can
+		// run it (no_node).
+		{
+			Method: "PUT", Path: function, Action: auth.Deploy, Handle: s.deploy,
+			In: wire.DeployRequest{}, Out: wire.Deployed{}, Status: 201, Params: "X-Covey-Request-Id",
+		},
+		// Update creates a version with the live version's code and changed settings. It fails like a deploy. At worst, a
+		// retry creates an identical version.
+		{
+			Method: "PATCH", Path: function, Action: auth.Deploy, Handle: s.update,
+			In: wire.UpdateRequest{}, Out: wire.Deployed{}, Status: 201, Params: "X-Covey-Request-Id",
+		},
+		// Function describes a function.
+		{Method: "GET", Path: function, Action: auth.Read, Handle: s.describe, Out: wire.Function{}, Params: "consistent"},
+		// DeleteFunction deletes a function with its versions and aliases. It fails if a trigger uses the function.
+		{Method: "DELETE", Path: function, Action: auth.Deploy, Handle: s.deleteFunction, Params: "triggers"},
+		// Versions lists the versions of a function, oldest first.
+		{Method: "GET", Path: function + "/versions", Action: auth.Read, Handle: s.listVersions, Out: wire.List[wire.Version]{}, Params: "consistent"},
+		// Version describes a version.
+		{Method: "GET", Path: function + "/versions/{version}", Action: auth.Read, Handle: s.getVersion, Out: wire.Version{}, Params: "consistent"},
+		// Download returns a version's code: a zip or, for the runtime go, an executable.
+		{
+			Method: "GET", Path: function + "/versions/{version}/code", Action: auth.Deploy, Handle: s.downloadCode,
+			Out: rest.Media("application/octet-stream"), Params: "arch",
+		},
+		// Warm starts instances of a version ahead of traffic, and returns the progress at once. Poll with the nodes from
+		// the response until it reports ready or failed.
+		{
+			Method: "POST", Path: function + "/versions/{version}/warm", Action: auth.Deploy, Unaudited: true, Handle: s.warmVersion,
+			In: wire.WarmRequest{}, Out: wire.WarmReport{}, Params: "consistent",
+		},
+		// DeleteVersion deletes a version that no alias points to.
 		{Method: "DELETE", Path: function + "/versions/{version}", Action: auth.Deploy, Handle: s.deleteVersion},
-		{Method: "GET", Path: function + "/aliases", Action: auth.Read, Handle: s.listAliases},
-		{Method: "GET", Path: function + "/aliases/{alias}", Action: auth.Read, Handle: s.getAlias},
-		{Method: "PUT", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.putAlias},
+		// Aliases lists the aliases of a function by name.
+		{Method: "GET", Path: function + "/aliases", Action: auth.Read, Handle: s.listAliases, Out: wire.List[wire.Alias]{}, Params: "consistent"},
+		// Alias describes an alias.
+		{Method: "GET", Path: function + "/aliases/{alias}", Action: auth.Read, Handle: s.getAlias, Out: wire.Alias{}, Params: "consistent"},
+		// PutAlias creates or move an alias.
+		{
+			Method: "PUT", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.putAlias,
+			In: wire.AliasChange{}, Out: wire.Alias{}, Params: "If-Match",
+		},
+		// DeleteAlias deletes an alias.
 		{Method: "DELETE", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.deleteAlias},
-		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: s.rollback},
-		{Method: "GET", Path: function + "/permissions", Action: auth.Read, Handle: s.suggest},
-		{Method: "GET", Path: "/v1/apps/{app}/grants", Action: auth.Read, Handle: s.listGrants},
-		{Method: "PUT", Path: "/v1/apps/{app}/grants/{to}", Action: auth.Deploy, Handle: s.putGrant},
-		{Method: "GET", Path: "/v1/platforms", Action: auth.Read, On: rest.OnVisible, Handle: s.listPlatforms},
-		{Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Unaudited: true, Handle: s.uploadCode},
-		{Method: "PUT", Path: "/v1/apps/{app}/layers/{digest}", Action: auth.Deploy, Unaudited: true, Handle: s.uploadLayer},
-		{Method: "POST", Path: "/v1/apps/{app}/missing-layers", Action: auth.Deploy, Unaudited: true, Handle: s.missingLayers},
-		{Method: "GET", Path: "/v1/aws-sdk", Action: auth.Read, On: rest.OnVisible, Handle: s.getAWSSDK},
-		{Method: "PUT", Path: "/v1/aws-sdk", Action: auth.Admin, On: rest.OnCluster, Handle: s.putAWSSDK},
-		{Method: "GET", Path: "/v1/advisories", Action: auth.Read, On: rest.OnVisible, Handle: s.getAdvisories},
-		{Method: "PATCH", Path: "/v1/advisories", Action: auth.Admin, On: rest.OnCluster, Handle: s.importAdvisories},
-		{Method: "GET", Path: function + "/versions/{version}/sbom", Action: auth.Read, Handle: s.getSBOM},
-		{Method: "GET", Path: function + "/versions/{version}/vulnerabilities", Action: auth.Read, Handle: s.getVulnerabilities},
+		// Rollback moves an alias back to the version that it had before.
+		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: s.rollback, In: wire.RollbackRequest{}, Out: wire.Alias{}},
+		// Suggest suggests a function's permissions and network list from what it has used.
+		{Method: "GET", Path: function + "/permissions", Action: auth.Read, Handle: s.suggest, Out: wire.Suggestion{}, Params: "since"},
+		// Grants lists the grants that an app has given or received.
+		{Method: "GET", Path: "/v1/apps/{app}/grants", Action: auth.Read, Handle: s.listGrants, Out: wire.List[wire.Grant]{}},
+		// PutGrant replaces what an app grants another. No permissions revoke the grant.
+		{Method: "PUT", Path: "/v1/apps/{app}/grants/{to}", Action: auth.Deploy, Handle: s.putGrant, In: wire.Grant{}},
+		// Platforms lists the platforms that code must be built for, the most common first.
+		{
+			Method: "GET", Path: "/v1/platforms", Action: auth.Read, On: rest.OnVisible, Handle: s.listPlatforms,
+			Out: wire.List[wire.Platform]{}, Params: "label",
+		},
+		// Upload stores code durably.
+		{
+			Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Unaudited: true, Handle: s.uploadCode,
+			In: rest.Media("*/*"), Out: wire.Upload{}, Status: 201,
+		},
+		// UploadLayer uploads a layer or the configuration of an image. The body may have 4 GiB and must match the digest.
+		// Unless a version uses it within an hour, it expires.
+		{
+			Method: "PUT", Path: "/v1/apps/{app}/layers/{digest}", Action: auth.Deploy, Unaudited: true, Handle: s.uploadLayer,
+			In: rest.Media("*/*"), Out: wire.Upload{}, Status: 201,
+		},
+		// MissingLayers finds the layers that an app has neither uploaded nor deployed, even if another app has them.
+		{
+			Method: "POST", Path: "/v1/apps/{app}/missing-layers", Action: auth.Deploy, Unaudited: true, Handle: s.missingLayers,
+			In: wire.Digests{}, Out: wire.Digests{},
+		},
+		// AWSSDK describes the SDKs that nodes provide to functions. It is empty if there are none.
+		{Method: "GET", Path: "/v1/aws-sdk", Action: auth.Read, On: rest.OnVisible, Handle: s.getAWSSDK, Out: wire.AWSSDK{}},
+		// PutAWSSDK replaces the AWS SDKs for new instances. An empty object removes them.
+		{Method: "PUT", Path: "/v1/aws-sdk", Action: auth.Admin, On: rest.OnCluster, Handle: s.putAWSSDK, In: wire.AWSSDK{}},
+		// Advisories describes the cluster's advisory data for each ecosystem.
+		{Method: "GET", Path: "/v1/advisories", Action: auth.Read, On: rest.OnVisible, Handle: s.getAdvisories, Out: wire.List[wire.AdvisoryData]{}},
+		// ImportAdvisories replaces the advisories of some ecosystems, and rescans aliased versions. The digests name
+		// indexes that `covey advisories import` builds and uploads to /v1/code.
+		{
+			Method: "PATCH", Path: "/v1/advisories", Action: auth.Admin, On: rest.OnCluster, Handle: s.importAdvisories,
+			In: wire.AdvisoryImport{}, Out: wire.List[wire.AdvisoryData]{},
+		},
+		// SBOM lists a version's packages, as a CycloneDX 1.6 document.
+		{Method: "GET", Path: function + "/versions/{version}/sbom", Action: auth.Read, Handle: s.getSBOM, Out: rest.Media("application/json")},
+		// Scan matches a version's packages against the current advisories.
+		{Method: "GET", Path: function + "/versions/{version}/vulnerabilities", Action: auth.Read, Handle: s.getVulnerabilities, Out: wire.Scan{}},
 	}
 }
 

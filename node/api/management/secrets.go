@@ -24,10 +24,15 @@ type Secrets struct {
 func (s *Secrets) Routes() []rest.Route {
 	const all = "/v1/apps/{app}/secrets"
 	return []rest.Route{
-		{Method: "GET", Path: all, Action: auth.Read, Handle: s.list},
-		{Method: "PUT", Path: all + "/{name}", Action: auth.Deploy, Handle: s.put},
-		{Method: "DELETE", Path: all + "/{name}", Action: auth.Deploy, Handle: s.remove},
-		{Method: "POST", Path: "/v1/sealing-key/rotate", Action: auth.Admin, On: rest.OnCluster, Handle: s.rotate},
+		// Secrets lists an app's secrets, without their values.
+		{Method: "GET", Path: all, Action: auth.Read, Handle: s.list, Out: wire.List[wire.Secret]{}},
+		// PutSecret sets a secret, and replaces the instances that use it.
+		{Method: "PUT", Path: all + "/{name}", Action: auth.Deploy, Handle: s.put, In: wire.SecretValue{}},
+		// DeleteSecret deletes a secret. It fails while a version with an alias names it.
+		{Method: "DELETE", Path: all + "/{name}", Action: auth.Deploy, Handle: s.remove, Once: true},
+		// RotateKey replaces the key that seals secrets, and returns when no value uses the old one. Every voter must be
+		// reachable. It is safe to repeat after an error.
+		{Method: "POST", Path: "/v1/sealing-key/rotate", Action: auth.Admin, On: rest.OnCluster, Handle: s.rotate, Out: wire.Rotation{}},
 	}
 }
 

@@ -35,10 +35,19 @@ func (s *Telemetry) Routes() []rest.Route {
 	return []rest.Route{
 		{Method: "GET", Path: "/v1/apps/{app}/logs", Action: auth.Read, Handle: s.logs},
 		{Method: "GET", Path: function + "/logs", Action: auth.Read, Handle: s.logs},
-		{Method: "GET", Path: "/v1/usage", Action: auth.Read, On: rest.OnVisible, Handle: s.usage},
-		{Method: "GET", Path: "/v1/history", Action: auth.Read, On: rest.OnVisible, Handle: s.history},
+		// Usage returns metered usage.
+		{
+			Method: "GET", Path: "/v1/usage", Action: auth.Read, On: rest.OnVisible, Handle: s.usage,
+			Out: wire.UsageReport{}, Params: "app function since until",
+		},
+		// History returns calls, errors and latencies from the nodes that respond, by default of the last hour.
+		{
+			Method: "GET", Path: "/v1/history", Action: auth.Read, On: rest.OnVisible, Handle: s.history,
+			Out: wire.History{}, Params: "app function since step total",
+		},
 		{Method: "GET", Path: "/v1/top", Action: auth.Read, On: rest.OnCluster, Handle: s.top},
-		{Method: "GET", Path: "/v1/explain/{request}", Action: auth.Read, On: rest.OnVisible, Handle: s.explain},
+		// Explain explains the path and outcome of a request.
+		{Method: "GET", Path: "/v1/explain/{request}", Action: auth.Read, On: rest.OnVisible, Handle: s.explain, Out: wire.Record{}, Params: "app"},
 	}
 }
 

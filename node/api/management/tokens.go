@@ -35,11 +35,26 @@ type Tokens struct {
 // Routes lists the endpoints that s serves.
 func (s *Tokens) Routes() []rest.Route {
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.listTokens},
-		{Method: "POST", Path: "/v1/tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createToken},
+		// Tokens lists the tokens, without their secrets.
+		{
+			Method: "GET", Path: "/v1/tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.listTokens,
+			Out: wire.List[wire.Token]{}, Params: "consistent",
+		},
+		// CreateToken creates an API token or an access key. Its secret is shown only once, so a retry after an unknown
+		// outcome could leave behind a valid token whose secret was lost.
+		{
+			Method: "POST", Path: "/v1/tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createToken,
+			In: wire.TokenRequest{}, Out: wire.NewToken{}, Status: 201, Once: true,
+		},
+		// RevokeToken revokes a token.
 		{Method: "DELETE", Path: "/v1/tokens/{token}", Action: auth.Admin, On: rest.OnCluster, Handle: s.revokeToken},
-		{Method: "POST", Path: "/v1/join-tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createJoinToken},
-		{Method: "GET", Path: "/v1/ca", Public: s.serveCA},
+		// CreateJoinToken creates a token that lets machines join the cluster.
+		{
+			Method: "POST", Path: "/v1/join-tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createJoinToken,
+			In: wire.JoinTokenRequest{}, Out: wire.JoinToken{}, Status: 201, Once: true,
+		},
+		// Authority returns the certificate of the cluster's CA. Its SHA-256 is the last 64 characters of an API token.
+		{Method: "GET", Path: "/v1/ca", Public: s.serveCA, Out: rest.Media("application/x-pem-file")},
 	}
 }
 

@@ -43,18 +43,43 @@ func (s *Triggers) Routes() []rest.Route {
 	const source = "/v1/apps/{app}/sources/{kind}/{source}"
 	const trigger = "/v1/apps/{app}/triggers/{trigger}"
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/sources", Action: auth.Read, On: rest.OnVisible, Handle: s.listSources},
-		{Method: "GET", Path: "/v1/apps/{app}/sources", Action: auth.Read, Handle: s.listSources},
-		{Method: "GET", Path: source, Action: auth.Read, Handle: s.getSource},
-		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: s.putSource},
-		{Method: "DELETE", Path: source, Action: auth.Deploy, Handle: s.deleteSource},
-		{Method: "GET", Path: "/v1/triggers", Action: auth.Read, On: rest.OnVisible, Handle: s.listTriggers},
-		{Method: "GET", Path: "/v1/apps/{app}/triggers", Action: auth.Read, Handle: s.listTriggers},
-		{Method: "GET", Path: trigger, Action: auth.Read, Handle: s.getTrigger},
-		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: s.putTrigger},
-		{Method: "DELETE", Path: trigger, Action: auth.Deploy, Handle: s.deleteTrigger},
-		{Method: "POST", Path: trigger + "/replay", Action: auth.Deploy, Handle: s.replay},
-		{Method: "POST", Path: trigger + "/switch", Action: auth.Deploy, Handle: s.switchTrigger},
+		// AllSources lists the sources of all apps that the caller may see.
+		{
+			Method: "GET", Path: "/v1/sources", Action: auth.Read, On: rest.OnVisible, Handle: s.listSources,
+			Out: wire.List[wire.Source]{}, Params: "kind consistent",
+		},
+		// Sources lists the sources of an app.
+		{
+			Method: "GET", Path: "/v1/apps/{app}/sources", Action: auth.Read, Handle: s.listSources,
+			Out: wire.List[wire.Source]{}, Params: "kind consistent",
+		},
+		// Source describes a source.
+		{Method: "GET", Path: source, Action: auth.Read, Handle: s.getSource, Out: wire.Source{}, Params: "consistent"},
+		// PutSource creates a source or replace its settings.
+		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: s.putSource, In: wire.SourceSpec{}, Out: wire.Source{}, Params: "If-Match"},
+		// DeleteSource deletes a source and its data.
+		{Method: "DELETE", Path: source, Action: auth.Deploy, Handle: s.deleteSource, Params: "triggers"},
+		// AllTriggers lists the triggers of all apps that the caller may see.
+		{
+			Method: "GET", Path: "/v1/triggers", Action: auth.Read, On: rest.OnVisible, Handle: s.listTriggers,
+			Out: wire.List[wire.Trigger]{}, Params: "function consistent",
+		},
+		// Triggers lists the triggers of an app.
+		{
+			Method: "GET", Path: "/v1/apps/{app}/triggers", Action: auth.Read, Handle: s.listTriggers,
+			Out: wire.List[wire.Trigger]{}, Params: "function consistent",
+		},
+		// Trigger describes a trigger.
+		{Method: "GET", Path: trigger, Action: auth.Read, Handle: s.getTrigger, Out: wire.Trigger{}, Params: "consistent"},
+		// PutTrigger creates or replace a trigger.
+		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: s.putTrigger, In: wire.TriggerSpec{}, Out: wire.Trigger{}, Params: "If-Match"},
+		// DeleteTrigger deletes a trigger and its backlog.
+		{Method: "DELETE", Path: trigger, Action: auth.Deploy, Handle: s.deleteTrigger, Params: "If-Match"},
+		// Replay replays a source's retained events to a trigger.
+		{Method: "POST", Path: trigger + "/replay", Action: auth.Deploy, Handle: s.replay, In: wire.ReplayRequest{}},
+		// SwitchTrigger turns a trigger on or off. A disabled trigger loses no events. They are queued until it is enabled
+		// again.
+		{Method: "POST", Path: trigger + "/switch", Action: auth.Deploy, Handle: s.switchTrigger, In: wire.Switch{}, Out: wire.Trigger{}},
 	}
 }
 

@@ -38,6 +38,11 @@ const (
 )
 
 // Route is one endpoint of the API. Exactly one of Handle, Invoke and Public is set.
+//
+// The comment above a route in a []rest.Route literal reads like a method's: "Domains lists the
+// domains." From it and the last five fields, node/api/gen writes the route's part of
+// openapi.yaml and the client's method of that name, unless the client has one already.
+// A route without a comment must be described in openapi.in.yaml.
 type Route struct {
 	Method string // empty matches any method
 	Path   string // an [http.ServeMux] pattern
@@ -51,7 +56,20 @@ type Route struct {
 	Invoke http.HandlerFunc
 	// Public needs no token.
 	Public http.HandlerFunc
+
+	// In and Out are zero values of the bodies' types, or a [Media], or nil for no body. A type
+	// belongs to package wire or to the route's own file.
+	In, Out any
+	// Status is the status of a success, as a number, if it is not 200 or 204.
+	Status int
+	// Params names query parameters and headers, separated by spaces.
+	Params string
+	// Once keeps the client from retrying after an unknown outcome.
+	Once bool
 }
+
+// Media is the media type of a body that is not one of the API's JSON types.
+type Media string
 
 // Pattern returns the route's [http.ServeMux] pattern.
 func (rt Route) Pattern() string {

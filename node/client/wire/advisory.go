@@ -10,7 +10,7 @@ import (
 type AdvisoryData struct {
 	Ecosystem string `json:"ecosystem"`
 	// Status is "current", "old" or "missing".
-	Status  string `json:"status"`
+	Status  string `json:"status" enum:"current,old,missing"`
 	Records uint64 `json:"records,omitempty"`
 	// Newest is the latest modification of a record.
 	Newest time.Time `json:"newest,omitzero"`
@@ -27,7 +27,8 @@ type AdvisoryImport struct {
 // AdvisoryPolicy says which vulnerabilities block an app's deploys.
 type AdvisoryPolicy struct {
 	// FailOn is the lowest severity that blocks: critical, high, medium, low or any.
-	FailOn     string              `json:"fail_on,omitempty"`
+	FailOn string `json:"fail_on,omitempty"`
+	// Exceptions has at most 200 items.
 	Exceptions []AdvisoryException `json:"exceptions,omitempty"`
 }
 
@@ -62,7 +63,7 @@ type Vulnerability struct {
 	Aliases []string `json:"aliases,omitempty"`
 	Summary string   `json:"summary,omitempty"`
 	// Severity is critical, high, medium, low or unrated. Score is the CVSS score, if any.
-	Severity string  `json:"severity"`
+	Severity string  `json:"severity" enum:"critical,high,medium,low,unrated"`
 	Score    float64 `json:"score,omitempty"`
 
 	Ecosystem string `json:"ecosystem"`

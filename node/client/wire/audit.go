@@ -25,7 +25,7 @@ type AuditRecord struct {
 	Object string `json:"object"`
 	Detail string `json:"detail,omitempty"`
 	// Outcome is "ok", "refused", "denied" or "failed". Reason explains the last three.
-	Outcome string `json:"outcome"`
+	Outcome string `json:"outcome" enum:"ok,refused,denied,failed"`
 	Reason  string `json:"reason,omitempty"`
 	// Suppressed counts the earlier records of this actor that a rate limit dropped.
 	Suppressed uint64 `json:"suppressed,omitempty"`

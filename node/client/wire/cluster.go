@@ -28,7 +28,7 @@ type NodeStatus struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	// Network is "enforced", or "unrestricted" or "unavailable" if the node cannot enforce
 	// network rules.
-	Network string `json:"network,omitempty"`
+	Network string `json:"network,omitempty" enum:"enforced,unrestricted,unavailable"`
 	// Sandbox is the node's sandbox level. Warnings lists missing capabilities.
 	Sandbox  string   `json:"sandbox"`
 	Warnings []string `json:"warnings,omitempty"`
@@ -107,7 +107,7 @@ const (
 
 // Alert is a problem of the cluster, and what to do about it. Commands are in backquotes.
 type Alert struct {
-	Severity string `json:"severity"`
+	Severity string `json:"severity" enum:"critical,warning"`
 	Text     string `json:"text"`
 	Remedy   string `json:"remedy"`
 }
@@ -119,7 +119,7 @@ func (a Alert) String() string { return a.Text + "; " + a.Remedy }
 // is set.
 type GroupStatus struct {
 	// Name is "control" or "events".
-	Name   string `json:"name"`
+	Name   string `json:"name" enum:"control,events"`
 	Leader string `json:"leader,omitempty"`
 	Voters int    `json:"voters"`
 	// Healthy counts the voters that respond and are up to date.
@@ -149,7 +149,7 @@ type Finding struct {
 	// Node is the name of the node that ran the check.
 	Node   string `json:"node"`
 	Check  string `json:"check"`
-	Result string `json:"result"`
+	Result string `json:"result" enum:"ok,warning,failed"`
 	Detail string `json:"detail"`
 	// Fix says what to do. It is empty if the check passed.
 	Fix string `json:"fix,omitempty"`
@@ -184,12 +184,12 @@ const (
 
 // TokenRequest asks for a new API token or access key.
 type TokenRequest struct {
-	// Kind is KindAPI, which is the default, or KindAWSKey.
-	Kind string `json:"kind,omitempty"`
+	// Kind is [KindAPI], which is the default, or [KindAWSKey] for AWS's clients.
+	Kind string `json:"kind,omitempty" enum:"api,aws-key"`
 	// Description is shown in token lists.
 	Description string `json:"description,omitempty"`
 	// Scopes is required for an API token. For an access key it defaults to
-	// ScopeInvoke.
+	// [ScopeInvoke].
 	Scopes []string `json:"scopes,omitempty"`
 	// App scopes the token to one app. Empty means all apps.
 	App string `json:"app,omitempty"`
@@ -277,7 +277,8 @@ type Limits struct {
 	Burst                uint32 `json:"burst,omitempty"`
 	Concurrency          uint32 `json:"concurrency,omitempty"`
 	BodyBytes            uint64 `json:"body_bytes,omitempty"`
-	StorageBytes         uint64 `json:"storage_bytes,omitempty"`
+	// StorageBytes is the storage quota. 0 selects the default.
+	StorageBytes uint64 `json:"storage_bytes,omitempty"`
 
 	// BudgetCalls and BudgetGBSeconds are the budget for one calendar month in UTC. With
 	// BudgetStop, calls are refused once either is used up.
@@ -294,7 +295,7 @@ type Limits struct {
 }
 
 // NetworkRules govern the network lists of an app's functions, or of all functions. An empty
-// list is not set.
+// list is not set, and a list has at most 64 items.
 type NetworkRules struct {
 	// Default is the list of functions that have none. An app's overrides the cluster's.
 	Default []string `json:"default,omitempty"`

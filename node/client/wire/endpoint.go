@@ -9,7 +9,7 @@ type EndpointSpec struct {
 	URL    string            `json:"url,omitempty"`
 	Header map[string]string `json:"header,omitempty"`
 	// Method is POST if empty.
-	Method      string `json:"method,omitempty"`
+	Method      string `json:"method,omitempty" enum:"POST,PUT,PATCH"`
 	ContentType string `json:"content_type,omitempty"`
 	// Body is the event's payload if empty.
 	Body        string   `json:"body,omitempty"`

@@ -94,7 +94,7 @@ type Settlement struct {
 	Lease string `json:"lease"`
 	// Verdict is "done", "retry" (after DelayMS), "release" (returned unprocessed) or
 	// "dead".
-	Verdict string `json:"verdict"`
+	Verdict string `json:"verdict" enum:"done,retry,release,dead"`
 	DelayMS int64  `json:"delay_ms,omitempty"`
 	Reason  string `json:"reason,omitempty"`
 }
@@ -139,7 +139,7 @@ type StoredEvent struct {
 	Seq     uint64 `json:"seq"`
 	Attempt uint32 `json:"attempt"`
 	// State is "ready", "delayed", "leased" or "dead".
-	State     string    `json:"state"`
+	State     string    `json:"state" enum:"ready,delayed,leased,dead"`
 	NotBefore time.Time `json:"not_before,omitzero"`
 	// Reason is why the last attempt failed or the message was dead-lettered.
 	Reason string `json:"reason,omitempty"`

@@ -23,7 +23,7 @@ type Artifact struct {
 type Image struct {
 	// Reference says where it came from, as NAME:TAG@DIGEST.
 	Reference string `json:"reference"`
-	// Layers has the lowest layer first.
+	// Layers has at most 127 layers, the lowest first.
 	Layers []Layer `json:"layers"`
 }
 
@@ -136,7 +136,8 @@ type UpdateRequest struct {
 	Settings map[string]any `json:"settings"`
 	KeepLive bool           `json:"keep_live,omitempty"`
 	NoCheck  bool           `json:"no_check,omitempty"`
-	FailOn   string         `json:"fail_on,omitempty"`
+	// FailOn is a threshold as in [AdvisoryPolicy], which applies in addition to the app's.
+	FailOn string `json:"fail_on,omitempty"`
 }
 
 // Change is a setting in which a new version differs from the one that was live.

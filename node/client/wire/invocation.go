@@ -29,7 +29,7 @@ type Invocation struct {
 	Function string `json:"function"`
 	// Version is the version of the last attempt, or 0 before the first.
 	Version  uint64 `json:"version,omitempty"`
-	Status   string `json:"status"`
+	Status   string `json:"status" enum:"waiting,running,succeeded,failed,cancelled"`
 	Attempts uint32 `json:"attempts"`
 	// Reason says why the last attempt failed.
 	Reason   string    `json:"reason,omitempty"`
@@ -70,8 +70,9 @@ func (i *Invocation) Done() bool {
 	return i.Status != InvocationWaiting && i.Status != InvocationRunning
 }
 
-// Invocations is a list of calls. More is set if the list was truncated.
+// Invocations is a list of calls.
 type Invocations struct {
 	List[Invocation]
+	// More is set if the list was truncated.
 	More bool `json:"more,omitempty"`
 }

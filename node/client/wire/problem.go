@@ -59,7 +59,7 @@ type Problem struct {
 
 	Code      Code   `json:"code"`
 	RequestID string `json:"request_id"`
-	Resend    Resend `json:"resend"`
+	Resend    Resend `json:"resend" enum:"no,safe,if_idempotent"`
 	// Error is set only for [CodeFunctionError].
 	Error *FunctionError `json:"error,omitempty"`
 }

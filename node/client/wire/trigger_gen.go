@@ -18,7 +18,7 @@ type TriggerSpec struct {
 	// How long to wait for a batch to fill (at most 5m).
 	WindowMS uint64 `json:"window_ms,omitempty"`
 	// Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
-	Format string `json:"format,omitempty"`
+	Format string `json:"format,omitempty" enum:"auto,raw,lambda,cloudevents,google"`
 	// Maximum number of events in progress across the cluster (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Number of attempts before an event is dead-lettered (default 3; at most 1000).
@@ -70,7 +70,7 @@ type TriggerSpec struct {
 	// Maximum random delay added to each run (at most 24h).
 	JitterMS uint64 `json:"jitter_ms,omitempty"`
 	// What to do with missed runs (once, skip, all; default once).
-	Misfire string `json:"misfire,omitempty"`
+	Misfire string `json:"misfire,omitempty" enum:"once,skip,all"`
 	// Skip a run while the previous one is still running.
 	NoOverlap bool `json:"no_overlap,omitempty"`
 	// JSON text to send instead of a description of the run.
@@ -80,9 +80,9 @@ type TriggerSpec struct {
 	// Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
 	Domains []string `json:"domains,omitempty"`
 	// Whether requests need a token, nothing or a signature (private, public, webhook; default private).
-	Auth string `json:"auth,omitempty"`
+	Auth string `json:"auth,omitempty" enum:"private,public,webhook"`
 	// Signature scheme of the webhook (github, stripe, slack, hmac).
-	Webhook string `json:"webhook,omitempty"`
+	Webhook string `json:"webhook,omitempty" enum:"github,stripe,slack,hmac"`
 	// Environment variables of the function that hold the signing keys.
 	WebhookSecret []string `json:"webhook_secret,omitempty"`
 	// Header that carries an hmac signature.
@@ -116,7 +116,7 @@ type TriggerSpec struct {
 	// Body of the static response.
 	ResponseBody string `json:"response_body,omitempty"`
 	// Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).
-	Payload string `json:"payload,omitempty"`
+	Payload string `json:"payload,omitempty" enum:"1.0,2.0"`
 	// Use the function's queue of asynchronous calls.
 	Async bool `json:"async,omitempty"`
 }

@@ -1,3 +1,5 @@
+// Code generated from the routes below node/api by make generate. DO NOT EDIT.
+
 package wire
 
 import "time"
@@ -8,7 +10,7 @@ type Domain struct {
 	App    string   `json:"app"`
 	Routes []string `json:"routes,omitempty"`
 	// Certificate is "none", "pending", "acme" or "imported".
-	Certificate string    `json:"certificate"`
+	Certificate string    `json:"certificate" enum:"none,pending,acme,imported"`
 	Issuer      string    `json:"issuer,omitempty"`
 	Expires     time.Time `json:"expires,omitzero"`
 	// NextOrder is the time of the next ACME renewal or retry.
@@ -24,6 +26,8 @@ type DomainRequest struct {
 
 // CertificateRequest imports a certificate chain and its private key, both in PEM.
 type CertificateRequest struct {
+	// Chain has the leaf first.
 	Chain string `json:"chain"`
-	Key   string `json:"key"`
+	// Key is never returned by the API.
+	Key string `json:"key"`
 }

@@ -1,0 +1,770 @@
+# The hand-written part of openapi.yaml: calls of functions, AWS's routes, streams, and the
+# parameters that routes name in Params. `make generate` adds the other routes and the schemas.
+openapi: 3.1.0
+info:
+  title: Covey
+  version: '1'
+  summary: The HTTP API of every node of a Covey cluster.
+  description: Any node serves any request. Errors are problem+json (RFC 9457) with a stable `code`, the request ID and `resend`,
+    which says whether the call did not start (`safe`), may have run (`if_idempotent`), or would fail the same way again (`no`).
+    Platform errors carry the header `X-Covey-Error`, and function errors carry `X-Covey-Function-Error`. Paths with empty
+    or dot segments are rejected. A token that arrives in plain HTTP from another machine is refused with 403 and the code
+    `tls_required`.
+  license: {name: Apache-2.0, identifier: Apache-2.0}
+servers:
+- {url: 'http://127.0.0.1:7070'}
+security:
+- token: []
+paths:
+  /v1/functions/{name}/invocations:
+    post:
+      operationId: invokeDefault
+      summary: Invoke a function in the default app
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/path.name'
+      - $ref: '#/components/parameters/qualifier'
+      - $ref: '#/components/parameters/X-Covey-Request-Id'
+      - $ref: '#/components/parameters/X-Covey-Timeout-Ms'
+      - $ref: '#/components/parameters/X-Covey-Log'
+      - $ref: '#/components/parameters/X-Covey-Key'
+      - $ref: '#/components/parameters/X-Covey-Resend'
+      - $ref: '#/components/parameters/X-Covey-Async'
+      - $ref: '#/components/parameters/Idempotency-Key'
+      - $ref: '#/components/parameters/X-Callback-Url'
+      - $ref: '#/components/parameters/traceparent'
+      requestBody: &body
+        content:
+          '*/*':
+            schema: {}
+      responses: &results
+        '200':
+          description: The function's response
+          content:
+            '*/*':
+              schema: {}
+        '202':
+          description: The call is stored and runs later
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/Accepted'}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Denied'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '429': {$ref: '#/components/responses/Busy'}
+        '500': {$ref: '#/components/responses/FunctionError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/Timeout'}
+  /v1/apps/{app}/functions/{name}/invocations:
+    post:
+      operationId: invoke
+      summary: Invoke a function
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/path.app'
+      - $ref: '#/components/parameters/path.name'
+      - $ref: '#/components/parameters/qualifier'
+      - $ref: '#/components/parameters/X-Covey-Request-Id'
+      - $ref: '#/components/parameters/X-Covey-Timeout-Ms'
+      - $ref: '#/components/parameters/X-Covey-Log'
+      - $ref: '#/components/parameters/X-Covey-Key'
+      - $ref: '#/components/parameters/X-Covey-Resend'
+      - $ref: '#/components/parameters/X-Covey-Async'
+      - $ref: '#/components/parameters/Idempotency-Key'
+      - $ref: '#/components/parameters/X-Callback-Url'
+      - $ref: '#/components/parameters/traceparent'
+      requestBody: *body
+      responses: *results
+  /2015-03-31/functions/{name}/invocations:
+    post:
+      operationId: invokeLambda
+      summary: Invoke through the AWS Lambda API
+      description: Accepts a bearer token or an AWS Signature Version 4 (service lambda, any region), in the Authorization
+        header or as a presigned URL. As on AWS, an authentication failure returns 403 with the error name in X-Amzn-ErrorType.
+      security:
+      - token: []
+      - signature: []
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/path.name'
+      - $ref: '#/components/parameters/Qualifier'
+      - $ref: '#/components/parameters/X-Amz-Invocation-Type'
+      - $ref: '#/components/parameters/X-Amz-Log-Type'
+      - $ref: '#/components/parameters/X-Amz-Client-Context'
+      requestBody: *body
+      responses:
+        '200':
+          description: The function's response, or its error if X-Amz-Function-Error is set
+          content:
+            '*/*':
+              schema: {}
+        '202': {description: The call is stored and runs later}
+        default: {$ref: '#/components/responses/LambdaError'}
+  /2021-11-15/functions/{name}/response-streaming-invocations:
+    post:
+      operationId: invokeLambdaWithResponseStream
+      summary: Invoke through the AWS Lambda API, and stream the response
+      security:
+      - token: []
+      - signature: []
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/path.name'
+      - $ref: '#/components/parameters/Qualifier'
+      - $ref: '#/components/parameters/X-Amz-Log-Type'
+      - $ref: '#/components/parameters/X-Amz-Client-Context'
+      requestBody: *body
+      responses:
+        '200':
+          description: PayloadChunk events, then an InvokeComplete event with the function's error, if any
+          content:
+            application/vnd.amazon.eventstream:
+              schema: {}
+        default: {$ref: '#/components/responses/LambdaError'}
+  /2016-08-19/account-settings:
+    get:
+      operationId: getLambdaAccountSettings
+      summary: Show the usage and limits of the caller's app through the AWS Lambda API
+      security:
+      - token: []
+      - signature: []
+      tags: [invocation]
+      responses: &accountSettings
+        '200':
+          description: AccountUsage and AccountLimit
+          content:
+            application/json:
+              schema: {}
+        default: {$ref: '#/components/responses/LambdaError'}
+  /2016-08-19/account-settings/:
+    get:
+      operationId: getLambdaAccountSettingsWithSlash
+      summary: Show the same at the path that older SDKs use
+      security:
+      - token: []
+      - signature: []
+      tags: [invocation]
+      responses: *accountSettings
+  /function/{name}:
+    get: &openFaaS
+      operationId: openFaaSGet
+      summary: Invoke through the OpenFaaS API
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/OpenFaaSName'
+      responses: &openFaaSResults
+        '200':
+          description: The function's response
+          content:
+            '*/*':
+              schema: {}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Denied'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '429': {$ref: '#/components/responses/Busy'}
+        '500': {$ref: '#/components/responses/FunctionError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/Timeout'}
+    post: {<<: *openFaaS, operationId: openFaaSPost, requestBody: *body}
+    put: {<<: *openFaaS, operationId: openFaaSPut, requestBody: *body}
+    patch: {<<: *openFaaS, operationId: openFaaSPatch, requestBody: *body}
+    delete: {<<: *openFaaS, operationId: openFaaSDelete, requestBody: *body}
+    head: {<<: *openFaaS, operationId: openFaaSHead}
+    options: {<<: *openFaaS, operationId: openFaaSOptions}
+  /function/{name}/{path}:
+    get: &openFaaSPath
+      operationId: openFaaSPathGet
+      summary: Invoke through the OpenFaaS API, with a path
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/OpenFaaSName'
+      - $ref: '#/components/parameters/path.path'
+      responses: *openFaaSResults
+    post: {<<: *openFaaSPath, operationId: openFaaSPathPost, requestBody: *body}
+    put: {<<: *openFaaSPath, operationId: openFaaSPathPut, requestBody: *body}
+    patch: {<<: *openFaaSPath, operationId: openFaaSPathPatch, requestBody: *body}
+    delete: {<<: *openFaaSPath, operationId: openFaaSPathDelete, requestBody: *body}
+    head: {<<: *openFaaSPath, operationId: openFaaSPathHead}
+    options: {<<: *openFaaSPath, operationId: openFaaSPathOptions}
+  /async-function/{name}:
+    post:
+      operationId: openFaaSLater
+      summary: Invoke asynchronously through the OpenFaaS API
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/OpenFaaSName'
+      - $ref: '#/components/parameters/X-Callback-Url'
+      - $ref: '#/components/parameters/Idempotency-Key'
+      requestBody: *body
+      responses: &stored
+        '202': {description: Stored; X-Call-Id identifies the call}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Denied'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '429': {$ref: '#/components/responses/Busy'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /async-function/{name}/{path}:
+    post:
+      operationId: openFaaSPathLater
+      summary: Invoke asynchronously through the OpenFaaS API
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/OpenFaaSName'
+      - $ref: '#/components/parameters/path.path'
+      - $ref: '#/components/parameters/X-Callback-Url'
+      - $ref: '#/components/parameters/Idempotency-Key'
+      requestBody: *body
+      responses: *stored
+  /async-function/{id}:
+    delete:
+      operationId: openFaaSCancel
+      summary: Cancel a call in the default app through the OpenFaaS API
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/path.id'
+      responses:
+        '202': {description: 'Canceled, or cancellation requested'}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Denied'}
+        '404': {$ref: '#/components/responses/NotFound'}
+  /app/{app}/{path}:
+    get: &routed
+      operationId: routedGet
+      summary: Call a function through one of the app's routes
+      security: []
+      tags: [invocation]
+      parameters:
+      - $ref: '#/components/parameters/path.app'
+      - $ref: '#/components/parameters/path.path'
+      responses:
+        default:
+          description: The function's response. The route determines whether a token is required.
+          content:
+            '*/*':
+              schema: {}
+    post: {<<: *routed, operationId: routedPost}
+    put: {<<: *routed, operationId: routedPut}
+    patch: {<<: *routed, operationId: routedPatch}
+    delete: {<<: *routed, operationId: routedDelete}
+    head: {<<: *routed, operationId: routedHead}
+    options: {<<: *routed, operationId: routedOptions}
+  /v1/apps/{app}/logs:
+    get:
+      operationId: appLogs
+      summary: Read or follow the logs of an app
+      tags: [telemetry]
+      parameters:
+      - $ref: '#/components/parameters/path.app'
+      - $ref: '#/components/parameters/request'
+      - $ref: '#/components/parameters/since'
+      - $ref: '#/components/parameters/level'
+      - $ref: '#/components/parameters/contains'
+      - $ref: '#/components/parameters/tail'
+      - $ref: '#/components/parameters/follow'
+      responses: &logLines
+        '200':
+          description: Newline-delimited JSON. Lines in the "platform" stream name nodes whose logs may be missing.
+          content:
+            application/x-ndjson:
+              schema: {$ref: '#/components/schemas/LogLine'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Denied'}
+        '404': {$ref: '#/components/responses/NotFound'}
+  /v1/apps/{app}/functions/{name}/logs:
+    get:
+      operationId: functionLogs
+      summary: Read or follow the logs of a function
+      tags: [telemetry]
+      parameters:
+      - $ref: '#/components/parameters/path.app'
+      - $ref: '#/components/parameters/path.name'
+      - $ref: '#/components/parameters/request'
+      - $ref: '#/components/parameters/since'
+      - $ref: '#/components/parameters/level'
+      - $ref: '#/components/parameters/contains'
+      - $ref: '#/components/parameters/tail'
+      - $ref: '#/components/parameters/follow'
+      responses: *logLines
+  /v1/top:
+    get:
+      operationId: top
+      summary: Watch the traffic of the cluster
+      description: The responding node polls all nodes after each interval and reports the changes. Latencies are quantiles
+        of logarithmic buckets, accurate to one sixteenth.
+      tags: [telemetry]
+      parameters:
+      - $ref: '#/components/parameters/interval'
+      - $ref: '#/components/parameters/count'
+      responses:
+        '200':
+          description: One line of JSON per interval. Empty lines are keepalives.
+          content:
+            application/x-ndjson:
+              schema: {$ref: '#/components/schemas/Top'}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Denied'}
+  /readyz:
+    get:
+      operationId: readyz
+      summary: Check readiness
+      tags: [health]
+      security: []
+      parameters:
+      - $ref: '#/components/parameters/verbose'
+      responses:
+        '200':
+          description: The node is ready
+          content:
+            text/plain: {}
+        '503': {$ref: '#/components/responses/NotReady'}
+components:
+  securitySchemes:
+    token: {type: http, scheme: bearer, description: 'A token with a scope (read, invoke, deploy, admin), optionally restricted
+        to one app.'}
+    signature: {type: apiKey, name: Authorization, in: header, description: AWS4-HMAC-SHA256 with an access key of this cluster.
+        On Lambda's routes only.}
+  parameters:
+    Idempotency-Key:
+      name: Idempotency-Key
+      in: header
+      description: Deduplicates asynchronous calls with the same key for ten minutes.
+      schema: {type: string}
+    If-Match:
+      name: If-Match
+      in: header
+      description: The ETag that the resource must have.
+      schema: {type: string}
+    X-Amz-Client-Context:
+      name: X-Amz-Client-Context
+      in: header
+      description: JSON in base64, passed to the function.
+      schema: {type: string, maxLength: 3583}
+    X-Amz-Invocation-Type:
+      name: X-Amz-Invocation-Type
+      in: header
+      description: DryRun returns 204. Event returns 202 once the call is stored.
+      schema:
+        type: string
+        enum: [RequestResponse, DryRun, Event]
+    X-Amz-Log-Type:
+      name: X-Amz-Log-Type
+      in: header
+      description: Tail asks for X-Amz-Log-Result.
+      schema:
+        type: string
+        enum: [None, Tail]
+    X-Callback-Url:
+      name: X-Callback-Url
+      in: header
+      description: A URL that receives the result of an asynchronous call by POST. Non-public addresses must be allowed on
+        the nodes.
+      schema: {type: string, format: uri}
+    X-Covey-Async:
+      name: X-Covey-Async
+      in: header
+      description: Stores the call to run later and returns 202 with its ID. Equivalent to the query parameter async=true.
+      schema:
+        type: string
+        enum: ['true']
+    X-Covey-Key:
+      name: X-Covey-Key
+      in: header
+      description: Calls with the same key get the same version of a weighted alias and, if the function wants affinity, the
+        same node.
+      schema: {type: string}
+    X-Covey-Log:
+      name: X-Covey-Log
+      in: header
+      description: Set to tail to receive the tail of the call's log in the same response header, in base64.
+      schema:
+        type: string
+        enum: [tail]
+    X-Covey-Request-Id:
+      name: X-Covey-Request-Id
+      in: header
+      description: The request ID, which retries must reuse. The node generates one if it is missing.
+      schema: {type: string, pattern: '^[A-Za-z0-9._-]{1,64}$'}
+    X-Covey-Resend:
+      name: X-Covey-Resend
+      in: header
+      description: Set to unknown if the call may already have run. It then runs only if the function is idempotent.
+      schema:
+        type: string
+        enum: [unknown]
+    X-Covey-Timeout-Ms:
+      name: X-Covey-Timeout-Ms
+      in: header
+      description: How long the caller waits.
+      schema: {type: integer, minimum: 1}
+    traceparent:
+      name: traceparent
+      in: header
+      description: W3C trace context, passed on.
+      schema: {type: string}
+    OpenFaaSName:
+      name: name
+      in: path
+      required: true
+      description: The function, NAME or NAME.APP.
+      schema: {type: string}
+    path.app:
+      name: app
+      in: path
+      required: true
+      description: The app.
+      schema: {type: string}
+    path.digest:
+      name: digest
+      in: path
+      required: true
+      description: 'sha256: and the digest in hexadecimal.'
+      schema: {type: string}
+    path.domain:
+      name: domain
+      in: path
+      required: true
+      description: A host name in lowercase ASCII.
+      schema: {type: string}
+    path.id:
+      name: id
+      in: path
+      required: true
+      schema: {type: string}
+    path.key:
+      name: key
+      in: path
+      required: true
+      description: Up to 1024 bytes of UTF-8, which may include slashes.
+      schema: {type: string, maxLength: 1024}
+    path.kind:
+      name: kind
+      in: path
+      required: true
+      description: The kind of source.
+      schema:
+        type: string
+        enum: [queue, topic, bus, stream, bucket, table, postgres]
+    path.name:
+      name: name
+      in: path
+      required: true
+      description: The function or secret. Write a slash in a secret's name as %2F. Lambda's route also takes NAME:QUALIFIER,
+        APP%2FNAME and an ARN.
+      schema: {type: string}
+    path.node:
+      name: node
+      in: path
+      required: true
+      description: A node's ID or unique name.
+      schema: {type: string}
+    path.path:
+      name: path
+      in: path
+      required: true
+      description: Passed to the function as the attribute http-path, still encoded. A web app gets it as its request path.
+      schema: {type: string}
+    path.queue:
+      name: queue
+      in: path
+      required: true
+      description: The queue, trigger or function.
+      schema: {type: string}
+    path.request:
+      name: request
+      in: path
+      required: true
+      description: A request id.
+      schema: {type: string}
+    path.token:
+      name: token
+      in: path
+      required: true
+      description: The id of a token.
+      schema: {type: string}
+    path.version:
+      name: version
+      in: path
+      required: true
+      description: The number of a version.
+      schema: {type: integer, minimum: 1}
+    path.waiting:
+      name: waiting
+      in: path
+      required: true
+      description: The kind of queue, such as a trigger's, a function's asynchronous calls or its outgoing deliveries.
+      schema:
+        type: string
+        enum: [queue, trigger, async, send]
+    Qualifier:
+      name: Qualifier
+      in: query
+      description: A version number or an alias.
+      schema: {type: string}
+    actor:
+      name: actor
+      in: query
+      description: A token's id or description, a function's APP/NAME, or anonymous.
+      schema: {type: string}
+    after:
+      name: after
+      in: query
+      description: Only messages after this sequence number.
+      schema: {type: integer}
+    after-key:
+      name: after
+      in: query
+      description: Only keys that sort after this one.
+      schema: {type: string}
+    app:
+      name: app
+      in: query
+      description: Only this app.
+      schema: {type: string}
+    arch:
+      name: arch
+      in: query
+      description: Selects one of several artifacts. The default is the first.
+      schema: {type: string}
+    before:
+      name: before
+      in: query
+      description: The last sequence number of the previous page.
+      schema: {type: integer}
+    consistent:
+      name: consistent
+      in: query
+      description: If true, the read includes every acknowledged write. Requires a quorum.
+      schema: {type: boolean}
+    contains:
+      name: contains
+      in: query
+      description: Text that a line must contain, in any case.
+      schema: {type: string}
+    count:
+      name: count
+      in: query
+      description: The number of reports; 0 streams until the client disconnects.
+      schema: {type: integer, minimum: 0, default: 0}
+    dead:
+      name: dead
+      in: query
+      description: True lists the dead letters instead.
+      schema: {type: boolean}
+    delay:
+      name: delay
+      in: query
+      description: How long to delay a queue message, such as 30s.
+      schema: {type: string}
+    follow:
+      name: follow
+      in: query
+      description: Stream new lines. Empty lines are keepalives.
+      schema: {type: boolean}
+    from:
+      name: from
+      in: query
+      description: The position to begin at; default is the oldest record.
+      schema: {type: integer}
+    function:
+      name: function
+      in: query
+      description: Only this function.
+      schema: {type: string}
+    interval:
+      name: interval
+      in: query
+      description: The time between two reports, from 100ms to 1m.
+      schema: {type: string, default: 1s}
+    jobs:
+      name: jobs
+      in: query
+      description: List only jobs.
+      schema: {type: boolean}
+    kind:
+      name: kind
+      in: query
+      description: Only sources of this kind.
+      schema: {type: string}
+    label:
+      name: label
+      in: query
+      description: Counts only the nodes with these labels, each as NAME=VALUE.
+      schema:
+        type: array
+        items: {type: string}
+    level:
+      name: level
+      in: query
+      description: The lowest level to include. Lines without one count as info.
+      schema:
+        type: string
+        enum: [debug, info, warn, error]
+    limit:
+      name: limit
+      in: query
+      description: The maximum number of results.
+      schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+    max:
+      name: max
+      in: query
+      description: The maximum number of results; default 100.
+      schema: {type: integer}
+    object:
+      name: object
+      in: query
+      description: KIND or KIND/NAME.
+      schema: {type: string}
+    outcome:
+      name: outcome
+      in: query
+      schema:
+        type: string
+        enum: [ok, refused, denied, failed]
+    prefix:
+      name: prefix
+      in: query
+      description: Only keys with this prefix.
+      schema: {type: string}
+    qualifier:
+      name: qualifier
+      in: query
+      description: A version number, an alias or $LATEST; default is the alias live.
+      schema: {type: string}
+    recipient:
+      name: recipient
+      in: query
+      description: The age public keys to which the sealing key is encrypted.
+      schema:
+        type: array
+        items: {type: string}
+    request:
+      name: request
+      in: query
+      description: Only lines from this request.
+      schema: {type: string}
+    running:
+      name: running
+      in: query
+      description: List only calls that are running.
+      schema: {type: boolean}
+    since:
+      name: since
+      in: query
+      description: An RFC 3339 time, or a duration back from now such as 10m.
+      schema: {type: string}
+    step:
+      name: step
+      in: query
+      description: The length of a row in whole minutes, such as 5m. Without it, each version has one row.
+      schema: {type: string}
+    tail:
+      name: tail
+      in: query
+      description: Only this many of the newest lines.
+      schema: {type: integer, minimum: 0}
+    total:
+      name: total
+      in: query
+      description: Merges all versions.
+      schema: {type: boolean}
+    triggers:
+      name: triggers
+      in: query
+      description: If true, also deletes dependent triggers. Otherwise they block the deletion.
+      schema: {type: boolean}
+    ttl:
+      name: ttl
+      in: query
+      description: The item's lifetime, such as 10m; 0 means no expiry. Defaults to the table's TTL.
+      schema: {type: string}
+    until:
+      name: until
+      in: query
+      description: An RFC 3339 time, or a duration back from now.
+      schema: {type: string}
+    verbose:
+      name: verbose
+      in: query
+      description: List the checks.
+      schema: {type: string}
+    wait:
+      name: wait
+      in: query
+      description: How long to wait for a first record, such as 20s; at most 30s.
+      schema: {type: string}
+  responses:
+    BadRequest:
+      description: The request is invalid.
+      content: &problem
+        application/problem+json:
+          schema: {$ref: '#/components/schemas/Problem'}
+    Unauthenticated:
+      description: There is no valid token.
+      headers:
+        WWW-Authenticate:
+          schema: {type: string}
+      content: *problem
+    Denied:
+      description: The token lacks permission, or an app limit was exceeded.
+      content: *problem
+    NotFound:
+      description: The resource does not exist.
+      content: *problem
+    Conflict:
+      description: The request conflicts with the current state.
+      content: *problem
+    Precondition:
+      description: The resource was modified concurrently.
+      content: *problem
+    TooLarge:
+      description: The body is too large.
+      content: *problem
+    Busy:
+      description: No capacity; the call did not start.
+      headers:
+        Retry-After:
+          schema: {type: string}
+      content: *problem
+    FunctionError:
+      description: The function or the node failed; see the code.
+      headers:
+        X-Covey-Function-Error:
+          schema: {type: string}
+      content: *problem
+    Unavailable:
+      description: The service is temporarily unavailable.
+      headers:
+        Retry-After:
+          schema: {type: string}
+      content: *problem
+    Timeout:
+      description: The call timed out, and its instance is killed.
+      content: *problem
+    NotReady:
+      description: The node is not ready.
+      content:
+        text/plain: {}
+    LambdaError:
+      description: An error in Lambda's format.
+      headers:
+        X-Amzn-ErrorType:
+          schema: {type: string}
+      content:
+        application/json:
+          schema:
+            type: object
+            properties:
+              Type: {type: string}
+              Message: {type: string}
+              Reason: {type: string}
+    Problem:
+      description: Another error; see the code.
+      content: *problem

@@ -1,0 +1,360 @@
+// Code generated from the routes below node/api by make generate. DO NOT EDIT.
+
+package client
+
+import (
+	"context"
+	"net/url"
+	"strconv"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// ConsoleLink creates a link that signs one browser in to this node's console, with the caller's token.
+func (c *Client) ConsoleLink(ctx context.Context) (*wire.ConsoleLink, error) {
+	var out wire.ConsoleLink
+	return &out, c.fetch(ctx, "POST", "/v1/console/links", nil, &out, true)
+}
+
+// Backlog returns the sizes of an app's queues and streams.
+func (c *Client) Backlog(ctx context.Context, app string) (*wire.Backlog, error) {
+	var out wire.Backlog
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/backlog", nil, &out, true)
+}
+
+// Apps lists the apps that the caller may see.
+func (c *Client) Apps(ctx context.Context) ([]wire.App, error) {
+	var out wire.List[wire.App]
+	err := c.fetch(ctx, "GET", "/v1/apps", nil, &out, true)
+	return out.Items, err
+}
+
+// DeleteApp deletes an app with its functions, triggers, data, limits and tokens.
+func (c *Client) DeleteApp(ctx context.Context, app string) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app), nil, nil, true)
+}
+
+// PutLimits sets the limits of an app.
+// It returns [ErrConflict] if revision is neither 0 nor the current revision.
+func (c *Client) PutLimits(ctx context.Context, app string, in wire.Limits, revision uint64) error {
+	return c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/limits", in, nil, true, ifMatch(revision)...)
+}
+
+// NetworkRules returns the network rules for all apps.
+func (c *Client) NetworkRules(ctx context.Context) (*wire.NetworkRules, error) {
+	var out wire.NetworkRules
+	return &out, c.fetch(ctx, "GET", "/v1/network", nil, &out, true)
+}
+
+// PutNetworkRules replaces the network rules for all apps.
+func (c *Client) PutNetworkRules(ctx context.Context, in wire.NetworkRules) error {
+	return c.fetch(ctx, "PUT", "/v1/network", in, nil, true)
+}
+
+// Status describes the cluster as the responding node sees it.
+func (c *Client) Status(ctx context.Context) (*wire.Status, error) {
+	var out wire.Status
+	return &out, c.fetch(ctx, "GET", "/v1/status", nil, &out, true)
+}
+
+// Diagnose checks every node's ports, clock, disk and sandbox. It can take several seconds.
+func (c *Client) Diagnose(ctx context.Context) ([]wire.Finding, error) {
+	var out wire.List[wire.Finding]
+	err := c.fetch(ctx, "GET", "/v1/diagnosis", nil, &out, true)
+	return out.Items, err
+}
+
+// Nodes lists nodes.
+func (c *Client) Nodes(ctx context.Context) ([]wire.NodeStatus, error) {
+	var out wire.List[wire.NodeStatus]
+	err := c.fetch(ctx, "GET", "/v1/nodes", nil, &out, true)
+	return out.Items, err
+}
+
+// RemoveNode removes a node and permanently retires its ID.
+func (c *Client) RemoveNode(ctx context.Context, node string) error {
+	return c.fetch(ctx, "DELETE", "/v1/nodes/"+url.PathEscape(node), nil, nil, true)
+}
+
+// Connections lists an app's connections, with their lag and errors.
+func (c *Client) Connections(ctx context.Context, app string) ([]wire.Connection, error) {
+	var out wire.List[wire.Connection]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/connections", nil, &out, true)
+	return out.Items, err
+}
+
+// PutConnection creates or replaces a connection, after a test that takes up to 15 s.
+func (c *Client) PutConnection(ctx context.Context, app, connection string, in wire.ConnectionSpec) error {
+	return c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection), in, nil, true)
+}
+
+// DeleteConnection deletes a connection. It fails if a trigger or a source uses it.
+func (c *Client) DeleteConnection(ctx context.Context, app, connection string) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection), nil, nil, true)
+}
+
+// Domains lists the domains that the caller may see, with their certificates.
+func (c *Client) Domains(ctx context.Context) ([]wire.Domain, error) {
+	var out wire.List[wire.Domain]
+	err := c.fetch(ctx, "GET", "/v1/domains", nil, &out, true)
+	return out.Items, err
+}
+
+// DeleteDomain deletes a domain and its certificate. It fails while a route uses it.
+func (c *Client) DeleteDomain(ctx context.Context, domain string) error {
+	return c.fetch(ctx, "DELETE", "/v1/domains/"+url.PathEscape(domain), nil, nil, true)
+}
+
+// RenewCertificate has the leader order a certificate with ACME. It does not wait for it.
+func (c *Client) RenewCertificate(ctx context.Context, domain string) (*wire.Domain, error) {
+	var out wire.Domain
+	return &out, c.fetch(ctx, "POST", "/v1/domains/"+url.PathEscape(domain)+"/renew", nil, &out, true)
+}
+
+// ImportCertificate replaces a domain's certificate and ends its ACME renewals.
+func (c *Client) ImportCertificate(ctx context.Context, domain string, in wire.CertificateRequest) (*wire.Domain, error) {
+	var out wire.Domain
+	return &out, c.fetch(ctx, "PUT", "/v1/domains/"+url.PathEscape(domain)+"/certificate", in, &out, true)
+}
+
+// Endpoints lists an app's endpoints.
+func (c *Client) Endpoints(ctx context.Context, app string) ([]wire.Endpoint, error) {
+	var out wire.List[wire.Endpoint]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/endpoints", nil, &out, true)
+	return out.Items, err
+}
+
+// Endpoint describes an endpoint, without its credentials.
+func (c *Client) Endpoint(ctx context.Context, app, endpoint string) (*wire.Endpoint, error) {
+	var out wire.Endpoint
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint), nil, &out, true)
+}
+
+// PutEndpoint creates or replace an endpoint.
+func (c *Client) PutEndpoint(ctx context.Context, app, endpoint string, in wire.EndpointSpec) (*wire.Endpoint, error) {
+	var out wire.Endpoint
+	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint), in, &out, true)
+}
+
+// DeleteEndpoint deletes an endpoint that no trigger uses.
+func (c *Client) DeleteEndpoint(ctx context.Context, app, endpoint string) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint), nil, nil, true)
+}
+
+// TestEndpoint sends one event to an endpoint without retries, and waits up to 30 s for the answer.
+func (c *Client) TestEndpoint(ctx context.Context, app, endpoint string, in wire.EndpointTest) (*wire.EndpointTestResult, error) {
+	var out wire.EndpointTestResult
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint)+"/test", in, &out, false)
+}
+
+// AllFunctions lists the functions of all apps that the caller may see.
+func (c *Client) AllFunctions(ctx context.Context) ([]wire.Function, error) {
+	var out wire.List[wire.Function]
+	err := c.fetch(ctx, "GET", "/v1/functions", nil, &out, true)
+	return out.Items, err
+}
+
+// Deploy creates a new version of a function. The cluster deduplicates deploys by request ID. With 422, nothing
+// has changed: the version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can
+// run it (no_node).
+func (c *Client) Deploy(ctx context.Context, app, name string, in wire.DeployRequest) (*wire.Deployed, error) {
+	var out wire.Deployed
+	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name), in, &out, true)
+}
+
+// Update creates a version with the live version's code and changed settings. It fails like a deploy. At worst, a
+// retry creates an identical version.
+func (c *Client) Update(ctx context.Context, app, name string, in wire.UpdateRequest) (*wire.Deployed, error) {
+	var out wire.Deployed
+	return &out, c.fetch(ctx, "PATCH", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name), in, &out, true)
+}
+
+// Function describes a function.
+func (c *Client) Function(ctx context.Context, app, name string) (*wire.Function, error) {
+	var out wire.Function
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name), nil, &out, true)
+}
+
+// DeleteFunction deletes a function with its versions and aliases. It fails if a trigger uses the function.
+func (c *Client) DeleteFunction(ctx context.Context, app, name string) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name), nil, nil, true)
+}
+
+// Versions lists the versions of a function, oldest first.
+func (c *Client) Versions(ctx context.Context, app, name string) ([]wire.Version, error) {
+	var out wire.List[wire.Version]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions", nil, &out, true)
+	return out.Items, err
+}
+
+// Version describes a version.
+func (c *Client) Version(ctx context.Context, app, name string, version uint64) (*wire.Version, error) {
+	var out wire.Version
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10), nil, &out, true)
+}
+
+// Warm starts instances of a version ahead of traffic, and returns the progress at once. Poll with the nodes from
+// the response until it reports ready or failed.
+func (c *Client) Warm(ctx context.Context, app, name string, version uint64, in wire.WarmRequest) (*wire.WarmReport, error) {
+	var out wire.WarmReport
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10)+"/warm", in, &out, true)
+}
+
+// DeleteVersion deletes a version that no alias points to.
+func (c *Client) DeleteVersion(ctx context.Context, app, name string, version uint64) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10), nil, nil, true)
+}
+
+// Aliases lists the aliases of a function by name.
+func (c *Client) Aliases(ctx context.Context, app, name string) ([]wire.Alias, error) {
+	var out wire.List[wire.Alias]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases", nil, &out, true)
+	return out.Items, err
+}
+
+// Alias describes an alias.
+func (c *Client) Alias(ctx context.Context, app, name, alias string) (*wire.Alias, error) {
+	var out wire.Alias
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases/"+url.PathEscape(alias), nil, &out, true)
+}
+
+// PutAlias creates or move an alias.
+// It returns [ErrConflict] if revision is neither 0 nor the current revision.
+func (c *Client) PutAlias(ctx context.Context, app, name, alias string, in wire.AliasChange, revision uint64) (*wire.Alias, error) {
+	var out wire.Alias
+	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases/"+url.PathEscape(alias), in, &out, true, ifMatch(revision)...)
+}
+
+// DeleteAlias deletes an alias.
+func (c *Client) DeleteAlias(ctx context.Context, app, name, alias string) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases/"+url.PathEscape(alias), nil, nil, true)
+}
+
+// Rollback moves an alias back to the version that it had before.
+func (c *Client) Rollback(ctx context.Context, app, name string, in wire.RollbackRequest) (*wire.Alias, error) {
+	var out wire.Alias
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/rollback", in, &out, true)
+}
+
+// Grants lists the grants that an app has given or received.
+func (c *Client) Grants(ctx context.Context, app string) ([]wire.Grant, error) {
+	var out wire.List[wire.Grant]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/grants", nil, &out, true)
+	return out.Items, err
+}
+
+// AWSSDK describes the SDKs that nodes provide to functions. It is empty if there are none.
+func (c *Client) AWSSDK(ctx context.Context) (*wire.AWSSDK, error) {
+	var out wire.AWSSDK
+	return &out, c.fetch(ctx, "GET", "/v1/aws-sdk", nil, &out, true)
+}
+
+// PutAWSSDK replaces the AWS SDKs for new instances. An empty object removes them.
+func (c *Client) PutAWSSDK(ctx context.Context, in wire.AWSSDK) error {
+	return c.fetch(ctx, "PUT", "/v1/aws-sdk", in, nil, true)
+}
+
+// Advisories describes the cluster's advisory data for each ecosystem.
+func (c *Client) Advisories(ctx context.Context) ([]wire.AdvisoryData, error) {
+	var out wire.List[wire.AdvisoryData]
+	err := c.fetch(ctx, "GET", "/v1/advisories", nil, &out, true)
+	return out.Items, err
+}
+
+// ImportAdvisories replaces the advisories of some ecosystems, and rescans aliased versions. The digests name
+// indexes that `covey advisories import` builds and uploads to /v1/code.
+func (c *Client) ImportAdvisories(ctx context.Context, in wire.AdvisoryImport) ([]wire.AdvisoryData, error) {
+	var out wire.List[wire.AdvisoryData]
+	err := c.fetch(ctx, "PATCH", "/v1/advisories", in, &out, true)
+	return out.Items, err
+}
+
+// Scan matches a version's packages against the current advisories.
+func (c *Client) Scan(ctx context.Context, app, name string, version uint64) (*wire.Scan, error) {
+	var out wire.Scan
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10)+"/vulnerabilities", nil, &out, true)
+}
+
+// Secrets lists an app's secrets, without their values.
+func (c *Client) Secrets(ctx context.Context, app string) ([]wire.Secret, error) {
+	var out wire.List[wire.Secret]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/secrets", nil, &out, true)
+	return out.Items, err
+}
+
+// DeleteSecret deletes a secret. It fails while a version with an alias names it.
+func (c *Client) DeleteSecret(ctx context.Context, app, name string) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/secrets/"+url.PathEscape(name), nil, nil, false)
+}
+
+// RotateKey replaces the key that seals secrets, and returns when no value uses the old one. Every voter must be
+// reachable. It is safe to repeat after an error.
+func (c *Client) RotateKey(ctx context.Context) (*wire.Rotation, error) {
+	var out wire.Rotation
+	return &out, c.fetch(ctx, "POST", "/v1/sealing-key/rotate", nil, &out, true)
+}
+
+// Tokens lists the tokens, without their secrets.
+func (c *Client) Tokens(ctx context.Context) ([]wire.Token, error) {
+	var out wire.List[wire.Token]
+	err := c.fetch(ctx, "GET", "/v1/tokens", nil, &out, true)
+	return out.Items, err
+}
+
+// CreateToken creates an API token or an access key. Its secret is shown only once, so a retry after an unknown
+// outcome could leave behind a valid token whose secret was lost.
+func (c *Client) CreateToken(ctx context.Context, in wire.TokenRequest) (*wire.NewToken, error) {
+	var out wire.NewToken
+	return &out, c.fetch(ctx, "POST", "/v1/tokens", in, &out, false)
+}
+
+// RevokeToken revokes a token.
+func (c *Client) RevokeToken(ctx context.Context, token string) error {
+	return c.fetch(ctx, "DELETE", "/v1/tokens/"+url.PathEscape(token), nil, nil, true)
+}
+
+// CreateJoinToken creates a token that lets machines join the cluster.
+func (c *Client) CreateJoinToken(ctx context.Context, in wire.JoinTokenRequest) (*wire.JoinToken, error) {
+	var out wire.JoinToken
+	return &out, c.fetch(ctx, "POST", "/v1/join-tokens", in, &out, false)
+}
+
+// AllSources lists the sources of all apps that the caller may see.
+func (c *Client) AllSources(ctx context.Context) ([]wire.Source, error) {
+	var out wire.List[wire.Source]
+	err := c.fetch(ctx, "GET", "/v1/sources", nil, &out, true)
+	return out.Items, err
+}
+
+// Source describes a source.
+func (c *Client) Source(ctx context.Context, app, kind, source string) (*wire.Source, error) {
+	var out wire.Source
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/sources/"+url.PathEscape(kind)+"/"+url.PathEscape(source), nil, &out, true)
+}
+
+// PutSource creates a source or replace its settings.
+// It returns [ErrConflict] if revision is neither 0 nor the current revision.
+func (c *Client) PutSource(ctx context.Context, app, kind, source string, in wire.SourceSpec, revision uint64) (*wire.Source, error) {
+	var out wire.Source
+	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/sources/"+url.PathEscape(kind)+"/"+url.PathEscape(source), in, &out, true, ifMatch(revision)...)
+}
+
+// AllTriggers lists the triggers of all apps that the caller may see.
+func (c *Client) AllTriggers(ctx context.Context) ([]wire.Trigger, error) {
+	var out wire.List[wire.Trigger]
+	err := c.fetch(ctx, "GET", "/v1/triggers", nil, &out, true)
+	return out.Items, err
+}
+
+// Trigger describes a trigger.
+func (c *Client) Trigger(ctx context.Context, app, trigger string) (*wire.Trigger, error) {
+	var out wire.Trigger
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/triggers/"+url.PathEscape(trigger), nil, &out, true)
+}
+
+// PutTrigger creates or replace a trigger.
+// It returns [ErrConflict] if revision is neither 0 nor the current revision.
+func (c *Client) PutTrigger(ctx context.Context, app, trigger string, in wire.TriggerSpec, revision uint64) (*wire.Trigger, error) {
+	var out wire.Trigger
+	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/triggers/"+url.PathEscape(trigger), in, &out, true, ifMatch(revision)...)
+}
