@@ -473,7 +473,7 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Describes the cluster's advisory data for each ecosystem
-      tags: [functions]
+      tags: [advisories]
     patch:
       description: The digests name indexes that `covey advisories import` builds and uploads to /v1/code.
       operationId: importAdvisories
@@ -495,7 +495,7 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Replaces the advisories of some ecosystems, and rescans aliased versions
-      tags: [functions]
+      tags: [advisories]
   /v1/apps:
     get:
       operationId: apps
@@ -744,7 +744,7 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates or replace an endpoint
+      summary: Creates or replaces an endpoint
       tags: [endpoints]
   /v1/apps/{app}/endpoints/{endpoint}/test:
     post:
@@ -892,7 +892,7 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Lists the aliases of a function by name
-      tags: [functions]
+      tags: [aliases]
   /v1/apps/{app}/functions/{name}/aliases/{alias}:
     delete:
       operationId: deleteAlias
@@ -910,7 +910,7 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Deletes an alias
-      tags: [functions]
+      tags: [aliases]
     get:
       operationId: alias
       parameters:
@@ -929,7 +929,7 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Describes an alias
-      tags: [functions]
+      tags: [aliases]
     put:
       operationId: putAlias
       parameters:
@@ -951,8 +951,8 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates or move an alias
-      tags: [functions]
+      summary: Creates or moves an alias
+      tags: [aliases]
   /v1/apps/{app}/functions/{name}/invocations:
     post:
       operationId: invoke
@@ -1044,7 +1044,7 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Moves an alias back to the version that it had before
-      tags: [functions]
+      tags: [aliases]
   /v1/apps/{app}/functions/{name}/versions:
     get:
       operationId: versions
@@ -1140,7 +1140,7 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Lists a version's packages, as a CycloneDX 1.6 document
-      tags: [functions]
+      tags: [advisories]
   /v1/apps/{app}/functions/{name}/versions/{version}/vulnerabilities:
     get:
       operationId: scan
@@ -1159,7 +1159,7 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Matches a version's packages against the current advisories
-      tags: [functions]
+      tags: [advisories]
   /v1/apps/{app}/functions/{name}/versions/{version}/warm:
     post:
       description: Poll with the nodes from the response until it reports ready or failed.
@@ -1506,7 +1506,7 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates a source or replace its settings
+      summary: Creates a source or replaces its settings
       tags: [triggers]
   /v1/apps/{app}/sources/{kind}/{source}/events:
     get:
@@ -1803,7 +1803,7 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates or replace a trigger
+      summary: Creates or replaces a trigger
       tags: [triggers]
   /v1/apps/{app}/triggers/{trigger}/replay:
     post:

@@ -22,6 +22,58 @@ func (c *Client) Backlog(ctx context.Context, app string) (*wire.Backlog, error)
 	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/backlog", nil, &out, true)
 }
 
+// Advisories describes the cluster's advisory data for each ecosystem.
+func (c *Client) Advisories(ctx context.Context) ([]wire.AdvisoryData, error) {
+	var out wire.List[wire.AdvisoryData]
+	err := c.fetch(ctx, "GET", "/v1/advisories", nil, &out, true)
+	return out.Items, err
+}
+
+// ImportAdvisories replaces the advisories of some ecosystems, and rescans aliased versions. The digests name
+// indexes that `covey advisories import` builds and uploads to /v1/code.
+func (c *Client) ImportAdvisories(ctx context.Context, in wire.AdvisoryImport) ([]wire.AdvisoryData, error) {
+	var out wire.List[wire.AdvisoryData]
+	err := c.fetch(ctx, "PATCH", "/v1/advisories", in, &out, true)
+	return out.Items, err
+}
+
+// Scan matches a version's packages against the current advisories.
+func (c *Client) Scan(ctx context.Context, app, name string, version uint64) (*wire.Scan, error) {
+	var out wire.Scan
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10)+"/vulnerabilities", nil, &out, true)
+}
+
+// Aliases lists the aliases of a function by name.
+func (c *Client) Aliases(ctx context.Context, app, name string) ([]wire.Alias, error) {
+	var out wire.List[wire.Alias]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases", nil, &out, true)
+	return out.Items, err
+}
+
+// Alias describes an alias.
+func (c *Client) Alias(ctx context.Context, app, name, alias string) (*wire.Alias, error) {
+	var out wire.Alias
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases/"+url.PathEscape(alias), nil, &out, true)
+}
+
+// PutAlias creates or moves an alias.
+// It returns [ErrConflict] if revision is neither 0 nor the current revision.
+func (c *Client) PutAlias(ctx context.Context, app, name, alias string, in wire.AliasChange, revision uint64) (*wire.Alias, error) {
+	var out wire.Alias
+	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases/"+url.PathEscape(alias), in, &out, true, ifMatch(revision)...)
+}
+
+// DeleteAlias deletes an alias.
+func (c *Client) DeleteAlias(ctx context.Context, app, name, alias string) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases/"+url.PathEscape(alias), nil, nil, true)
+}
+
+// Rollback moves an alias back to the version that it had before.
+func (c *Client) Rollback(ctx context.Context, app, name string, in wire.RollbackRequest) (*wire.Alias, error) {
+	var out wire.Alias
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/rollback", in, &out, true)
+}
+
 // Apps lists the apps that the caller may see.
 func (c *Client) Apps(ctx context.Context) ([]wire.App, error) {
 	var out wire.List[wire.App]
@@ -130,7 +182,7 @@ func (c *Client) Endpoint(ctx context.Context, app, endpoint string) (*wire.Endp
 	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint), nil, &out, true)
 }
 
-// PutEndpoint creates or replace an endpoint.
+// PutEndpoint creates or replaces an endpoint.
 func (c *Client) PutEndpoint(ctx context.Context, app, endpoint string, in wire.EndpointSpec) (*wire.Endpoint, error) {
 	var out wire.Endpoint
 	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint), in, &out, true)
@@ -205,37 +257,6 @@ func (c *Client) DeleteVersion(ctx context.Context, app, name string, version ui
 	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10), nil, nil, true)
 }
 
-// Aliases lists the aliases of a function by name.
-func (c *Client) Aliases(ctx context.Context, app, name string) ([]wire.Alias, error) {
-	var out wire.List[wire.Alias]
-	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases", nil, &out, true)
-	return out.Items, err
-}
-
-// Alias describes an alias.
-func (c *Client) Alias(ctx context.Context, app, name, alias string) (*wire.Alias, error) {
-	var out wire.Alias
-	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases/"+url.PathEscape(alias), nil, &out, true)
-}
-
-// PutAlias creates or move an alias.
-// It returns [ErrConflict] if revision is neither 0 nor the current revision.
-func (c *Client) PutAlias(ctx context.Context, app, name, alias string, in wire.AliasChange, revision uint64) (*wire.Alias, error) {
-	var out wire.Alias
-	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases/"+url.PathEscape(alias), in, &out, true, ifMatch(revision)...)
-}
-
-// DeleteAlias deletes an alias.
-func (c *Client) DeleteAlias(ctx context.Context, app, name, alias string) error {
-	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/aliases/"+url.PathEscape(alias), nil, nil, true)
-}
-
-// Rollback moves an alias back to the version that it had before.
-func (c *Client) Rollback(ctx context.Context, app, name string, in wire.RollbackRequest) (*wire.Alias, error) {
-	var out wire.Alias
-	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/rollback", in, &out, true)
-}
-
 // Grants lists the grants that an app has given or received.
 func (c *Client) Grants(ctx context.Context, app string) ([]wire.Grant, error) {
 	var out wire.List[wire.Grant]
@@ -252,27 +273,6 @@ func (c *Client) AWSSDK(ctx context.Context) (*wire.AWSSDK, error) {
 // PutAWSSDK replaces the AWS SDKs for new instances. An empty object removes them.
 func (c *Client) PutAWSSDK(ctx context.Context, in wire.AWSSDK) error {
 	return c.fetch(ctx, "PUT", "/v1/aws-sdk", in, nil, true)
-}
-
-// Advisories describes the cluster's advisory data for each ecosystem.
-func (c *Client) Advisories(ctx context.Context) ([]wire.AdvisoryData, error) {
-	var out wire.List[wire.AdvisoryData]
-	err := c.fetch(ctx, "GET", "/v1/advisories", nil, &out, true)
-	return out.Items, err
-}
-
-// ImportAdvisories replaces the advisories of some ecosystems, and rescans aliased versions. The digests name
-// indexes that `covey advisories import` builds and uploads to /v1/code.
-func (c *Client) ImportAdvisories(ctx context.Context, in wire.AdvisoryImport) ([]wire.AdvisoryData, error) {
-	var out wire.List[wire.AdvisoryData]
-	err := c.fetch(ctx, "PATCH", "/v1/advisories", in, &out, true)
-	return out.Items, err
-}
-
-// Scan matches a version's packages against the current advisories.
-func (c *Client) Scan(ctx context.Context, app, name string, version uint64) (*wire.Scan, error) {
-	var out wire.Scan
-	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10)+"/vulnerabilities", nil, &out, true)
 }
 
 // Secrets lists an app's secrets, without their values.
@@ -332,7 +332,7 @@ func (c *Client) Source(ctx context.Context, app, kind, source string) (*wire.So
 	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/sources/"+url.PathEscape(kind)+"/"+url.PathEscape(source), nil, &out, true)
 }
 
-// PutSource creates a source or replace its settings.
+// PutSource creates a source or replaces its settings.
 // It returns [ErrConflict] if revision is neither 0 nor the current revision.
 func (c *Client) PutSource(ctx context.Context, app, kind, source string, in wire.SourceSpec, revision uint64) (*wire.Source, error) {
 	var out wire.Source
@@ -352,7 +352,7 @@ func (c *Client) Trigger(ctx context.Context, app, trigger string) (*wire.Trigge
 	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/triggers/"+url.PathEscape(trigger), nil, &out, true)
 }
 
-// PutTrigger creates or replace a trigger.
+// PutTrigger creates or replaces a trigger.
 // It returns [ErrConflict] if revision is neither 0 nor the current revision.
 func (c *Client) PutTrigger(ctx context.Context, app, trigger string, in wire.TriggerSpec, revision uint64) (*wire.Trigger, error) {
 	var out wire.Trigger

@@ -13,8 +13,27 @@ import (
 	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/advisory/sbom"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
+
+func (s *Functions) advisoryRoutes() []rest.Route {
+	const function = "/v1/apps/{app}/functions/{name}"
+	return []rest.Route{
+		// Advisories describes the cluster's advisory data for each ecosystem.
+		{Method: "GET", Path: "/v1/advisories", Action: auth.Read, On: rest.OnVisible, Handle: s.getAdvisories, Out: wire.List[wire.AdvisoryData]{}},
+		// ImportAdvisories replaces the advisories of some ecosystems, and rescans aliased versions. The digests name
+		// indexes that `covey advisories import` builds and uploads to /v1/code.
+		{
+			Method: "PATCH", Path: "/v1/advisories", Action: auth.Admin, On: rest.OnCluster, Handle: s.importAdvisories,
+			In: wire.AdvisoryImport{}, Out: wire.List[wire.AdvisoryData]{},
+		},
+		// SBOM lists a version's packages, as a CycloneDX 1.6 document.
+		{Method: "GET", Path: function + "/versions/{version}/sbom", Action: auth.Read, Handle: s.getSBOM, Out: rest.Media("application/json")},
+		// Scan matches a version's packages against the current advisories.
+		{Method: "GET", Path: function + "/versions/{version}/vulnerabilities", Action: auth.Read, Handle: s.getVulnerabilities, Out: wire.Scan{}},
+	}
+}
 
 // Scanner finds known vulnerabilities. Package advisory implements and documents it.
 type Scanner interface {

@@ -6,8 +6,28 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
+
+func (s *Functions) aliasRoutes() []rest.Route {
+	const function = "/v1/apps/{app}/functions/{name}"
+	return []rest.Route{
+		// Aliases lists the aliases of a function by name.
+		{Method: "GET", Path: function + "/aliases", Action: auth.Read, Handle: s.listAliases, Out: wire.List[wire.Alias]{}, Params: "consistent"},
+		// Alias describes an alias.
+		{Method: "GET", Path: function + "/aliases/{alias}", Action: auth.Read, Handle: s.getAlias, Out: wire.Alias{}, Params: "consistent"},
+		// PutAlias creates or moves an alias.
+		{
+			Method: "PUT", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.putAlias,
+			In: wire.AliasChange{}, Out: wire.Alias{}, Params: "If-Match",
+		},
+		// DeleteAlias deletes an alias.
+		{Method: "DELETE", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.deleteAlias},
+		// Rollback moves an alias back to the version that it had before.
+		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: s.rollback, In: wire.RollbackRequest{}, Out: wire.Alias{}},
+	}
+}
 
 // listAliases serves GET …/aliases.
 func (s *Functions) listAliases(c *rest.Request) error {

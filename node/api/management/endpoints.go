@@ -34,7 +34,7 @@ func (s *Endpoints) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/apps/{app}/endpoints", Action: auth.Read, Handle: s.list, Out: wire.List[wire.Endpoint]{}, Params: "consistent"},
 		// Endpoint describes an endpoint, without its credentials.
 		{Method: "GET", Path: one, Action: auth.Read, Handle: s.get, Out: wire.Endpoint{}, Params: "consistent"},
-		// PutEndpoint creates or replace an endpoint.
+		// PutEndpoint creates or replaces an endpoint.
 		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: wire.EndpointSpec{}, Out: wire.Endpoint{}},
 		// DeleteEndpoint deletes an endpoint that no trigger uses.
 		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: s.delete},

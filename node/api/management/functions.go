@@ -60,7 +60,7 @@ type Functions struct {
 // Routes lists the endpoints that s serves.
 func (s *Functions) Routes() []rest.Route {
 	const function = "/v1/apps/{app}/functions/{name}"
-	return []rest.Route{
+	return slices.Concat(s.aliasRoutes(), s.advisoryRoutes(), []rest.Route{
 		// AllFunctions lists the functions of all apps that the caller may see.
 		{
 			Method: "GET", Path: "/v1/functions", Action: auth.Read, On: rest.OnVisible, Handle: s.listFunctions,
@@ -105,19 +105,6 @@ func (s *Functions) Routes() []rest.Route {
 		},
 		// DeleteVersion deletes a version that no alias points to.
 		{Method: "DELETE", Path: function + "/versions/{version}", Action: auth.Deploy, Handle: s.deleteVersion},
-		// Aliases lists the aliases of a function by name.
-		{Method: "GET", Path: function + "/aliases", Action: auth.Read, Handle: s.listAliases, Out: wire.List[wire.Alias]{}, Params: "consistent"},
-		// Alias describes an alias.
-		{Method: "GET", Path: function + "/aliases/{alias}", Action: auth.Read, Handle: s.getAlias, Out: wire.Alias{}, Params: "consistent"},
-		// PutAlias creates or move an alias.
-		{
-			Method: "PUT", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.putAlias,
-			In: wire.AliasChange{}, Out: wire.Alias{}, Params: "If-Match",
-		},
-		// DeleteAlias deletes an alias.
-		{Method: "DELETE", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.deleteAlias},
-		// Rollback moves an alias back to the version that it had before.
-		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: s.rollback, In: wire.RollbackRequest{}, Out: wire.Alias{}},
 		// Suggest suggests a function's permissions and network list from what it has used.
 		{Method: "GET", Path: function + "/permissions", Action: auth.Read, Handle: s.suggest, Out: wire.Suggestion{}, Params: "since"},
 		// Grants lists the grants that an app has given or received.
@@ -149,19 +136,7 @@ func (s *Functions) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/aws-sdk", Action: auth.Read, On: rest.OnVisible, Handle: s.getAWSSDK, Out: wire.AWSSDK{}},
 		// PutAWSSDK replaces the AWS SDKs for new instances. An empty object removes them.
 		{Method: "PUT", Path: "/v1/aws-sdk", Action: auth.Admin, On: rest.OnCluster, Handle: s.putAWSSDK, In: wire.AWSSDK{}},
-		// Advisories describes the cluster's advisory data for each ecosystem.
-		{Method: "GET", Path: "/v1/advisories", Action: auth.Read, On: rest.OnVisible, Handle: s.getAdvisories, Out: wire.List[wire.AdvisoryData]{}},
-		// ImportAdvisories replaces the advisories of some ecosystems, and rescans aliased versions. The digests name
-		// indexes that `covey advisories import` builds and uploads to /v1/code.
-		{
-			Method: "PATCH", Path: "/v1/advisories", Action: auth.Admin, On: rest.OnCluster, Handle: s.importAdvisories,
-			In: wire.AdvisoryImport{}, Out: wire.List[wire.AdvisoryData]{},
-		},
-		// SBOM lists a version's packages, as a CycloneDX 1.6 document.
-		{Method: "GET", Path: function + "/versions/{version}/sbom", Action: auth.Read, Handle: s.getSBOM, Out: rest.Media("application/json")},
-		// Scan matches a version's packages against the current advisories.
-		{Method: "GET", Path: function + "/versions/{version}/vulnerabilities", Action: auth.Read, Handle: s.getVulnerabilities, Out: wire.Scan{}},
-	}
+	})
 }
 
 // listFunctions serves GET /v1/functions and GET /v1/apps/{app}/functions.

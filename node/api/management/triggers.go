@@ -55,7 +55,7 @@ func (s *Triggers) Routes() []rest.Route {
 		},
 		// Source describes a source.
 		{Method: "GET", Path: source, Action: auth.Read, Handle: s.getSource, Out: wire.Source{}, Params: "consistent"},
-		// PutSource creates a source or replace its settings.
+		// PutSource creates a source or replaces its settings.
 		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: s.putSource, In: wire.SourceSpec{}, Out: wire.Source{}, Params: "If-Match"},
 		// DeleteSource deletes a source and its data.
 		{Method: "DELETE", Path: source, Action: auth.Deploy, Handle: s.deleteSource, Params: "triggers"},
@@ -71,7 +71,7 @@ func (s *Triggers) Routes() []rest.Route {
 		},
 		// Trigger describes a trigger.
 		{Method: "GET", Path: trigger, Action: auth.Read, Handle: s.getTrigger, Out: wire.Trigger{}, Params: "consistent"},
-		// PutTrigger creates or replace a trigger.
+		// PutTrigger creates or replaces a trigger.
 		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: s.putTrigger, In: wire.TriggerSpec{}, Out: wire.Trigger{}, Params: "If-Match"},
 		// DeleteTrigger deletes a trigger and its backlog.
 		{Method: "DELETE", Path: trigger, Action: auth.Deploy, Handle: s.deleteTrigger, Params: "If-Match"},
