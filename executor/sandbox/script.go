@@ -5,6 +5,7 @@ package sandbox
 import (
 	"encoding/binary"
 	"fmt"
+	"runtime"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -170,6 +171,8 @@ func (s *script) run() error {
 	if uintptr(unsafe.Pointer(unsafe.SliceData(s.data))) != s.base {
 		return fmt.Errorf("paths of the root file system are too long: %w", unix.E2BIG)
 	}
+	// The steps hold plain addresses, which do not keep the collector from freeing the data.
+	defer runtime.KeepAlive(s)
 	var opened uintptr
 	for _, st := range s.steps {
 		a := st.args

@@ -10,8 +10,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
+	"weak"
 
 	"golang.org/x/sys/unix"
 )
@@ -208,5 +210,41 @@ func TestPrivilegesAreDroppedInOrder(t *testing.T) {
 				last = at
 			}
 		}
+	}
+}
+
+// A collection during the run once freed the paths, so mounts failed with ENOENT.
+func TestLocalScriptKeepsItsDataWhileItRuns(t *testing.T) {
+	t.Parallel()
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(pair[0])
+	defer unix.Close(pair[1])
+	var data weak.Pointer[byte]
+	built, done := make(chan struct{}), make(chan error, 1)
+	go func() {
+		s := newLocalScript()
+		s.sys("announce", unix.SYS_WRITE, uintptr(pair[1]), s.str("x"), 1)
+		s.sys("wait", unix.SYS_READ, uintptr(pair[1]), s.words(0), 1)
+		data = weak.Make(&s.data[0])
+		close(built)
+		done <- s.run()
+	}()
+	<-built
+	b := make([]byte, 1)
+	if _, err := unix.Read(pair[0], b); err != nil {
+		t.Fatal(err)
+	}
+	runtime.GC()
+	if data.Value() == nil {
+		t.Error("the data was freed")
+	}
+	if _, err := unix.Write(pair[0], b); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-done; err != nil {
+		t.Error(err)
 	}
 }
