@@ -25,6 +25,7 @@ func childPrograms() map[string]func() {
 		"container": childContainer,
 		"daemon":    childDaemon,
 		"leaks":     childLeaks,
+		"starved":   shortOfDescriptors,
 		"describe":  childDescribe,
 		"exit3":     func() { os.Exit(3) },
 		"sleep":     childSleep,

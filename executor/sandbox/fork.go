@@ -114,7 +114,7 @@ func (p *Process) await(fd int, script *script) error {
 			return os.NewSyscallError("poll", err)
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the shim did not finish within %v", setupTimeout)
+			return fmt.Errorf("the shim did not finish within %v: %w", setupTimeout, os.ErrDeadlineExceeded)
 		}
 	}
 	for {

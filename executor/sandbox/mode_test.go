@@ -3,8 +3,16 @@
 package sandbox
 
 import (
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/rs/zerolog"
+	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -78,6 +86,62 @@ func TestIntegrationFallsBackWhenAModeDoesNotWork(t *testing.T) {
 		t.Errorf("warnings %q", s.Describe().Warnings)
 	}
 	startChild(t, s, "exit3").wait(t)
+}
+
+func TestPassingErrorDoesNotLowerTheLevel(t *testing.T) {
+	t.Parallel()
+	want := newSandbox(t)
+	cfg := testConfig(t.TempDir())
+	// A file is in the way of the run directory, until the sandbox first logs a failure.
+	cfg.RunDir = filepath.Join(t.TempDir(), "run")
+	if err := os.WriteFile(cfg.RunDir, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cfg.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if message == "cannot remove run directory" {
+			_ = os.Remove(cfg.RunDir)
+		}
+	}))
+	s, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if s.mode != want.mode || s.Level() != want.Level() {
+		t.Errorf("level %v in mode %+v, want %v in %+v", s.Level(), s.mode, want.Level(), want.mode)
+	}
+}
+
+func TestShortageFailsInsteadOfLoweringTheLevel(t *testing.T) {
+	t.Parallel()
+	cmd := exec.Command("/proc/self/exe", t.TempDir())
+	cmd.Env = []string{childVariable + "=starved", raceOption}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
+// shortOfDescriptors creates a sandbox with ever more descriptors. Each attempt must fail
+// or reach the full level.
+func shortOfDescriptors() {
+	var limit unix.Rlimit
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit)
+	isolation := func(descriptors uint64) string {
+		_ = unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: descriptors, Max: limit.Max})
+		s, err := New(testConfig(filepath.Join(os.Args[1], fmt.Sprint(descriptors))))
+		if err != nil {
+			return ""
+		}
+		defer s.Close()
+		return fmt.Sprintf("%v in mode %+v", s.Level(), s.mode)
+	}
+	want := isolation(limit.Cur)
+	for _, descriptors := range []uint64{16, 22, 28} {
+		if got := isolation(descriptors); got != "" && got != want {
+			fmt.Printf("with %d descriptors: %s, want %s\n", descriptors, got, want)
+			os.Exit(1)
+		}
+	}
 }
 
 func TestSlotsAreNotSharedWhileInUse(t *testing.T) {

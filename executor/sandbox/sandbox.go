@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
@@ -49,7 +50,9 @@ type Sandbox struct {
 
 // New cleans up after any previous daemon with the same data directory and detects the
 // available isolation. It tries each mode on a real child process, because containers,
-// security modules and sysctls can disable mechanisms on any kernel version.
+// security modules and sysctls can disable mechanisms on any kernel version. If the
+// machine is short of memory, processes or descriptors, New fails instead of settling for a
+// weaker mode.
 //
 // New sets the process's umask to 022, because instances run as other users and must be
 // able to read their code. Private files must be created with a private mode.
@@ -85,31 +88,76 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	var noCgroups error
-	if s.tree, noCgroups = openCgroups(cfg.CgroupParent, "covey-"+s.id); noCgroups != nil {
+	noCgroups := s.detect(func() (err error) {
+		s.tree, err = openCgroups(cfg.CgroupParent, "covey-"+s.id)
+		return err
+	})
+	if isShortage(noCgroups) {
+		return nil, errors.Join(fmt.Errorf("create cgroups: %w", noCgroups), s.Close())
+	} else if noCgroups != nil {
 		s.warn("limits on memory, /tmp and $HOME are enforced by polling, not by the kernel: %v", noCgroups)
 	}
 	s.weighted = s.tree.lowerPriority()
+	if err := s.chooseMode(modes, shim); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// chooseMode sets up the first mode that the machine supports.
+func (s *Sandbox) chooseMode(modes []mode, shim []byte) error {
 	warnings := len(s.description.Warnings)
 	var failed []error
 	for _, m := range modes {
-		err := s.tryMode(m, shim)
-		if err != nil && m.ownNetwork() {
-			s.dropMode()
-			s.description.Warnings = s.description.Warnings[:warnings]
+		try := func() error {
+			err := s.tryMode(m, shim)
+			if err != nil {
+				s.dropMode()
+				s.description.Warnings = s.description.Warnings[:warnings]
+			}
+			return err
+		}
+		err := s.detect(try)
+		if err != nil && !isShortage(err) && m.ownNetwork() {
 			m.hostNetwork, s.networkProblem = true, err.Error()
-			err = s.tryMode(m, shim)
+			err = s.detect(try)
 		}
 		if err == nil {
 			s.describe(failed)
-			return s, nil
+			return nil
 		}
-		s.description.Warnings = s.description.Warnings[:warnings]
-		s.networkProblem = ""
-		failed = append(failed, fmt.Errorf("%s: %w", m.name, err))
-		s.dropMode()
+		if err = fmt.Errorf("%s: %w", m.name, err); isShortage(err) {
+			return err
+		}
+		s.networkProblem, failed = "", append(failed, err)
 	}
-	return nil, errors.Join(ErrUnsupported, errors.Join(failed...), s.Close())
+	return errors.Join(ErrUnsupported, errors.Join(failed...))
+}
+
+// detectAttempts is how often a mechanism must fail before it counts as unavailable.
+const detectAttempts = 5
+
+// detect tries a mechanism until it works or the kernel refuses it. Any other error may
+// pass, and must not weaken the node until its next start.
+func (s *Sandbox) detect(try func() error) error {
+	for attempt := 1; ; attempt++ {
+		err := try()
+		if err == nil || attempt == detectAttempts || isAny(err, unix.EPERM, unix.EACCES, unix.EROFS, unix.ENOSYS) {
+			return err
+		}
+		s.log.Debug().Err(err).Msg("sandbox detection failed; trying again")
+		<-time.After(5 * time.Millisecond << attempt)
+	}
+}
+
+// isShortage reports whether the machine ran out of a resource, which says nothing about
+// the mechanisms that it has. ENOSPC is left out, because it also means that a sysctl forbids namespaces.
+func isShortage(err error) bool {
+	return isAny(err, unix.ENOMEM, unix.ENOBUFS, unix.EAGAIN, unix.EMFILE, unix.ENFILE, os.ErrDeadlineExceeded)
+}
+
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
 // tryMode sets up mode m and tests it with a child that exits immediately.
