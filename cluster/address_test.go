@@ -21,32 +21,34 @@ func TestAddressChangeOfAllNodesHealsThroughPeersFile(t *testing.T) {
 	for name, later := range map[string]time.Duration{"soon": 0, "after the certificates": 60 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			fleet := clustertest.Start(t, 2, clustertest.NewPorts())
-			fleet.AwaitSettled()
-			nodes := fleet.Nodes()
-			for _, n := range nodes {
-				n.Kill()
-				n.Clock.Skew(later)
-			}
-			b := nodes[1]
-			b.Start()
-			b.AwaitReady()
-			savePeer(t, nodes[0], b.Cluster())
-			nodes[0].Start()
-			testenv.Eventually(t, "meet", func() error {
+			testenv.Simulate(t, func(t *testing.T) {
+				fleet := clustertest.Start(t, 2, clustertest.NewPorts())
+				fleet.AwaitSettled()
+				nodes := fleet.Nodes()
 				for _, n := range nodes {
-					for _, p := range n.Cluster().Peers() {
-						if !p.Alive {
-							return fmt.Errorf("node %d does not see %s", n.Number, p.Name)
+					n.Kill()
+					n.Clock.Skew(later)
+				}
+				b := nodes[1]
+				b.Start()
+				b.AwaitReady()
+				savePeer(t, nodes[0], b.Cluster())
+				nodes[0].Start()
+				testenv.Eventually(t, "meet", func() error {
+					for _, n := range nodes {
+						for _, p := range n.Cluster().Peers() {
+							if !p.Alive {
+								return fmt.Errorf("node %d does not see %s", n.Number, p.Name)
+							}
 						}
 					}
+					return nil
+				})
+				fleet.AwaitSettled()
+				if err := clustertest.PutLimits(t.Context(), b, "app", 7); err != nil {
+					t.Error(err)
 				}
-				return nil
 			})
-			fleet.AwaitSettled()
-			if err := clustertest.PutLimits(t.Context(), b, "app", 7); err != nil {
-				t.Error(err)
-			}
 		})
 	}
 }

@@ -19,40 +19,42 @@ import (
 // One node bootstraps and four join concurrently.
 func TestConcurrentJoinsFormOneCluster(t *testing.T) {
 	t.Parallel()
-	for range testenv.Size(1, 100) {
-		fleet := clustertest.New(t)
-		first := fleet.Bootstrap()
-		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-		token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 0)
-		if err != nil {
-			t.Fatal(err)
+	testenv.Simulate(t, func(t *testing.T) {
+		for range testenv.Size(1, 100) {
+			fleet := clustertest.New(t)
+			first := fleet.Bootstrap()
+			ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+			token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var wg sync.WaitGroup
+			for range 4 {
+				n := fleet.Empty()
+				wg.Go(func() {
+					if err := cluster.Join(ctx, n.Config(), token); err != nil {
+						t.Errorf("join: %v", err)
+					} else if err := n.TryStart(); err != nil {
+						t.Errorf("start: %v", err)
+					}
+				})
+			}
+			wg.Wait()
+			fleet.AwaitSettled()
+			ids, nodes := map[state.ClusterID]bool{}, map[state.NodeID]bool{}
+			for _, n := range fleet.Up() {
+				ids[n.Cluster().View().ClusterID()] = true
+				nodes[n.Cluster().ID()] = true
+			}
+			if len(ids) != 1 || len(nodes) != 5 {
+				t.Errorf("%d cluster ids and %d node ids, want 1 and 5", len(ids), len(nodes))
+			}
+			cancel()
+			for _, n := range fleet.Up() {
+				n.Kill()
+			}
 		}
-		var wg sync.WaitGroup
-		for range 4 {
-			n := fleet.Empty()
-			wg.Go(func() {
-				if err := cluster.Join(ctx, n.Config(), token); err != nil {
-					t.Errorf("join: %v", err)
-				} else if err := n.TryStart(); err != nil {
-					t.Errorf("start: %v", err)
-				}
-			})
-		}
-		wg.Wait()
-		fleet.AwaitSettled()
-		ids, nodes := map[state.ClusterID]bool{}, map[state.NodeID]bool{}
-		for _, n := range fleet.Up() {
-			ids[n.Cluster().View().ClusterID()] = true
-			nodes[n.Cluster().ID()] = true
-		}
-		if len(ids) != 1 || len(nodes) != 5 {
-			t.Errorf("%d cluster ids and %d node ids, want 1 and 5", len(ids), len(nodes))
-		}
-		cancel()
-		for _, n := range fleet.Up() {
-			n.Kill()
-		}
-	}
+	})
 }
 
 // Neither an empty nor a foreign data directory may lead to a second cluster.
@@ -114,117 +116,125 @@ func TestJoinRejectsForeignCluster(t *testing.T) {
 
 func TestJoinTokensAreBounded(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.New(t)
-	first := fleet.Bootstrap()
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-	defer cancel()
-	once, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	short, err := first.Cluster().CreateJoinToken(ctx, time.Minute, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cluster.Join(ctx, fleet.Empty().Config(), once); err != nil {
-		t.Fatalf("first use: %v", err)
-	}
-	forged := strings.Replace(short, ".", ".x", 1)
-	first.Clock.Skew(2 * time.Minute)
-	for name, token := range map[string]string{"used up": once, "expired": short, "forged": forged, "malformed": "K10"} {
-		n := fleet.Empty()
-		if err := cluster.Join(ctx, n.Config(), token); !errors.Is(err, cluster.ErrBadCredential) {
-			t.Errorf("%s token: %v, want ErrBadCredential", name, err)
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.New(t)
+		first := fleet.Bootstrap()
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		defer cancel()
+		once, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 1)
+		if err != nil {
+			t.Fatal(err)
 		}
-		if _, err := cluster.Open(n.Config()); !errors.Is(err, cluster.ErrNotInitialized) {
-			t.Errorf("%s token left a node behind: %v", name, err)
+		short, err := first.Cluster().CreateJoinToken(ctx, time.Minute, 0)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if got := first.Cluster().View().MemberCount(); got != 2 {
-		t.Errorf("%d members, want 2", got)
-	}
+		if err := cluster.Join(ctx, fleet.Empty().Config(), once); err != nil {
+			t.Fatalf("first use: %v", err)
+		}
+		forged := strings.Replace(short, ".", ".x", 1)
+		first.Clock.Skew(2 * time.Minute)
+		for name, token := range map[string]string{"used up": once, "expired": short, "forged": forged, "malformed": "K10"} {
+			n := fleet.Empty()
+			if err := cluster.Join(ctx, n.Config(), token); !errors.Is(err, cluster.ErrBadCredential) {
+				t.Errorf("%s token: %v, want ErrBadCredential", name, err)
+			}
+			if _, err := cluster.Open(n.Config()); !errors.Is(err, cluster.ErrNotInitialized) {
+				t.Errorf("%s token left a node behind: %v", name, err)
+			}
+		}
+		if got := first.Cluster().View().MemberCount(); got != 2 {
+			t.Errorf("%d members, want 2", got)
+		}
+	})
 }
 
 func TestDataDirectoryHasOneOwner(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.New(t)
-	n := fleet.Bootstrap()
-	if _, err := cluster.Open(n.Config()); !errors.Is(err, cluster.ErrLocked) {
-		t.Errorf("second open: %v, want ErrLocked", err)
-	}
-	if _, err := cluster.Recover(t.Context(), n.Config(), true); !errors.Is(err, cluster.ErrLocked) {
-		t.Errorf("recover beside a daemon: %v, want ErrLocked", err)
-	}
-	boot := n.Cluster().Boot()
-	n.Kill()
-	n.Start()
-	if got := n.Cluster().Boot(); got != boot+1 {
-		t.Errorf("boot number %d after %d", got, boot)
-	}
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.New(t)
+		n := fleet.Bootstrap()
+		if _, err := cluster.Open(n.Config()); !errors.Is(err, cluster.ErrLocked) {
+			t.Errorf("second open: %v, want ErrLocked", err)
+		}
+		if _, err := cluster.Recover(t.Context(), n.Config(), true); !errors.Is(err, cluster.ErrLocked) {
+			t.Errorf("recover beside a daemon: %v, want ErrLocked", err)
+		}
+		boot := n.Cluster().Boot()
+		n.Kill()
+		n.Start()
+		if got := n.Cluster().Boot(); got != boot+1 {
+			t.Errorf("boot number %d after %d", got, boot)
+		}
+	})
 }
 
 // A wiped machine gets a new ID. Once removed, its old ID stays retired even if the old
 // disk returns.
 func TestWipedNodeIsANewNode(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	victim := fleet.Nodes()[2]
-	old := victim.Cluster().ID()
-	victim.Kill()
-	saved := victim.Dir() + ".saved"
-	if err := os.Rename(victim.Dir(), saved); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+		defer cancel()
+		victim := fleet.Nodes()[2]
+		old := victim.Cluster().ID()
+		victim.Kill()
+		saved := victim.Dir() + ".saved"
+		if err := os.Rename(victim.Dir(), saved); err != nil {
+			t.Fatal(err)
+		}
 
-	up := fleet.Nodes()[0]
-	token, err := up.Cluster().CreateJoinToken(ctx, time.Hour, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cluster.Join(ctx, victim.Config(), token); err != nil {
-		t.Fatal(err)
-	}
-	victim.Start()
-	victim.AwaitReady()
-	if victim.Cluster().ID() == old {
-		t.Fatal("wiped node has its old id")
-	}
-	if err := up.Cluster().RemoveMember(ctx, old); err != nil {
-		t.Fatal(err)
-	}
-	fleet.AwaitSettled()
-	victim.Kill()
+		up := fleet.Nodes()[0]
+		token, err := up.Cluster().CreateJoinToken(ctx, time.Hour, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := cluster.Join(ctx, victim.Config(), token); err != nil {
+			t.Fatal(err)
+		}
+		victim.Start()
+		victim.AwaitReady()
+		if victim.Cluster().ID() == old {
+			t.Fatal("wiped node has its old id")
+		}
+		if err := up.Cluster().RemoveMember(ctx, old); err != nil {
+			t.Fatal(err)
+		}
+		fleet.AwaitSettled()
+		victim.Kill()
 
-	// Restore the old disk, as if from a machine backup.
-	if err := os.RemoveAll(victim.Dir()); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(saved, victim.Dir()); err != nil {
-		t.Fatal(err)
-	}
-	victim.Start()
-	if err := victim.Err(); !errors.Is(err, cluster.ErrRemoved) {
-		t.Errorf("removed node ran on: %v, want ErrRemoved", err)
-	}
-	if up.Cluster().View().Member(old) != nil {
-		t.Error("removed node is a member again")
-	}
+		// Restore the old disk, as if from a machine backup.
+		if err := os.RemoveAll(victim.Dir()); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Rename(saved, victim.Dir()); err != nil {
+			t.Fatal(err)
+		}
+		victim.Start()
+		if err := victim.Err(); !errors.Is(err, cluster.ErrRemoved) {
+			t.Errorf("removed node ran on: %v, want ErrRemoved", err)
+		}
+		if up.Cluster().View().Member(old) != nil {
+			t.Error("removed node is a member again")
+		}
+	})
 }
 
 func TestJoinAfterAnInterruptedInit(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 1)
-	token, err := fleet.Leader().Cluster().CreateJoinToken(t.Context(), time.Hour, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := fleet.Empty()
-	_, err = cluster.Init(t.Context(), n.Config())
-	if err := errors.Join(err, os.Remove(filepath.Join(n.Dir(), "node.json")), cluster.Join(t.Context(), n.Config(), token)); err != nil {
-		t.Fatal(err)
-	}
-	n.Start()
-	fleet.AwaitSettled()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 1)
+		token, err := fleet.Leader().Cluster().CreateJoinToken(t.Context(), time.Hour, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := fleet.Empty()
+		_, err = cluster.Init(t.Context(), n.Config())
+		if err := errors.Join(err, os.Remove(filepath.Join(n.Dir(), "node.json")), cluster.Join(t.Context(), n.Config(), token)); err != nil {
+			t.Fatal(err)
+		}
+		n.Start()
+		fleet.AwaitSettled()
+	})
 }

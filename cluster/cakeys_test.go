@@ -25,103 +25,109 @@ func holdsKeys(n *clustertest.Node) bool {
 // Only voters have the CA keys, and a demoted voter deletes them.
 func TestOnlyVotersHaveCAKeys(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 4)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	check := func() error {
-		for _, n := range fleet.Up() {
-			m := n.Cluster().View().Member(n.Cluster().ID())
-			if votes := m.Role == clusterpb.Role_ROLE_VOTER; votes != holdsKeys(n) {
-				return fmt.Errorf("node %d: votes %v, holds keys %v", n.Number, votes, holdsKeys(n))
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 4)
+		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+		defer cancel()
+		check := func() error {
+			for _, n := range fleet.Up() {
+				m := n.Cluster().View().Member(n.Cluster().ID())
+				if votes := m.Role == clusterpb.Role_ROLE_VOTER; votes != holdsKeys(n) {
+					return fmt.Errorf("node %d: votes %v, holds keys %v", n.Number, votes, holdsKeys(n))
+				}
+			}
+			return nil
+		}
+		testenv.Eventually(t, "keys with the voters only", check)
+
+		leader := fleet.Leader()
+		var voter *clustertest.Node
+		for _, n := range fleet.Voters() {
+			if n != leader {
+				voter = n
 			}
 		}
-		return nil
-	}
-	testenv.Eventually(t, "keys with the voters only", check)
+		if err := leader.Cluster().SetDraining(ctx, voter.Cluster().ID(), true); err != nil {
+			t.Fatal(err)
+		}
+		testenv.Eventually(t, "move the vote away", func() error {
+			if m := leader.Cluster().View().Member(voter.Cluster().ID()); m.Role == clusterpb.Role_ROLE_VOTER {
+				return errors.New("draining node still votes")
+			}
+			return nil
+		})
+		fleet.AwaitSettled()
+		testenv.Eventually(t, "keys moved with the vote", check)
+		if voter.Cluster().KEK() != nil {
+			t.Error("demoted node still holds the key-encryption key in memory")
+		}
 
-	leader := fleet.Leader()
-	var voter *clustertest.Node
-	for _, n := range fleet.Voters() {
-		if n != leader {
-			voter = n
+		// Any voter can sign, so the first node is no longer needed.
+		chosen := fleet.Nodes()[0]
+		if err := leader.Cluster().SetDraining(ctx, voter.Cluster().ID(), false); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if err := leader.Cluster().SetDraining(ctx, voter.Cluster().ID(), true); err != nil {
-		t.Fatal(err)
-	}
-	testenv.Eventually(t, "move the vote away", func() error {
-		if m := leader.Cluster().View().Member(voter.Cluster().ID()); m.Role == clusterpb.Role_ROLE_VOTER {
-			return errors.New("draining node still votes")
+		token, err := voter.Cluster().CreateJoinToken(ctx, time.Hour, 1)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		chosen.Kill()
+		fleet.Leader()
+		joiner := fleet.Empty()
+		if err := cluster.Join(ctx, joiner.Config(), token); err != nil {
+			t.Fatalf("join without the first node: %v", err)
+		}
+		joiner.Start()
+		joiner.AwaitReady()
 	})
-	fleet.AwaitSettled()
-	testenv.Eventually(t, "keys moved with the vote", check)
-	if voter.Cluster().KEK() != nil {
-		t.Error("demoted node still holds the key-encryption key in memory")
-	}
-
-	// Any voter can sign, so the first node is no longer needed.
-	chosen := fleet.Nodes()[0]
-	if err := leader.Cluster().SetDraining(ctx, voter.Cluster().ID(), false); err != nil {
-		t.Fatal(err)
-	}
-	token, err := voter.Cluster().CreateJoinToken(ctx, time.Hour, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	chosen.Kill()
-	fleet.Leader()
-	joiner := fleet.Empty()
-	if err := cluster.Join(ctx, joiner.Config(), token); err != nil {
-		t.Fatalf("join without the first node: %v", err)
-	}
-	joiner.Start()
-	joiner.AwaitReady()
 }
 
 // Every node renews after two thirds of the certificate's lifetime, without a restart.
 func TestCertificatesRenewThemselves(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) { c.Timings.Renew = 50 * time.Millisecond }))
-	before := map[int]time.Time{}
-	for _, n := range fleet.Nodes() {
-		before[n.Number] = n.Cluster().Status().CertificateExpires
-	}
-	for _, n := range fleet.Nodes() {
-		n.Clock.Skew(21 * 24 * time.Hour)
-	}
-	testenv.Eventually(t, "renew", func() error {
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) { c.Timings.Renew = 50 * time.Millisecond }))
+		before := map[int]time.Time{}
 		for _, n := range fleet.Nodes() {
-			if !n.Cluster().Status().CertificateExpires.After(before[n.Number].Add(20 * 24 * time.Hour)) {
-				return fmt.Errorf("node %d has its old certificate", n.Number)
-			}
+			before[n.Number] = n.Cluster().Status().CertificateExpires
 		}
-		return nil
+		for _, n := range fleet.Nodes() {
+			n.Clock.Skew(21 * 24 * time.Hour)
+		}
+		testenv.Eventually(t, "renew", func() error {
+			for _, n := range fleet.Nodes() {
+				if !n.Cluster().Status().CertificateExpires.After(before[n.Number].Add(20 * 24 * time.Hour)) {
+					return fmt.Errorf("node %d has its old certificate", n.Number)
+				}
+			}
+			return nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		defer cancel()
+		if err := clustertest.PutLimits(ctx, fleet.Nodes()[1], "renewed", 1); err != nil {
+			t.Error(err)
+		}
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-	defer cancel()
-	if err := clustertest.PutLimits(ctx, fleet.Nodes()[1], "renewed", 1); err != nil {
-		t.Error(err)
-	}
 }
 
 // All certificates have expired. Voters renew their own, then those of the other nodes.
 func TestClusterReturnsAfterTwoMonthsOff(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 2,
-		clustertest.Tune(func(c *cluster.Config) { c.Timings.Renew = 100 * time.Millisecond }))
-	for _, n := range fleet.Nodes() {
-		n.Stop()
-		n.Clock.Skew(60 * 24 * time.Hour)
-	}
-	for _, n := range fleet.Nodes() {
-		n.Start()
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-	defer cancel()
-	if err := clustertest.PutLimits(ctx, fleet.Nodes()[1], "back", 1); err != nil {
-		t.Fatal(err)
-	}
-	fleet.AwaitSameState()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 2,
+			clustertest.Tune(func(c *cluster.Config) { c.Timings.Renew = 100 * time.Millisecond }))
+		for _, n := range fleet.Nodes() {
+			n.Stop()
+			n.Clock.Skew(60 * 24 * time.Hour)
+		}
+		for _, n := range fleet.Nodes() {
+			n.Start()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		defer cancel()
+		if err := clustertest.PutLimits(ctx, fleet.Nodes()[1], "back", 1); err != nil {
+			t.Fatal(err)
+		}
+		fleet.AwaitSameState()
+	})
 }

@@ -115,7 +115,7 @@ func (c *Cluster) renewAt(ctx context.Context, address string, req *clusterpb.Re
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.RPC)
 	defer cancel()
 	var certificate []byte
-	err := callJoin(ctx, address, c.renewConfig(), func(client clusterpb.JoinServiceClient) error {
+	err := c.cfg.callJoin(ctx, address, c.renewConfig(), func(client clusterpb.JoinServiceClient) error {
 		res, err := client.Renew(ctx, req)
 		certificate = res.GetCertificate()
 		return err
@@ -178,10 +178,9 @@ func (c *Cluster) peerAddresses() []string {
 
 // callJoin calls the join service at an address. The TLS configuration pins the
 // cluster's authority.
-func callJoin(ctx context.Context, address string, config *tls.Config, call func(clusterpb.JoinServiceClient) error) error {
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 5 * time.Second}, Config: config}
+func (c *Config) callJoin(ctx context.Context, address string, config *tls.Config, call func(clusterpb.JoinServiceClient) error) error {
 	// Dial here, because gRPC would hide the cause of a failure.
-	tlsConn, err := dialer.DialContext(ctx, "tcp", address)
+	tlsConn, err := c.dialTLS(ctx, address, config)
 	if err != nil {
 		if errors.Is(err, pki.ErrWrongCA) || errors.Is(err, pki.ErrNotOurs) {
 			return fmt.Errorf("call %s: %w: %w", address, ErrForeign, err)

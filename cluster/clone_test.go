@@ -49,73 +49,77 @@ func awaitSeen(t *testing.T, by, n *clustertest.Node) {
 
 func TestCloneIsRefusedAndAnOldCopyIsRepaired(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 2, clustertest.Tune(patient))
-	fleet.AwaitSettled()
-	original := fleet.Nodes()[1]
-	clone := cloneOf(t, fleet, original)
-	if err := clone.TryStart(); !errors.Is(err, cluster.ErrCloned) {
-		t.Fatalf("start beside the original: %v", err)
-	}
-	original.Kill()
-	clone.Start()
-	if _, err := os.Stat(filepath.Join(clone.Dir(), "raft/control.damaged-1")); err != nil {
-		t.Errorf("the old copy kept its log: %v", err)
-	}
-	awaitSeen(t, fleet.Nodes()[0], clone)
-	fleet.AwaitSettled()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 2, clustertest.Tune(patient))
+		fleet.AwaitSettled()
+		original := fleet.Nodes()[1]
+		clone := cloneOf(t, fleet, original)
+		if err := clone.TryStart(); !errors.Is(err, cluster.ErrCloned) {
+			t.Fatalf("start beside the original: %v", err)
+		}
+		original.Kill()
+		clone.Start()
+		if _, err := os.Stat(filepath.Join(clone.Dir(), "raft/control.damaged-1")); err != nil {
+			t.Errorf("the old copy kept its log: %v", err)
+		}
+		awaitSeen(t, fleet.Nodes()[0], clone)
+		fleet.AwaitSettled()
+	})
 }
 
 // The clone starts while it cannot reach any peer port. It has the higher boot number and
 // has been running for longer, but only the original has the latest write.
 func TestOriginalOutlivesItsClone(t *testing.T) {
 	t.Parallel()
-	var (
-		cut          atomic.Bool
-		cloneAddress atomic.Value
-	)
-	fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) {
-		patient(c)
-		dial := c.Dial
-		c.Dial = func(ctx context.Context, to string) (net.Conn, error) {
-			if to == cloneAddress.Load() || cut.Load() {
-				return nil, errors.New("no route")
+	testenv.Simulate(t, func(t *testing.T) {
+		var (
+			cut          atomic.Bool
+			cloneAddress atomic.Value
+		)
+		fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) {
+			patient(c)
+			dial := c.Dial
+			c.Dial = func(ctx context.Context, to string) (net.Conn, error) {
+				if to == cloneAddress.Load() || cut.Load() {
+					return nil, errors.New("no route")
+				}
+				return dial(ctx, to)
 			}
-			return dial(ctx, to)
+		}))
+		fleet.AwaitSettled()
+		leader, original := fleet.Nodes()[0], fleet.Nodes()[1]
+		clone := cloneOf(t, fleet, original)
+		testenv.Eventually(t, "write", func() error { return clustertest.PutLimits(t.Context(), leader, "app", 6) })
+		written := leader.Cluster().Group().Stats().Last
+		testenv.Eventually(t, "replicate the write", func() error {
+			if last := original.Cluster().Group().Stats().Last; last < written {
+				return fmt.Errorf("the log ends at %d of %d", last, written)
+			}
+			return nil
+		})
+		cloneAddress.Store(clone.Config().Peer.Bind)
+		cut.Store(true)
+		for range 3 {
+			clone.Kill()
+			clone.Start()
 		}
-	}))
-	fleet.AwaitSettled()
-	leader, original := fleet.Nodes()[0], fleet.Nodes()[1]
-	clone := cloneOf(t, fleet, original)
-	testenv.Eventually(t, "write", func() error { return clustertest.PutLimits(t.Context(), leader, "app", 6) })
-	written := leader.Cluster().Group().Stats().Last
-	testenv.Eventually(t, "replicate the write", func() error {
-		if last := original.Cluster().Group().Stats().Last; last < written {
-			return fmt.Errorf("the log ends at %d of %d", last, written)
-		}
-		return nil
-	})
-	cloneAddress.Store(clone.Config().Peer.Bind)
-	cut.Store(true)
-	for range 3 {
+		awaitSeen(t, leader, clone)
+		original.Kill()
+		original.Start()
+		cut.Store(false)
+		testenv.Eventually(t, "stop the clone", func() error {
+			if err := clone.Err(); !errors.Is(err, cluster.ErrCloned) {
+				return fmt.Errorf("Run returned %w", err)
+			}
+			return nil
+		})
 		clone.Kill()
-		clone.Start()
-	}
-	awaitSeen(t, leader, clone)
-	original.Kill()
-	original.Start()
-	cut.Store(false)
-	testenv.Eventually(t, "stop the clone", func() error {
-		if err := clone.Err(); !errors.Is(err, cluster.ErrCloned) {
-			return fmt.Errorf("Run returned %w", err)
-		}
-		return nil
-	})
-	clone.Kill()
-	awaitSeen(t, leader, original)
-	testenv.Eventually(t, "replicate to the original", func() error {
-		if id, _ := original.Cluster().Group().Leader(); id == "" {
-			return errors.New("it has no leader")
-		}
-		return clustertest.PutLimits(t.Context(), original, "app", 7)
+		awaitSeen(t, leader, original)
+		testenv.Eventually(t, "replicate to the original", func() error {
+			if id, _ := original.Cluster().Group().Leader(); id == "" {
+				return errors.New("it has no leader")
+			}
+			return clustertest.PutLimits(t.Context(), original, "app", 7)
+		})
 	})
 }

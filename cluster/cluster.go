@@ -145,7 +145,7 @@ func (c *Cluster) openFSM() (func() error, error) {
 
 // openPeerPort binds the port for node-to-node traffic.
 func (c *Cluster) openPeerPort() (func() error, error) {
-	l, err := c.cfg.Peer.Listen()
+	l, err := c.cfg.listenPeer()
 	if err != nil {
 		return nil, fmt.Errorf("bind peer port: %w", err)
 	}
@@ -180,7 +180,7 @@ func (c *Cluster) openGossip() (func() error, error) {
 		Bind: c.cfg.Gossip.Bind, Advertise: advertise, Meta: c.gossipMeta(),
 		Admit: c.admit, Known: c.knownGossip, Seeds: c.cfg.Seeds,
 		OnPeers: c.wakePeers, OnWarm: c.cfg.OnWarm,
-		Timings: c.cfg.Timings.Gossip, Logger: c.cfg.Logger,
+		Timings: c.cfg.Timings.Gossip, Logger: c.cfg.Logger, Listen: c.cfg.ListenGossip,
 	})
 	if err != nil {
 		return nil, err

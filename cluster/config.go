@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -54,9 +55,11 @@ type Config struct {
 	// raftgroup. It is called at most once. Required by Open.
 	Exit func(reason error)
 
-	// Dial opens TCP connections to peer ports. Nil uses the default dialer. Tests use
-	// it to simulate partitions.
-	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Dial connects to peer ports, and Listen and ListenGossip bind this node's ports. Nil
+	// means the real network. Tests use them to simulate one.
+	Dial         func(ctx context.Context, address string) (net.Conn, error)
+	Listen       func(address string) (net.Listener, error)
+	ListenGossip gossip.ListenFunc
 
 	Timings Timings
 	Limits  raftgroup.Limits
@@ -84,6 +87,32 @@ func (e Endpoint) Listen() (net.Listener, error) {
 		return nil, err
 	}
 	return net.ListenTCP("tcp", address)
+}
+
+// listenPeer binds the peer port.
+func (c *Config) listenPeer() (net.Listener, error) {
+	if c.Listen != nil {
+		return c.Listen(c.Peer.Bind)
+	}
+	return c.Peer.Listen()
+}
+
+// dialTLS connects to a peer port without this node's certificate.
+func (c *Config) dialTLS(ctx context.Context, address string, config *tls.Config) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timings.RPC)
+	defer cancel()
+	if c.Dial == nil {
+		return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+	}
+	raw, err := c.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	conn := tls.Client(raw, config)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		return nil, errors.Join(err, raw.Close())
+	}
+	return conn, nil
 }
 
 // NodeInfo describes the capabilities of a machine that matter for placement.

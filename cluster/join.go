@@ -142,7 +142,7 @@ func tryJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *clusterp
 			ctx, cancel := context.WithTimeout(ctx, cfg.Timings.Propose)
 			defer cancel()
 			config := pki.JoinClientConfig(token.CAHash, token.Cluster, joinProto)
-			return callJoin(ctx, address, config, func(client clusterpb.JoinServiceClient) (err error) {
+			return cfg.callJoin(ctx, address, config, func(client clusterpb.JoinServiceClient) (err error) {
 				res, err = client.Join(ctx, req)
 				return err
 			})

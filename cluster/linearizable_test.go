@@ -94,38 +94,41 @@ func (h *history) grow(t *testing.T, when string) {
 // read must never miss an acknowledged write.
 func TestReadsAreLinearizable(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 3)
-	ctx, cancel := context.WithCancel(t.Context())
-	h := &history{start: time.Now()}
-	var next atomic.Uint32
-	var clients sync.WaitGroup
-	defer clients.Wait()
-	defer cancel()
-	for client := range 6 {
-		clients.Go(func() {
-			for ctx.Err() == nil {
-				n := fleet.Nodes()[rand.IntN(3)]
-				if client%2 == 0 {
-					h.write(t, ctx, client, n, next.Add(1))
-				} else {
-					h.read(t, ctx, client, n)
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 3)
+		ctx, cancel := context.WithCancel(t.Context())
+		h := &history{start: time.Now()}
+		var next atomic.Uint32
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		defer cancel()
+		for client := range 6 {
+			clients.Go(func() {
+				for ctx.Err() == nil {
+					time.Sleep(rand.N(200 * time.Millisecond))
+					n := fleet.Nodes()[rand.IntN(3)]
+					if client%2 == 0 {
+						h.write(t, ctx, client, n, next.Add(1))
+					} else {
+						h.read(t, ctx, client, n)
+					}
 				}
-			}
-		})
-	}
-	for range testenv.Size(2, 30) {
-		h.grow(t, "before the cut")
-		leader := fleet.Leader()
-		fleet.Isolate(leader)
-		// Wait out the lease, so that a new leader serves the following requests.
-		<-time.After(3 * cluster.FastTimings().Raft.Lease)
-		h.grow(t, "behind the cut")
-		fleet.Heal(leader)
-	}
-	h.grow(t, "after the cuts")
-	cancel()
-	clients.Wait()
-	h.check(t)
+			})
+		}
+		for range testenv.Size(2, 30) {
+			h.grow(t, "before the cut")
+			leader := fleet.Leader()
+			fleet.Isolate(leader)
+			// Wait out the lease, so that a new leader serves the following requests.
+			time.Sleep(3 * cluster.FastTimings().Raft.Lease)
+			h.grow(t, "behind the cut")
+			fleet.Heal(leader)
+		}
+		h.grow(t, "after the cuts")
+		cancel()
+		clients.Wait()
+		h.check(t)
+	})
 }
 
 // check verifies that the history is linearizable.

@@ -32,52 +32,54 @@ type notifications struct {
 
 func TestPeerAndWarmCallbacks(t *testing.T) {
 	t.Parallel()
-	var mu sync.Mutex
-	all := map[string]*notifications{}
-	fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) {
-		to := &notifications{warm: map[string]bool{}}
-		mu.Lock()
-		all[c.Name] = to
-		mu.Unlock()
-		c.OnWarm = func(node state.NodeID, f uint64, warm bool) {
-			to.mu.Lock()
-			defer to.mu.Unlock()
-			to.warm[fmt.Sprintf("%s/%d", node, f)] = warm
-		}
-		c.OnPeers = func(peers []cluster.Peer) {
-			to.mu.Lock()
-			defer to.mu.Unlock()
-			to.peers = peers
-		}
-	}))
-	a, b := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1]
-	id := b.Cluster().ID()
-	at := func() *notifications {
-		mu.Lock()
-		defer mu.Unlock()
-		return all["node-a"]
-	}
-	b.Cluster().AnnounceWarm(42, true)
-	testenv.Eventually(t, "hear of the warm function", func() error {
-		to := at()
-		to.mu.Lock()
-		defer to.mu.Unlock()
-		if !to.warm[fmt.Sprintf("%s/42", id)] {
-			return fmt.Errorf("told %v", to.warm)
-		}
-		if i := slices.IndexFunc(to.peers, func(p cluster.Peer) bool { return p.ID == id }); i < 0 || !to.peers[i].Alive {
-			return fmt.Errorf("told of peers %+v", to.peers)
-		}
-		return nil
-	})
-	b.Kill()
-	testenv.Eventually(t, "hear of the death", func() error {
-		for _, p := range a.Peers() {
-			if p.ID == id && p.Alive {
-				return errors.New("killed node is seen alive")
+	testenv.Simulate(t, func(t *testing.T) {
+		var mu sync.Mutex
+		all := map[string]*notifications{}
+		fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) {
+			to := &notifications{warm: map[string]bool{}}
+			mu.Lock()
+			all[c.Name] = to
+			mu.Unlock()
+			c.OnWarm = func(node state.NodeID, f uint64, warm bool) {
+				to.mu.Lock()
+				defer to.mu.Unlock()
+				to.warm[fmt.Sprintf("%s/%d", node, f)] = warm
 			}
+			c.OnPeers = func(peers []cluster.Peer) {
+				to.mu.Lock()
+				defer to.mu.Unlock()
+				to.peers = peers
+			}
+		}))
+		a, b := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1]
+		id := b.Cluster().ID()
+		at := func() *notifications {
+			mu.Lock()
+			defer mu.Unlock()
+			return all["node-a"]
 		}
-		return nil
+		b.Cluster().AnnounceWarm(42, true)
+		testenv.Eventually(t, "hear of the warm function", func() error {
+			to := at()
+			to.mu.Lock()
+			defer to.mu.Unlock()
+			if !to.warm[fmt.Sprintf("%s/42", id)] {
+				return fmt.Errorf("told %v", to.warm)
+			}
+			if i := slices.IndexFunc(to.peers, func(p cluster.Peer) bool { return p.ID == id }); i < 0 || !to.peers[i].Alive {
+				return fmt.Errorf("told of peers %+v", to.peers)
+			}
+			return nil
+		})
+		b.Kill()
+		testenv.Eventually(t, "hear of the death", func() error {
+			for _, p := range a.Peers() {
+				if p.ID == id && p.Alive {
+					return errors.New("killed node is seen alive")
+				}
+			}
+			return nil
+		})
 	})
 }
 
@@ -119,123 +121,129 @@ func whoDesc() *grpc.ServiceDesc {
 // Both gRPC services and raw connections work, and each end can identify the other.
 func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.New(t)
-	fleet.OnOpen(func(c *cluster.Cluster) { c.RegisterService(whoDesc(), who{}) })
-	fleet.Bootstrap()
-	fleet.Join()
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-	defer cancel()
-	a, b := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1].Cluster()
-	conn, err := a.Conn(ctx, b.ID())
-	if err != nil {
-		t.Fatal(err)
-	}
-	out := &wrapperspb.StringValue{}
-	if err := conn.Invoke(ctx, "/test.Who/Who", &emptypb.Empty{}, out); err != nil || out.GetValue() != string(a.ID()) {
-		t.Errorf("handler saw %q, %v; want %s", out.GetValue(), err, a.ID())
-	}
-
-	l, err := b.Listen("covey-test")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	done := make(chan error, 1)
-	go func() {
-		c, err := l.Accept()
-		if err == nil {
-			if id, ok := raftgroup.PeerOf(c); !ok || string(id) != string(a.ID()) {
-				err = fmt.Errorf("listener saw %s", id)
-			}
-			_, werr := io.WriteString(c, "hello")
-			err = errors.Join(err, werr, c.Close())
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.New(t)
+		fleet.OnOpen(func(c *cluster.Cluster) { c.RegisterService(whoDesc(), who{}) })
+		fleet.Bootstrap()
+		fleet.Join()
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		defer cancel()
+		a, b := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1].Cluster()
+		conn, err := a.Conn(ctx, b.ID())
+		if err != nil {
+			t.Fatal(err)
 		}
-		done <- err
-	}()
-	c, err := a.Dial(ctx, b.ID(), "covey-test")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := io.ReadAll(c); string(got) != "hello" {
-		t.Errorf("read %q, %v", got, err)
-	}
-	_ = c.Close()
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	if _, err := a.Dial(ctx, "nobody", "covey-test"); !errors.Is(err, cluster.ErrUnknownNode) {
-		t.Errorf("dial of an unknown node: %v, want ErrUnknownNode", err)
-	}
+		out := &wrapperspb.StringValue{}
+		if err := conn.Invoke(ctx, "/test.Who/Who", &emptypb.Empty{}, out); err != nil || out.GetValue() != string(a.ID()) {
+			t.Errorf("handler saw %q, %v; want %s", out.GetValue(), err, a.ID())
+		}
+
+		l, err := b.Listen("covey-test")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		done := make(chan error, 1)
+		go func() {
+			c, err := l.Accept()
+			if err == nil {
+				if id, ok := raftgroup.PeerOf(c); !ok || string(id) != string(a.ID()) {
+					err = fmt.Errorf("listener saw %s", id)
+				}
+				_, werr := io.WriteString(c, "hello")
+				err = errors.Join(err, werr, c.Close())
+			}
+			done <- err
+		}()
+		c, err := a.Dial(ctx, b.ID(), "covey-test")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(c); string(got) != "hello" {
+			t.Errorf("read %q, %v", got, err)
+		}
+		_ = c.Close()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+		if _, err := a.Dial(ctx, "nobody", "covey-test"); !errors.Is(err, cluster.ErrUnknownNode) {
+			t.Errorf("dial of an unknown node: %v, want ErrUnknownNode", err)
+		}
+	})
 }
 
 // A join token cannot be used to impersonate a member, and only voters may send CA
 // keys.
 func TestMembersCannotBeImpersonated(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 2)
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-	defer cancel()
-	a, b := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1].Cluster()
-	token, err := a.CreateJoinToken(ctx, time.Hour, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before := a.View().Member(b.ID())
-	if err := cluster.JoinAs(ctx, fleet.Empty().Config(), token, b.ID()); !errors.Is(err, cluster.ErrBadCredential) {
-		t.Errorf("join under a member's id: %v, want ErrBadCredential", err)
-	}
-	if got := a.View().Member(b.ID()); got.Name != before.Name {
-		t.Error("member's record was changed")
-	}
-	if err := b.PushKeys(ctx, a.ID()); !errors.Is(err, cluster.ErrDenied) {
-		t.Errorf("keys from a node that does not vote: %v, want ErrDenied", err)
-	}
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 2)
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		defer cancel()
+		a, b := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1].Cluster()
+		token, err := a.CreateJoinToken(ctx, time.Hour, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		before := a.View().Member(b.ID())
+		if err := cluster.JoinAs(ctx, fleet.Empty().Config(), token, b.ID()); !errors.Is(err, cluster.ErrBadCredential) {
+			t.Errorf("join under a member's id: %v, want ErrBadCredential", err)
+		}
+		if got := a.View().Member(b.ID()); got.Name != before.Name {
+			t.Error("member's record was changed")
+		}
+		if err := b.PushKeys(ctx, a.ID()); !errors.Is(err, cluster.ErrDenied) {
+			t.Errorf("keys from a node that does not vote: %v, want ErrDenied", err)
+		}
+	})
 }
 
 // Leader work runs once per term on one node at a time, and the cluster accepts writes
 // afterward.
 func TestLeadershipFlaps(t *testing.T) {
 	t.Parallel()
-	var running, most, runs atomic.Int64
-	fleet := clustertest.New(t)
-	fleet.OnOpen(func(c *cluster.Cluster) {
-		c.LeaderWork(func(ctx context.Context) {
-			runs.Add(1)
-			if n := running.Add(1); n > most.Load() {
-				most.Store(n)
-			}
-			<-ctx.Done()
-			running.Add(-1)
+	testenv.Simulate(t, func(t *testing.T) {
+		var running, most, runs atomic.Int64
+		fleet := clustertest.New(t)
+		fleet.OnOpen(func(c *cluster.Cluster) {
+			c.LeaderWork(func(ctx context.Context) {
+				runs.Add(1)
+				if n := running.Add(1); n > most.Load() {
+					most.Store(n)
+				}
+				<-ctx.Done()
+				running.Add(-1)
+			})
 		})
-	})
-	fleet.Bootstrap()
-	fleet.Join()
-	fleet.Join()
-	fleet.AwaitSettled()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-	defer cancel()
-	for round := range testenv.Size(5, 200) {
-		old := fleet.Leader()
-		testenv.Eventually(t, "hand over", func() error {
-			if !old.Cluster().IsLeader() {
-				return nil
+		fleet.Bootstrap()
+		fleet.Join()
+		fleet.Join()
+		fleet.AwaitSettled()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		for round := range testenv.Size(5, 200) {
+			old := fleet.Leader()
+			testenv.Eventually(t, "hand over", func() error {
+				if !old.Cluster().IsLeader() {
+					return nil
+				}
+				short, cancel := context.WithTimeout(ctx, 2*time.Second)
+				defer cancel()
+				return old.Cluster().TransferLeadership(short)
+			})
+			if err := clustertest.PutLimits(ctx, fleet.Nodes()[round%3], "flap", uint32(round+1)); err != nil {
+				t.Fatalf("round %d: %v", round, err)
 			}
-			short, cancel := context.WithTimeout(ctx, 2*time.Second)
-			defer cancel()
-			return old.Cluster().TransferLeadership(short)
-		})
-		if err := clustertest.PutLimits(ctx, fleet.Nodes()[round%3], "flap", uint32(round+1)); err != nil {
-			t.Fatalf("round %d: %v", round, err)
 		}
-	}
-	fleet.AwaitSameState()
-	if runs.Load() < int64(testenv.Size(5, 200)) {
-		t.Errorf("leader work ran %d times", runs.Load())
-	}
-	// Two leaders may overlap until the old one's lease expires.
-	if most.Load() > 2 {
-		t.Errorf("leader work ran on %d nodes at a time", most.Load())
-	}
+		fleet.AwaitSameState()
+		if runs.Load() < int64(testenv.Size(5, 200)) {
+			t.Errorf("leader work ran %d times", runs.Load())
+		}
+		// Two leaders may overlap until the old one's lease expires.
+		if most.Load() > 2 {
+			t.Errorf("leader work ran on %d nodes at a time", most.Load())
+		}
+	})
 }
 
 func TestLifeCycleInAnyOrder(t *testing.T) {
@@ -298,26 +306,28 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 // Retrying after a lost response must not leave an orphaned member.
 func TestInterruptedJoinKeepsNodeID(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.New(t)
-	first := fleet.Bootstrap()
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-	defer cancel()
-	token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := fleet.Empty()
-	tooShort, cancelShort := context.WithTimeout(ctx, time.Nanosecond)
-	defer cancelShort()
-	if err := cluster.Join(tooShort, n.Config(), token); err == nil {
-		t.Fatal("join without time succeeded")
-	}
-	for range 2 {
-		if err := cluster.Join(ctx, n.Config(), token); err != nil {
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.New(t)
+		first := fleet.Bootstrap()
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		defer cancel()
+		token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 1)
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	if got := first.Cluster().View().MemberCount(); got != 2 {
-		t.Errorf("%d members, want 2", got)
-	}
+		n := fleet.Empty()
+		tooShort, cancelShort := context.WithTimeout(ctx, time.Nanosecond)
+		defer cancelShort()
+		if err := cluster.Join(tooShort, n.Config(), token); err == nil {
+			t.Fatal("join without time succeeded")
+		}
+		for range 2 {
+			if err := cluster.Join(ctx, n.Config(), token); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := first.Cluster().View().MemberCount(); got != 2 {
+			t.Errorf("%d members, want 2", got)
+		}
+	})
 }

@@ -1,8 +1,8 @@
 // Package clustertest runs several cluster nodes in one process and injects faults:
 // kills, address changes, partitions and clock skew.
 //
-// The nodes use real loopback ports, TLS, Raft and files. Only the timings are
-// shortened.
+// The nodes use real TLS, Raft and files, with shortened timings. Under [testenv.Simulate]
+// their network is in memory; otherwise they use loopback ports.
 package clustertest
 
 import (

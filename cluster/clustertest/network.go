@@ -4,12 +4,22 @@ import (
 	"context"
 	"net"
 	"sync"
+	"testing"
 	"time"
+
+	"github.com/covey-dev/covey/cluster/gossip/gossiptest"
+	"github.com/covey-dev/covey/test/loopback"
+	"github.com/covey-dev/covey/test/memnet"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // network connects the peer ports of a fleet. Each node dials through its own link, so
 // the network knows both ends of every connection.
 type network struct {
+	// memory and gossip are nil on real sockets.
+	memory *memnet.Network
+	gossip *gossiptest.Network
+
 	mu    sync.Mutex
 	links []*link
 }
@@ -24,7 +34,27 @@ type link struct {
 	conns   map[*faultConn]struct{}
 }
 
-func newNetwork() *network { return &network{} }
+func newNetwork() *network {
+	if testenv.Simulated() {
+		return &network{memory: &memnet.Network{}, gossip: gossiptest.NewNetwork(0, time.Millisecond)}
+	}
+	return &network{}
+}
+
+// address returns an unused host:port.
+func (n *network) address(t testing.TB) string {
+	if n.memory != nil {
+		return n.memory.Address()
+	}
+	return loopback.Address(t)
+}
+
+func (n *network) connect(ctx context.Context, address string) (net.Conn, error) {
+	if n.memory != nil {
+		return n.memory.Dial(ctx, address)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
 
 func (n *network) join() *link {
 	n.mu.Lock()
@@ -90,8 +120,7 @@ func (l *link) dial(ctx context.Context, address string) (net.Conn, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "tcp", address)
+	conn, err := l.net.connect(ctx, address)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/internal/clock"
-	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -41,15 +40,16 @@ func (n *Node) Config() cluster.Config {
 	cfg := cluster.DefaultConfig()
 	cfg.DataDir = n.dir
 	cfg.Name = "node-" + string(rune('a'+n.Number%26))
-	cfg.Peer.Bind, cfg.Gossip.Bind = "127.0.0.1:0", "127.0.0.1:0"
+	network := n.fleet.net
 	n.mu.Lock()
-	if !n.fleet.newPorts {
-		if n.ports[0] == "" {
-			n.ports = [2]string{loopback.Address(n.fleet.t), loopback.Address(n.fleet.t)}
-		}
-		cfg.Peer.Bind, cfg.Gossip.Bind = n.ports[0], n.ports[1]
+	if n.fleet.newPorts || n.ports[0] == "" {
+		n.ports = [2]string{network.address(n.fleet.t), network.address(n.fleet.t)}
 	}
+	cfg.Peer.Bind, cfg.Gossip.Bind = n.ports[0], n.ports[1]
 	n.mu.Unlock()
+	if network.memory != nil {
+		cfg.Listen, cfg.ListenGossip = network.memory.Listen, network.gossip.Listen
+	}
 	cfg.APIAdvertise = "127.0.0.1:1"
 	cfg.Info = cluster.NodeInfo{
 		OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"},
@@ -91,7 +91,6 @@ func (n *Node) TryStart() error {
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	n.cluster, n.stop, n.done, n.err = c, stop, done, nil
-	n.ports = [2]string{c.PeerAddress(), c.GossipAddress()}
 	n.link.listen(c.PeerAddress())
 	// Stop and Kill wait for this goroutine.
 	go func() {

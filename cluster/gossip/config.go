@@ -46,10 +46,12 @@ type Config struct {
 	Timings Timings
 	Logger  zerolog.Logger
 
-	// listen opens the transport and returns the bound port. Nil uses the real network;
-	// tests substitute an in-memory one.
-	listen func(ctx context.Context, host string, port int, logger *log.Logger) (memberlist.NodeAwareTransport, int, error)
+	// Listen is nil for the real network. Tests substitute one in memory.
+	Listen ListenFunc
 }
+
+// ListenFunc opens a transport and returns the bound port.
+type ListenFunc func(ctx context.Context, host string, port int, logger *log.Logger) (memberlist.NodeAwareTransport, int, error)
 
 // Timings holds the gossip intervals and timeouts.
 type Timings struct {

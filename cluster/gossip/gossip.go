@@ -145,7 +145,7 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 	}
 	c := memberlist.DefaultLANConfig()
 	c.Logger = logadapt.NewStandard(g.log, "memberlist")
-	listen := g.cfg.listen
+	listen := g.cfg.Listen
 	if listen == nil {
 		listen = streamKey(g.cfg.Key).listen
 	}

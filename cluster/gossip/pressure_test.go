@@ -6,12 +6,14 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/covey-dev/covey/cluster/gossip/gossiptest"
 )
 
 // Members must not be declared dead while the CPUs are heavily oversubscribed. The test
 // runs in real time and depends on the machine, so it is a soak test.
 func TestSoakMembersUnderCPUPressure(t *testing.T) {
-	s := newSwarm(t, swarmSize(t), newNetwork(3, 0), DefaultTimings())
+	s := newSwarm(t, swarmSize(t), gossiptest.NewNetwork(3, 0), DefaultTimings())
 	defer s.close()
 	if err := await(10*time.Minute, s.converged); err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/gossip/gossiptest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -42,7 +43,7 @@ func span(full time.Duration) time.Duration {
 func inSwarm(t *testing.T, seed uint64, f func(t *testing.T, s *swarm)) {
 	n := swarmSize(t)
 	synctest.Test(t, func(t *testing.T) {
-		s := newSwarm(t, n, newNetwork(seed, 500*time.Microsecond), DefaultTimings())
+		s := newSwarm(t, n, gossiptest.NewNetwork(seed, 500*time.Microsecond), DefaultTimings())
 		// memberlist's remaining goroutines exit when their timeouts expire.
 		defer time.Sleep(5 * time.Minute)
 		defer s.close()
@@ -96,7 +97,7 @@ func TestWarmSetsSpreadAtSize(t *testing.T) {
 	for _, loss := range []int64{0, 100} {
 		t.Run(fmt.Sprintf("loss %d in 1000", loss), func(t *testing.T) {
 			inSwarm(t, 1, func(t *testing.T, s *swarm) {
-				s.net.loss.Store(loss)
+				s.net.Loss.Store(loss)
 				s.measure(t, "idle", 0, span(time.Minute))
 				s.measure(t, "1 change/s", 1, span(30*time.Second))
 				s.measure(t, "10 changes/s", 10, span(30*time.Second))

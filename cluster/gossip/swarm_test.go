@@ -15,15 +15,16 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/gossip/gossiptest"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
 // swarm runs many members with the production configuration on an in-memory network. In
 // a synctest bubble it is independent of the machine's speed.
 type swarm struct {
-	net     *network
+	net     *gossiptest.Network
 	members []*Gossip
-	ports   []*port
+	ports   []*gossiptest.Port
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	// suspects and deaths count the members' failure reports.
@@ -48,7 +49,7 @@ func swarmID(i int) state.NodeID {
 func swarmAddress(i int) string { return fmt.Sprintf("10.0.%d.%d:7072", i/250, i%250+1) }
 
 // newSwarm starts n members that know each other.
-func newSwarm(t testing.TB, n int, network *network, timings Timings) *swarm {
+func newSwarm(t testing.TB, n int, network *gossiptest.Network, timings Timings) *swarm {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	s := &swarm{net: network, stop: cancel, changes: map[uint64]*change{}}
@@ -58,7 +59,7 @@ func newSwarm(t testing.TB, n int, network *network, timings Timings) *swarm {
 			t.Fatal(err)
 		}
 		s.members = append(s.members, g)
-		s.ports = append(s.ports, network.port(swarmAddress(i)))
+		s.ports = append(s.ports, network.Port(swarmAddress(i)))
 		s.running.Go(func() {
 			if err := g.Run(ctx); err != nil {
 				t.Errorf("run: %v", err)
@@ -83,7 +84,7 @@ func (s *swarm) config(i int, timings Timings) Config {
 		},
 		Admit:  func(state.NodeID) error { return nil },
 		Known:  func() map[state.NodeID][]string { return known },
-		OnWarm: s.learn, Timings: timings, Logger: zerolog.New(logCounter{s}), listen: s.net.listen,
+		OnWarm: s.learn, Timings: timings, Logger: zerolog.New(logCounter{s}), Listen: s.net.Listen,
 	}
 }
 
@@ -187,8 +188,8 @@ func median(d []time.Duration) time.Duration {
 // bytes returns the total bytes sent and the part sent over streams.
 func (s *swarm) bytes() (sent, stream int64) {
 	for _, p := range s.ports {
-		sent += p.sent.Load()
-		stream += p.stream.Load()
+		sent += p.Sent.Load()
+		stream += p.Streamed.Load()
 	}
 	return sent, stream
 }
@@ -198,8 +199,8 @@ func (s *swarm) bytes() (sent, stream int64) {
 func (s *swarm) starve(ctx context.Context, longest time.Duration) {
 	for ctx.Err() == nil {
 		for _, p := range s.ports {
-			if now := time.Now(); rand.IntN(30) == 0 && p.frozen.Load() < now.UnixNano() {
-				p.frozen.Store(now.Add(rand.N(longest)).UnixNano())
+			if now := time.Now(); rand.IntN(30) == 0 && p.Frozen.Load() < now.UnixNano() {
+				p.Frozen.Store(now.Add(rand.N(longest)).UnixNano())
 			}
 		}
 		select {

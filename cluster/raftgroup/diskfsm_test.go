@@ -163,182 +163,194 @@ func (w *testCluster) load() (stop func() int) {
 
 func TestRestartSkipsAppliedEntries(t *testing.T) {
 	t.Parallel()
-	w, states := newDiskVoters(t, 1)
-	nd := w.nodes[0]
-	for i := range 30 {
-		if i == 20 {
-			if err := states.of(nd).Sync(); err != nil {
-				t.Fatal(err)
+	testenv.Simulate(t, func(t *testing.T) {
+		w, states := newDiskVoters(t, 1)
+		nd := w.nodes[0]
+		for i := range 30 {
+			if i == 20 {
+				if err := states.of(nd).Sync(); err != nil {
+					t.Fatal(err)
+				}
 			}
+			w.propose(fmt.Sprintf("a=%d", i))
 		}
-		w.propose(fmt.Sprintf("a=%d", i))
-	}
-	before := nd.fsm.read()
-	nd.kill()
-	nd.start()
-	w.propose("a=last")
-	if after := nd.fsm.read(); after.Count != before.Count+1 {
-		t.Errorf("the state has %d entries, before the last it had %d", after.Count, before.Count)
-	}
-	if applied, restored := states.of(nd).counts(); applied != 10+1 || restored != 0 {
-		t.Errorf("applied %d entries again, restored %d times", applied-1, restored)
-	}
-	if len(nd.fsm.errs) > 0 {
-		t.Error(nd.fsm.errs)
-	}
+		before := nd.fsm.read()
+		nd.kill()
+		nd.start()
+		w.propose("a=last")
+		if after := nd.fsm.read(); after.Count != before.Count+1 {
+			t.Errorf("the state has %d entries, before the last it had %d", after.Count, before.Count)
+		}
+		if applied, restored := states.of(nd).counts(); applied != 10+1 || restored != 0 {
+			t.Errorf("applied %d entries again, restored %d times", applied-1, restored)
+		}
+		if len(nd.fsm.errs) > 0 {
+			t.Error(nd.fsm.errs)
+		}
+	})
 }
 
 func TestSegmentedLogSurvivesRestarts(t *testing.T) {
 	t.Parallel()
-	d := &disks{by: map[NodeID]*diskRecord{}}
-	w := newVoters(t, 3, func(c *Config) {
-		d.tune(t)(c)
-		onDisk(c)
-		c.SegmentedLog = true
-	})
-	w.propose("before=restarts")
-	for _, nd := range w.nodes {
-		nd.kill()
-		nd.start()
-		w.propose("since=" + string(nd.id))
-	}
-	w.agree(w.nodes...)
-	for _, nd := range w.nodes {
-		if len(nd.fsm.errs) > 0 {
-			t.Error(nd.fsm.errs)
+	testenv.Simulate(t, func(t *testing.T) {
+		d := &disks{by: map[NodeID]*diskRecord{}}
+		w := newVoters(t, 3, func(c *Config) {
+			d.tune(t)(c)
+			onDisk(c)
+			c.SegmentedLog = true
+		})
+		w.propose("before=restarts")
+		for _, nd := range w.nodes {
+			nd.kill()
+			nd.start()
+			w.propose("since=" + string(nd.id))
 		}
-	}
+		w.agree(w.nodes...)
+		for _, nd := range w.nodes {
+			if len(nd.fsm.errs) > 0 {
+				t.Error(nd.fsm.errs)
+			}
+		}
+	})
 }
 
 func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
 	t.Parallel()
-	w, states := newDiskVoters(t, 3)
-	late := w.others(w.leader())[0]
-	late.kill()
-	stop := w.load()
-	testenv.Eventually(t, "a log that was cut", func() error {
-		first, err := w.leader().group.store.FirstIndex()
-		if err == nil && Index(first) <= late.fsm.read().Index+1 {
-			err = fmt.Errorf("the log begins at %d", first)
+	testenv.Simulate(t, func(t *testing.T) {
+		w, states := newDiskVoters(t, 3)
+		late := w.others(w.leader())[0]
+		late.kill()
+		stop := w.load()
+		testenv.Eventually(t, "a log that was cut", func() error {
+			first, err := w.leader().group.store.FirstIndex()
+			if err == nil && Index(first) <= late.fsm.read().Index+1 {
+				err = fmt.Errorf("the log begins at %d", first)
+			}
+			return err
+		})
+		late.start()
+		testenv.Eventually(t, "the state", func() error {
+			if _, restored := states.of(late).counts(); restored == 0 {
+				return errors.New("nothing was restored")
+			}
+			return nil
+		})
+		if stop() == 0 {
+			t.Error("there was no load")
 		}
-		return err
-	})
-	late.start()
-	testenv.Eventually(t, "the state", func() error {
-		if _, restored := states.of(late).counts(); restored == 0 {
-			return errors.New("nothing was restored")
+		w.agree(w.nodes...)
+		// The marker is written after the state is installed, so agree can return first.
+		testenv.Eventually(t, "a marker instead of the state", func() error {
+			meta, err := late.group.snapshots.newest()
+			if err == nil && meta.Size != HeaderSize {
+				err = fmt.Errorf("the state is kept twice: a snapshot of %d bytes", meta.Size)
+			}
+			return err
+		})
+		// The installed state survives a restart.
+		late.kill()
+		late.start()
+		w.propose("a=1")
+		w.agree(w.nodes...)
+		if len(late.fsm.errs) > 0 {
+			t.Error(late.fsm.errs)
 		}
-		return nil
 	})
-	if stop() == 0 {
-		t.Error("there was no load")
-	}
-	w.agree(w.nodes...)
-	// The marker is written after the state is installed, so agree can return first.
-	testenv.Eventually(t, "a marker instead of the state", func() error {
-		meta, err := late.group.snapshots.newest()
-		if err == nil && meta.Size != HeaderSize {
-			err = fmt.Errorf("the state is kept twice: a snapshot of %d bytes", meta.Size)
-		}
-		return err
-	})
-	// The installed state survives a restart.
-	late.kill()
-	late.start()
-	w.propose("a=1")
-	w.agree(w.nodes...)
-	if len(late.fsm.errs) > 0 {
-		t.Error(late.fsm.errs)
-	}
 }
 
 func TestMemberWhoseStateFailsHandsOver(t *testing.T) {
 	t.Parallel()
-	w, states := newDiskVoters(t, 3)
-	w.propose("a=1")
-	old := w.leader()
-	states.of(old).refuse(errors.New("a disk of the old sort"))
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	if _, _, err := old.group.Propose(ctx, []byte("a=2")); !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, ErrHalted) {
-		t.Errorf("proposal: %v", err)
-	}
-	if err := old.group.Halted(); !errors.Is(err, ErrHalted) {
-		t.Errorf("halted: %v", err)
-	}
-	if err := old.group.Compact(ctx); err == nil {
-		t.Error("a halted member cut its log")
-	}
-	testenv.Eventually(t, "another leader", func() error {
-		for _, nd := range w.others(old) {
-			if nd.group.IsLeader() {
-				return nil
-			}
+	testenv.Simulate(t, func(t *testing.T) {
+		w, states := newDiskVoters(t, 3)
+		w.propose("a=1")
+		old := w.leader()
+		states.of(old).refuse(errors.New("a disk of the old sort"))
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		if _, _, err := old.group.Propose(ctx, []byte("a=2")); !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, ErrHalted) {
+			t.Errorf("proposal: %v", err)
 		}
-		return errors.New("no other leader")
+		if err := old.group.Halted(); !errors.Is(err, ErrHalted) {
+			t.Errorf("halted: %v", err)
+		}
+		if err := old.group.Compact(ctx); err == nil {
+			t.Error("a halted member cut its log")
+		}
+		testenv.Eventually(t, "another leader", func() error {
+			for _, nd := range w.others(old) {
+				if nd.group.IsLeader() {
+					return nil
+				}
+			}
+			return errors.New("no other leader")
+		})
+		w.propose("a=3")
+		w.agree(w.others(old)...)
+		// Once the disk works again, it resumes where it stopped.
+		old.kill()
+		old.start()
+		w.agree(w.nodes...)
 	})
-	w.propose("a=3")
-	w.agree(w.others(old)...)
-	// Once the disk works again, it resumes where it stopped.
-	old.kill()
-	old.start()
-	w.agree(w.nodes...)
 }
 
 func TestStateWaitsForRoom(t *testing.T) {
 	t.Parallel()
-	w, states := newDiskVoters(t, 1)
-	w.propose("a=1")
-	nd := w.nodes[0]
-	states.of(nd).refuse(fmt.Errorf("write: %w", syscall.ENOSPC))
-	response := make(chan error, 1)
-	go func() { // exits when the proposal returns
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		_, _, err := nd.group.Propose(ctx, []byte("a=2"))
-		response <- err
-	}()
-	testenv.Eventually(t, "the entry on its way", func() error {
-		if nd.group.Stats().Commit <= nd.group.Applied() {
-			return errors.New("nothing waits")
+	testenv.Simulate(t, func(t *testing.T) {
+		w, states := newDiskVoters(t, 1)
+		w.propose("a=1")
+		nd := w.nodes[0]
+		states.of(nd).refuse(fmt.Errorf("write: %w", syscall.ENOSPC))
+		response := make(chan error, 1)
+		go func() { // exits when the proposal returns
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+			defer cancel()
+			_, _, err := nd.group.Propose(ctx, []byte("a=2"))
+			response <- err
+		}()
+		testenv.Eventually(t, "the entry on its way", func() error {
+			if nd.group.Stats().Commit <= nd.group.Applied() {
+				return errors.New("nothing waits")
+			}
+			return nil
+		})
+		states.of(nd).refuse(nil)
+		if err := <-response; err != nil || nd.fsm.get("a") != "2" {
+			t.Errorf("after there was room: %v, a=%s", err, nd.fsm.get("a"))
 		}
-		return nil
 	})
-	states.of(nd).refuse(nil)
-	if err := <-response; err != nil || nd.fsm.get("a") != "2" {
-		t.Errorf("after there was room: %v, a=%s", err, nd.fsm.get("a"))
-	}
 }
 
 func TestStateOnDiskMovesToANewGroup(t *testing.T) {
 	t.Parallel()
-	old, _ := newDiskVoters(t, 1)
-	for i := range 80 {
-		old.propose(fmt.Sprintf("a=%d", i))
-	}
-	index, r, err := old.nodes[0].group.OpenSnapshot(t.Context(), true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	backup, err := io.ReadAll(r)
-	if err := errors.Join(err, r.Close()); err != nil {
-		t.Fatal(err)
-	}
-	tune := (&disks{by: map[NodeID]*diskRecord{}}).tune(t)
-	w := newVoters(t, 3, func(c *Config) {
-		stableLeader(c)
-		tune(c)
+	testenv.Simulate(t, func(t *testing.T) {
+		old, _ := newDiskVoters(t, 1)
+		for i := range 80 {
+			old.propose(fmt.Sprintf("a=%d", i))
+		}
+		index, r, err := old.nodes[0].group.OpenSnapshot(t.Context(), true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		backup, err := io.ReadAll(r)
+		if err := errors.Join(err, r.Close()); err != nil {
+			t.Fatal(err)
+		}
+		tune := (&disks{by: map[NodeID]*diskRecord{}}).tune(t)
+		w := newVoters(t, 3, func(c *Config) {
+			stableLeader(c)
+			tune(c)
+		})
+		if err := w.leader().group.Install(t.Context(), int64(len(backup)), bytes.NewReader(backup)); err != nil {
+			t.Fatal(err)
+		}
+		if got := w.propose("b=1"); got <= index {
+			t.Errorf("the new group goes on at %d, the state ends at %d", got, index)
+		}
+		w.agree(w.nodes...)
+		if got := w.nodes[2].fsm.get("a"); got != "79" {
+			t.Errorf("a is %q", got)
+		}
 	})
-	if err := w.leader().group.Install(t.Context(), int64(len(backup)), bytes.NewReader(backup)); err != nil {
-		t.Fatal(err)
-	}
-	if got := w.propose("b=1"); got <= index {
-		t.Errorf("the new group goes on at %d, the state ends at %d", got, index)
-	}
-	w.agree(w.nodes...)
-	if got := w.nodes[2].fsm.get("a"); got != "79" {
-		t.Errorf("a is %q", got)
-	}
 }
 
 // received creates the directory of a member that crashed between receiving a snapshot
@@ -395,35 +407,37 @@ func TestLostStateIsNotTakenForAnEmptyOne(t *testing.T) {
 
 func TestRecoverKeepsTheStateOnDisk(t *testing.T) {
 	t.Parallel()
-	w := newVoters(t, 1, func(c *Config) {
-		onDisk(c)
-		c.DiskFSM = openDiskRecord(t, c.FSM.(*record), filepath.Join(filepath.Dir(c.Dir), "state"))
-		c.FSM = nil
+	testenv.Simulate(t, func(t *testing.T) {
+		w := newVoters(t, 1, func(c *Config) {
+			onDisk(c)
+			c.DiskFSM = openDiskRecord(t, c.FSM.(*record), filepath.Join(filepath.Dir(c.Dir), "state"))
+			c.FSM = nil
+		})
+		nd := w.nodes[0]
+		for i := range 10 {
+			w.propose(fmt.Sprintf("a=%d", i))
+		}
+		if err := nd.group.Compact(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		w.propose("a=last")
+		before := nd.fsm.read()
+		nd.kill()
+		report, err := Recover(t.Context(), RecoverConfig{
+			Dir: nd.dir, ID: nd.id, Advertise: nd.addr, Voters: []Server{{ID: nd.id, Addr: nd.addr}},
+			DiskFSM: openDiskRecord(t, newRecord(), filepath.Join(filepath.Dir(nd.dir), "state")),
+			Backup:  filepath.Join(t.TempDir(), "backup"),
+		})
+		if err != nil || !report.Done {
+			t.Fatalf("recover: %+v, %v", report, err)
+		}
+		nd.start()
+		w.leader()
+		if after := nd.fsm.read(); after.Hash != before.Hash {
+			t.Errorf("%d entries became %d", before.Count, after.Count)
+		}
+		w.propose("alive=1")
 	})
-	nd := w.nodes[0]
-	for i := range 10 {
-		w.propose(fmt.Sprintf("a=%d", i))
-	}
-	if err := nd.group.Compact(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	w.propose("a=last")
-	before := nd.fsm.read()
-	nd.kill()
-	report, err := Recover(t.Context(), RecoverConfig{
-		Dir: nd.dir, ID: nd.id, Advertise: nd.addr, Voters: []Server{{ID: nd.id, Addr: nd.addr}},
-		DiskFSM: openDiskRecord(t, newRecord(), filepath.Join(filepath.Dir(nd.dir), "state")),
-		Backup:  filepath.Join(t.TempDir(), "backup"),
-	})
-	if err != nil || !report.Done {
-		t.Fatalf("recover: %+v, %v", report, err)
-	}
-	nd.start()
-	w.leader()
-	if after := nd.fsm.read(); after.Hash != before.Hash {
-		t.Errorf("%d entries became %d", before.Count, after.Count)
-	}
-	w.propose("alive=1")
 }
 
 // A large snapshot is synced while it is written, which relies on Raft's file layout.

@@ -28,6 +28,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/covey-dev/covey/test/loopback"
+	"github.com/covey-dev/covey/test/memnet"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -192,7 +193,7 @@ func fastTimings() Timings {
 		RPC: 3 * time.Second, Dial: time.Second,
 		Health: 600 * time.Millisecond, Reconcile: 200 * time.Millisecond,
 		Stable: 200 * time.Millisecond, Replace: 3 * time.Second,
-		Scrub: 500 * time.Millisecond, Repair: testenv.Timeout,
+		Scrub: 500 * time.Millisecond, Repair: testenv.Timeout, Leaderless: 4 * time.Second,
 	}
 }
 
@@ -202,12 +203,14 @@ func stableLeader(c *Config) {
 	c.Timings.Heartbeat, c.Timings.Election, c.Timings.Lease = 10*time.Second, 10*time.Second, 10*time.Second
 }
 
-// testCluster is one Raft group on loopback, with links that can be cut.
+// testCluster is one Raft group, with links that can be cut. Under testenv.Simulate its
+// network is in memory, and otherwise on loopback.
 type testCluster struct {
 	t      testing.TB
 	ca     *authority
 	tune   func(*Config)
 	closed sync.Once
+	memory memnet.Network
 
 	mu    sync.Mutex
 	nodes []*node
@@ -294,7 +297,10 @@ func newVoters(t testing.TB, n int, tune func(*Config)) *testCluster {
 // add creates and lists a node without starting it.
 func (w *testCluster) add() *node {
 	w.t.Helper()
-	address := loopback.Address(w.t)
+	address := w.memory.Address()
+	if !testenv.Simulated() {
+		address = loopback.Address(w.t)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.made++
@@ -350,7 +356,7 @@ func (nd *node) start() {
 
 func (nd *node) tryStart() error {
 	w := nd.w
-	l, err := net.Listen("tcp", nd.addr)
+	l, err := w.listen(nd.addr)
 	if err != nil {
 		return err
 	}
@@ -401,6 +407,20 @@ func (nd *node) kill() {
 	}
 }
 
+func (w *testCluster) listen(address string) (net.Listener, error) {
+	if testenv.Simulated() {
+		return w.memory.Listen(address)
+	}
+	return net.Listen("tcp", address)
+}
+
+func (w *testCluster) connect(ctx context.Context, address string) (net.Conn, error) {
+	if testenv.Simulated() {
+		return w.memory.Dial(ctx, address)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
 func (w *testCluster) dial(ctx context.Context, from, to string) (net.Conn, error) {
 	w.mu.Lock()
 	broken := w.cut[[2]string{from, to}]
@@ -409,7 +429,7 @@ func (w *testCluster) dial(ctx context.Context, from, to string) (net.Conn, erro
 		<-ctx.Done() // packets are dropped
 		return nil, ctx.Err()
 	}
-	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", to)
+	c, err := w.connect(ctx, to)
 	if err != nil {
 		return nil, err
 	}

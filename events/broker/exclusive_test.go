@@ -26,34 +26,36 @@ func TestCutOffNodeStopsBeforeAnExclusiveMessageIsRedelivered(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		t.Run(fmt.Sprint("leader=", leads), func(t *testing.T) {
 			t.Parallel()
-			f := newTestCluster(t, 3, clusterOptions{policy: func(string) events.Policy { return events.Policy{Serve: true, Exclusive: true} }})
-			var leader *clustertest.Node
-			testenv.Eventually(t, "append", func() (err error) {
-				if leader, err = f.leader(); err == nil {
-					_, err = f.broker(leader).Append(t.Context(), jobMessage("a"))
-				}
-				return err
-			})
-			lease := func(n *clustertest.Node) (task *events.Task) {
-				testenv.Within(t, 5*time.Minute, "lease", func() error {
-					works, err := f.broker(n).Lease(t.Context(), &eventspb.LeaseRequest{Max: 1, WaitMs: 5000})
-					if len(works) == 0 {
-						return errors.Join(errors.New("no message"), err)
+			testenv.Simulate(t, func(t *testing.T) {
+				f := newTestCluster(t, 3, clusterOptions{policy: func(string) events.Policy { return events.Policy{Serve: true, Exclusive: true} }})
+				var leader *clustertest.Node
+				testenv.Eventually(t, "append", func() (err error) {
+					if leader, err = f.leader(); err == nil {
+						_, err = f.broker(leader).Append(t.Context(), jobMessage("a"))
 					}
-					task = works[0].Tasks[0]
-					return nil
+					return err
 				})
-				return task
-			}
-			others := slices.DeleteFunc(slices.Clone(f.Up()), func(n *clustertest.Node) bool { return n == leader })
-			holder := map[bool]*clustertest.Node{true: leader, false: others[0]}[leads]
-			first := lease(holder)
-			f.Isolate(holder)
-			defer f.Heal(holder)
-			lease(others[1])
-			if cause := context.Cause(first.Revoked); !errors.Is(cause, events.ErrLeaseLost) {
-				t.Errorf("two nodes hold the message; the first one's task has the cause %v", cause)
-			}
+				lease := func(n *clustertest.Node) (task *events.Task) {
+					testenv.Within(t, 5*time.Minute, "lease", func() error {
+						works, err := f.broker(n).Lease(t.Context(), &eventspb.LeaseRequest{Max: 1, WaitMs: 5000})
+						if len(works) == 0 {
+							return errors.Join(errors.New("no message"), err)
+						}
+						task = works[0].Tasks[0]
+						return nil
+					})
+					return task
+				}
+				others := slices.DeleteFunc(slices.Clone(f.Up()), func(n *clustertest.Node) bool { return n == leader })
+				holder := map[bool]*clustertest.Node{true: leader, false: others[0]}[leads]
+				first := lease(holder)
+				f.Isolate(holder)
+				defer f.Heal(holder)
+				lease(others[1])
+				if cause := context.Cause(first.Revoked); !errors.Is(cause, events.ErrLeaseLost) {
+					t.Errorf("two nodes hold the message; the first one's task has the cause %v", cause)
+				}
+			})
 		})
 	}
 }

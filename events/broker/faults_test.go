@@ -311,25 +311,27 @@ func TestNothingIsLostWhileTheClusterGrows(t *testing.T) {
 
 func TestBackupAndRestore(t *testing.T) {
 	t.Parallel()
-	old := newTestCluster(t, 1, clusterOptions{policy: served})
-	m := old.broker(old.Up()[0])
-	if _, err := m.Append(t.Context(), message(orders, "kept", "")); err != nil {
-		t.Fatal(err)
-	}
-	var backup bytes.Buffer
-	if err := m.Backup(t.Context(), &backup); err != nil {
-		t.Fatal(err)
-	}
-	restored := newTestCluster(t, 1, clusterOptions{policy: served, backup: &backup})
-	task := leaseN(t, restored.broker(restored.Up()[0]), 1)[0]
-	if got := task.GetMessage().GetId(); got != "kept" {
-		t.Errorf("the restored broker has %s, want kept", got)
-	}
-	settle(t, restored.broker(restored.Up()[0]), task)
-	if _, err := restored.broker(restored.Up()[0]).Append(t.Context(), message(orders, "new", "")); err != nil {
-		t.Fatal(err)
-	}
-	if got := leaseN(t, restored.broker(restored.Up()[0]), 1)[0].GetMessage().GetId(); got != "new" {
-		t.Errorf("the restored broker delivered %s, want new", got)
-	}
+	testenv.Simulate(t, func(t *testing.T) {
+		old := newTestCluster(t, 1, clusterOptions{policy: served})
+		m := old.broker(old.Up()[0])
+		if _, err := m.Append(t.Context(), message(orders, "kept", "")); err != nil {
+			t.Fatal(err)
+		}
+		var backup bytes.Buffer
+		if err := m.Backup(t.Context(), &backup); err != nil {
+			t.Fatal(err)
+		}
+		restored := newTestCluster(t, 1, clusterOptions{policy: served, backup: &backup})
+		task := leaseN(t, restored.broker(restored.Up()[0]), 1)[0]
+		if got := task.GetMessage().GetId(); got != "kept" {
+			t.Errorf("the restored broker has %s, want kept", got)
+		}
+		settle(t, restored.broker(restored.Up()[0]), task)
+		if _, err := restored.broker(restored.Up()[0]).Append(t.Context(), message(orders, "new", "")); err != nil {
+			t.Fatal(err)
+		}
+		if got := leaseN(t, restored.broker(restored.Up()[0]), 1)[0].GetMessage().GetId(); got != "new" {
+			t.Errorf("the restored broker delivered %s, want new", got)
+		}
+	})
 }

@@ -25,7 +25,7 @@ var layers = [][][]string{
 }
 
 // testSupport lists the packages that the test helpers of any layer may import.
-var testSupport = []string{"test/testenv", "test/loopback", "test/kafkatest"}
+var testSupport = []string{"test/testenv", "test/loopback", "test/memnet", "test/kafkatest"}
 
 type pkg struct {
 	ImportPath   string
