@@ -8,7 +8,6 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // tokenAddresses limits the addresses in a join token, so that it stays short enough to
@@ -51,11 +50,11 @@ func (c *Cluster) SetDraining(ctx context.Context, node state.NodeID, draining b
 	return nil
 }
 
-// RemoveMember removes a node permanently. Its ID is retired, its connections are
-// closed, and all nodes reject it from then on. Removing a voter fails unless a
-// majority of the remaining voters is alive.
+// RemoveMember removes a node permanently. First it moves the node's leadership and vote in
+// every Raft group to other nodes, and fails with ErrWouldLoseQuorum if too few of them are
+// healthy. Then the ID is retired, and all nodes reject it. The node's Run returns ErrRemoved.
 func (c *Cluster) RemoveMember(ctx context.Context, node state.NodeID) error {
-	err := c.checkRemoval(node)
+	err := c.release(ctx, node)
 	if err == nil {
 		err = c.do(ctx, &clusterpb.Command{Op: &clusterpb.Command_RemoveMember{
 			RemoveMember: &clusterpb.RemoveMember{Id: string(node)},
@@ -67,51 +66,17 @@ func (c *Cluster) RemoveMember(ctx context.Context, node state.NodeID) error {
 	return nil
 }
 
-// checkRemoval stops an operator from destroying the quorum. Liveness comes from
-// gossip, which is accurate enough for a safety check.
-func (c *Cluster) checkRemoval(node state.NodeID) error {
-	voter, left, alive := false, 0, 0
-	for _, p := range c.Peers() {
-		switch {
-		case p.Role != clusterpb.Role_ROLE_VOTER:
-		case p.ID == node:
-			voter = true
-		default:
-			left++
-			if p.Alive {
-				alive++
-			}
+// release makes all groups independent of a node.
+func (c *Cluster) release(ctx context.Context, node state.NodeID) error {
+	for name, g := range c.groups.Range {
+		left, err := g.(*raftgroup.Group).Release(ctx, raftgroup.NodeID(node))
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrNoLeader, err)
+		} else if left.Spare() < 0 {
+			return fmt.Errorf("%d of %d other voters of the %s group are healthy: %w", left.Healthy, left.Voters, name, ErrWouldLoseQuorum)
 		}
 	}
-	if voter && alive <= left/2 {
-		return fmt.Errorf("%d of %d other voters are alive: %w", alive, left, ErrWouldLoseQuorum)
-	}
 	return nil
-}
-
-// Leave removes this node from the cluster permanently. It drains the node, waits until
-// it is no longer a voter, and removes it; Run then returns ErrRemoved. If ctx is done
-// before a replacement voter is found, the node remains a draining member.
-func (c *Cluster) Leave(ctx context.Context) error {
-	if err := c.SetDraining(ctx, c.id.ID, true); err != nil {
-		return fmt.Errorf("leave cluster: %w", err)
-	}
-	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
-	for c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Voter || c.isVoter() {
-		if !delay.Wait(ctx) {
-			return fmt.Errorf("leave cluster: no other node can replace this voter: %w", ctx.Err())
-		}
-	}
-	if err := c.RemoveMember(ctx, c.id.ID); err != nil {
-		return fmt.Errorf("leave cluster: %w", err)
-	}
-	return nil
-}
-
-// isVoter reports whether the replicated state lists this node as a voter.
-func (c *Cluster) isVoter() bool {
-	m := c.View().Member(c.id.ID)
-	return m != nil && m.Role == clusterpb.Role_ROLE_VOTER
 }
 
 // do proposes a command and turns a refusal into an error.

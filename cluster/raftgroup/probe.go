@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -33,7 +34,7 @@ type probeConn struct {
 	done chan struct{} // closed once conn and err are set
 	conn PeerConn
 	err  error
-	mu   sync.Mutex // serializes probes
+	busy chan struct{} // holds a value during a probe
 }
 
 // newProber returns a prober for one term as leader.
@@ -127,8 +128,12 @@ func (p *prober) probe(ctx context.Context, id NodeID) (health, error) {
 
 // probe does one round trip within the context's deadline.
 func (c *probeConn) probe(ctx context.Context) (health, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	select {
+	case c.busy <- struct{}{}:
+		defer func() { <-c.busy }()
+	case <-ctx.Done():
+		return health{}, fmt.Errorf("probe health: %w", ctx.Err())
+	}
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(time.Second)
@@ -153,7 +158,7 @@ func (p *prober) connect(id NodeID) *probeConn {
 	if c, ok := p.conns[id]; ok {
 		return c
 	}
-	c := &probeConn{done: make(chan struct{})}
+	c := &probeConn{done: make(chan struct{}), busy: make(chan struct{}, 1)}
 	if c.err = p.ctx.Err(); c.err != nil {
 		close(c.done)
 		return c
@@ -222,29 +227,41 @@ func (g *Group) Quorum(ctx context.Context) Quorum {
 	if q, err := g.probeQuorum(ctx); err == nil {
 		return q
 	}
-	servers := g.cfg.others()
-	if leader, _ := g.Leader(); leader != "" && g.RoleOf(g.cfg.ID) != Observer {
-		servers = []Server{g.server(leader)}
-	}
-	a, _ := g.cfg.askLeader(ctx, servers, query{Quorum: true})
-	return a.Quorum
+	return g.askPeers(ctx, query{Quorum: true}).Quorum
 }
 
 func (g *Group) probeQuorum(ctx context.Context) (Quorum, error) {
-	p := g.prober.Load()
-	if p == nil || !g.IsLeader() {
-		return Quorum{}, g.notLeader()
+	healthy, err := g.probeMembers(ctx)
+	if err != nil {
+		return Quorum{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.cfg.Timings.Dial/2)
-	defer cancel()
-	q, committed := Quorum{Leader: g.cfg.ID}, g.raft.CommitIndex()
-	probed := p.probeAll(ctx)
-	for _, id := range g.voters() {
-		q.Voters++
-		s := probed[raft.ServerID(id)]
-		if s != nil && s.LastContact >= 0 && s.LastContact <= 2*g.cfg.Timings.Heartbeat && s.LastIndex+maxTrailing >= committed {
+	return g.quorumOf(g.voters(), healthy), nil
+}
+
+// quorumOf counts voters on the leader.
+func (g *Group) quorumOf(voters, healthy []NodeID) Quorum {
+	q := Quorum{Leader: g.cfg.ID, Voters: len(voters)}
+	for _, id := range voters {
+		if slices.Contains(healthy, id) {
 			q.Healthy++
 		}
 	}
-	return q, nil
+	return q
+}
+
+// probeMembers returns the members that respond to this leader and follow it.
+func (g *Group) probeMembers(ctx context.Context) (healthy []NodeID, _ error) {
+	p := g.prober.Load()
+	if p == nil || !g.IsLeader() {
+		return nil, g.notLeader()
+	}
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.Timings.Dial/2)
+	defer cancel()
+	committed := g.raft.CommitIndex()
+	for id, s := range p.probeAll(ctx) {
+		if s.LastContact >= 0 && s.LastContact <= 2*g.cfg.Timings.Heartbeat && s.LastIndex+maxTrailing >= committed {
+			healthy = append(healthy, NodeID(id))
+		}
+	}
+	return healthy, nil
 }

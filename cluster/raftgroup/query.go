@@ -24,9 +24,10 @@ func queryProto(name string) string { return "covey-query-" + name }
 
 // query is a request to another node. One field is set.
 type query struct {
-	Remove bool  // asks the leader to remove the caller
-	Quorum bool  // asks the leader for the health of the voters
-	HashAt Index // asks for the state hash
+	Remove  bool   // asks the leader to remove the caller
+	Quorum  bool   // asks the leader for the health of the voters
+	Release NodeID // asks the leader to take a node's vote
+	HashAt  Index  // asks for the state hash
 }
 
 // answer is the response to a query.
@@ -75,6 +76,17 @@ func (c *Config) askLeader(ctx context.Context, servers []Server, q query) (answ
 	return a, ok
 }
 
+// askPeers sends a query to the leader, or to all nodes if this one does not know the leader.
+// The answer is zero if no leader has responded.
+func (g *Group) askPeers(ctx context.Context, q query) answer {
+	servers := g.cfg.others()
+	if leader, _ := g.Leader(); leader != "" && g.RoleOf(g.cfg.ID) != Observer {
+		servers = []Server{g.server(leader)}
+	}
+	a, _ := g.cfg.askLeader(ctx, servers, q)
+	return a
+}
+
 // serveQueries answers queries until the returned function is called.
 func (g *Group) serveQueries() (stop func(), err error) {
 	l, err := g.cfg.Mux.Listen(queryProto(g.cfg.Name), MembersOnly)
@@ -107,6 +119,8 @@ func (g *Group) serveQuery(ctx context.Context, c net.Conn) {
 		a, err = g.removeDamaged(ctx, caller)
 	case q.Quorum:
 		a.Quorum, err = g.probeQuorum(ctx)
+	case q.Release != "":
+		a.Quorum, err = g.release(ctx, q.Release)
 	case q.HashAt > 0:
 		a, err = g.hashAt(ctx, q.HashAt)
 	default:

@@ -41,6 +41,9 @@ func votersWanted(nodes int) int {
 // replace it. An even number would be no safer, and dropping to the next odd number
 // could lose the majority.
 func planVotes(all []candidate, replace time.Duration) (promote, demote []NodeID) {
+	if slices.ContainsFunc(all, func(c candidate) bool { return c.leader && !c.known }) {
+		return nil, nil // a removed leader is about to stop, and must leave the votes to the others
+	}
 	voters, standbys := rankVoters(all, replace)
 	wanted := votersWanted(countKnown(all))
 
