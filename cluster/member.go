@@ -159,6 +159,13 @@ func (c *Cluster) Peers() []Peer {
 	return peers
 }
 
+// Alive reports whether gossip considers a node to be up. This node always is. It does not
+// block. The result is only a hint, which may lag by several seconds.
+func (c *Cluster) Alive(node state.NodeID) bool {
+	p, _ := c.gossip.Peer(node)
+	return node == c.id.ID || p.Alive
+}
+
 // mergeGossip updates p with information from gossip.
 func (p *Peer) mergeGossip(h gossip.Peer) {
 	p.Alive, p.Since, p.Boot = h.Alive, h.Since, h.Boot
