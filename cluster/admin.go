@@ -21,7 +21,7 @@ func (c *Cluster) CreateJoinToken(ctx context.Context, ttl time.Duration, uses i
 		return "", fmt.Errorf("create join token: ttl %v or uses %d is out of range", ttl, uses)
 	}
 	token, command := newJoinToken(c.creds.Authority(), c.joinAddresses(), c.clock.Now().Add(ttl), uses)
-	if err := c.do(ctx, command); err != nil {
+	if err := c.Submit(ctx, command); err != nil {
 		return "", fmt.Errorf("create join token: %w", err)
 	}
 	return token, nil
@@ -41,7 +41,7 @@ func (c *Cluster) joinAddresses() []string {
 // SetDraining excludes a member from placement or includes it again. A draining voter
 // is demoted once another member can replace it.
 func (c *Cluster) SetDraining(ctx context.Context, node state.NodeID, draining bool) error {
-	err := c.do(ctx, &clusterpb.Command{Op: &clusterpb.Command_SetDraining{
+	err := c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_SetDraining{
 		SetDraining: &clusterpb.SetDraining{Id: string(node), Draining: draining},
 	}})
 	if err != nil {
@@ -56,7 +56,7 @@ func (c *Cluster) SetDraining(ctx context.Context, node state.NodeID, draining b
 func (c *Cluster) RemoveMember(ctx context.Context, node state.NodeID) error {
 	err := c.release(ctx, node)
 	if err == nil {
-		err = c.do(ctx, &clusterpb.Command{Op: &clusterpb.Command_RemoveMember{
+		err = c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_RemoveMember{
 			RemoveMember: &clusterpb.RemoveMember{Id: string(node)},
 		}})
 	}
@@ -79,8 +79,8 @@ func (c *Cluster) release(ctx context.Context, node state.NodeID) error {
 	return nil
 }
 
-// do proposes a command and turns a refusal into an error.
-func (c *Cluster) do(ctx context.Context, command *clusterpb.Command) error {
+// Submit is [Cluster.Propose] for a caller that needs no result. A refusal is an error.
+func (c *Cluster) Submit(ctx context.Context, command *clusterpb.Command) error {
 	result, err := c.Propose(ctx, command)
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/blob/s3store"
 	"github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
 	"github.com/covey-dev/covey/test/testenv"
@@ -53,10 +54,10 @@ func TestIntegrationRestoredCopyCollectsOnlyItsOwnBlobs(t *testing.T) {
 				func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(content(key))), nil }, int64(len(content(key))))
 		})
 	}
-	var backup bytes.Buffer
-	_, err = original.Client().Backup(ctx, &backup)
+	var archive bytes.Buffer
+	_, err = original.Client().Backup(ctx, &archive)
 	must(err)
-	_, err = shared.Upload(ctx, "backup", bytes.NewReader(backup.Bytes()))
+	_, err = shared.Upload(ctx, "backup", bytes.NewReader(archive.Bytes()))
 	must(err)
 	_, err = shared.Upload(ctx, "backup", io.MultiReader(strings.NewReader("half"), iotest.ErrReader(io.ErrUnexpectedEOF)))
 	if !errors.Is(err, io.ErrUnexpectedEOF) {
@@ -67,7 +68,7 @@ func TestIntegrationRestoredCopyCollectsOnlyItsOwnBlobs(t *testing.T) {
 	n := restored.Nodes[0]
 	n.Stop()
 	n.Config.DataDir, n.Config.BlobStore = t.TempDir(), url
-	result, err := node.Restore(ctx, n.Config, bytes.NewReader(backup.Bytes()), node.RestoreOptions{})
+	result, err := node.Restore(ctx, n.Config, bytes.NewReader(archive.Bytes()), backup.RestoreOptions{})
 	must(err)
 	n.Config.BlobStore, restored.Token = "", result.AdminToken // its state names the store
 	n.Start()
@@ -120,7 +121,7 @@ func TestIntegrationRestoredCopyCollectsOnlyItsOwnBlobs(t *testing.T) {
 	body, _, err := shared.Get(ctx, "backup")
 	must(err)
 	defer body.Close()
-	if got, err := io.ReadAll(body); err != nil || !bytes.Equal(got, backup.Bytes()) {
+	if got, err := io.ReadAll(body); err != nil || !bytes.Equal(got, archive.Bytes()) {
 		t.Errorf("the backup has changed: %d bytes, %v", len(got), err)
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/blob/clusterstore"
 	"github.com/covey-dev/covey/cluster/blob/s3store"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/runtimes"
@@ -24,6 +26,7 @@ import (
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/certs"
+	"github.com/covey-dev/covey/node/keys"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -233,7 +236,7 @@ func (c *Config) Validate() error {
 		bad("tls-cert", "must be given together with tls-key")
 	}
 	for _, name := range c.TLSNames {
-		if certificateName(name) == "" {
+		if keys.CertificateName(name) == "" {
 			bad("tls-name", "%q is neither a host name nor an IP address", name)
 		}
 	}
@@ -284,4 +287,18 @@ func (c *Config) Validate() error {
 		bad("max-body", "must be positive")
 	}
 	return errors.Join(errs...)
+}
+
+// forCluster returns the part of the cluster's configuration that needs no running node.
+func (c *Config) forCluster() cluster.Config {
+	out := cluster.DefaultConfig()
+	out.DataDir, out.Name, out.Logger = c.DataDir, c.Name, c.Logger
+	out.Peer = cluster.Endpoint{Bind: c.Peer, Advertise: c.Advertise}
+	out.Gossip = cluster.Endpoint{Bind: c.Gossip, Advertise: c.Advertise}
+	return out
+}
+
+// forBlobs does the same for the blob store.
+func (c *Config) forBlobs() clusterstore.Config {
+	return clusterstore.Config{DataDir: c.DataDir, URL: c.BlobStore, CacheMax: c.BlobCache, Logger: c.Logger}
 }

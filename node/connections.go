@@ -24,7 +24,7 @@ func engines() []connector.Engine {
 func (n *Node) openConnections(out *egress.Client) (err error) {
 	n.connected.Builtin = n.events
 	n.connected.Manager, err = connector.New(connector.Config{
-		Engines: engines(), View: n.cluster.View, Self: n.cluster.ID, Changed: n.cluster.Changed, Secret: n.secrets.Value,
+		Engines: engines(), View: n.cluster.View, Self: n.cluster.ID, Changed: n.cluster.Changed, Secret: n.keys.secrets.Value,
 		Consuming: func(view *state.View) bool {
 			self := view.Member(n.cluster.ID())
 			return self != nil && !self.Draining
@@ -40,12 +40,4 @@ func (n *Node) openConnections(out *egress.Client) (err error) {
 		Policy: n.eventPolicy, Store: n.events, Blobs: contentStore{n.quotas}, Logger: n.cfg.Logger, Registerer: n.registry,
 	})
 	return err
-}
-
-// connectionProblems describes the connections and feeds that do not work.
-func (n *Node) connectionProblems(ctx context.Context) (all []string) {
-	for _, s := range n.connected.Manager.Statuses(ctx, "") {
-		all = append(all, s.Problems()...)
-	}
-	return all
 }

@@ -7,15 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/cluster"
-	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -43,37 +39,6 @@ func (c control) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterp
 	return result, controlError(err)
 }
 
-// quorumCheck is how often withQuorum checks the quorum.
-const quorumCheck = 500 * time.Millisecond
-
-// withQuorum runs a step that prepares a write, such as replicating a blob. Without a quorum
-// the write would fail anyway, so it then cancels the step and reports that instead.
-func (c control) withQuorum(ctx context.Context, step func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	check := func() {
-		if _, err := c.Consistent(ctx); errors.Is(err, raftgroup.ErrNoQuorum) {
-			cancel(err)
-		}
-	}
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	defer cancel(nil)
-	watcher.Go(func() {
-		for backoff.Sleep(ctx, quorumCheck) {
-			check()
-		}
-	})
-	err := step(ctx)
-	if err == nil {
-		return nil
-	}
-	check()
-	if cause := context.Cause(ctx); errors.Is(cause, raftgroup.ErrNoQuorum) {
-		return fmt.Errorf("%w: %w", blob.ErrNotDurable, cause)
-	}
-	return err
-}
-
 func controlError(err error) error {
 	switch {
 	case err == nil:
@@ -95,11 +60,7 @@ func (n *Node) commitUsage(ctx context.Context, h usage.Hour) error {
 	for _, r := range h.Rows {
 		cmd.Usage = append(cmd.Usage, usageToPB(r))
 	}
-	result, err := n.cluster.Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_RecordUsage{RecordUsage: cmd}})
-	if err != nil {
-		return err
-	}
-	return state.Refused(result)
+	return n.cluster.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_RecordUsage{RecordUsage: cmd}})
 }
 
 // AdminTokenFile is where `covey start --init` writes the first admin token, within the
@@ -145,5 +106,44 @@ func (n *Node) openCredentials(context.Context) error {
 		}
 	}
 	n.credentials = auth.NewDirectory(n.cluster.View, secret)
+	return nil
+}
+
+func usageToPB(r usage.Row) *clusterpb.Usage {
+	return &clusterpb.Usage{
+		App: r.App, Function: r.Function, Invocations: r.Invocations, Errors: r.Errors, BilledMs: r.BilledMS,
+		MemoryMibMs: r.MemoryMiBMS, CpuMs: r.CPUMS, BytesIn: r.BytesIn, BytesOut: r.BytesOut, ColdStarts: r.ColdStarts, ColdMs: r.InitMS,
+		NetworkBytesIn: r.NetworkBytesIn, NetworkBytesOut: r.NetworkBytesOut,
+	}
+}
+
+// CreateJoinToken implements management.Members.
+func (c control) CreateJoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error) {
+	token, err := c.cluster.CreateJoinToken(ctx, ttl, uses)
+	return token, controlError(err)
+}
+
+// SetDraining implements management.Members.
+func (c control) SetDraining(ctx context.Context, node state.NodeID, on bool) error {
+	return controlError(c.cluster.SetDraining(ctx, node, on))
+}
+
+// RemoveMember implements management.Members.
+func (c control) RemoveMember(ctx context.Context, node state.NodeID) error {
+	return controlError(c.cluster.RemoveMember(ctx, node))
+}
+
+// maxStaleness is how long a node that has lost the leader still trusts its copy of the
+// tokens for management requests.
+const maxStaleness = 30 * time.Second
+
+// checkFresh implements api.Config.Fresh.
+func (n *Node) checkFresh(ctx context.Context) error {
+	if n.lease.RenewedWithin(maxStaleness) {
+		return nil
+	}
+	if _, err := (control{n.cluster}).Consistent(ctx); err != nil {
+		return fmt.Errorf("this node cannot tell whether the token was revoked; use another node, or run the command as root on this one: %w", err)
+	}
 	return nil
 }

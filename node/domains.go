@@ -17,7 +17,7 @@ type domains struct {
 
 func (n *Node) openCertificates(context.Context) (err error) {
 	d := &n.domains
-	d.certificates = &certs.Store{Cluster: n.cluster, Vault: vault{n}, Clock: n.cfg.Clock, Logger: n.log}
+	d.certificates = &certs.Store{Cluster: n.cluster, Vault: n.keys.vault, Clock: n.cfg.Clock, Logger: n.log}
 	if err := n.registry.Register(d.certificates); err != nil {
 		return fmt.Errorf("register certificate metrics: %w", err)
 	}

@@ -2,14 +2,11 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"net"
 	"net/netip"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -25,14 +22,8 @@ import (
 	"github.com/covey-dev/covey/events/trigger/cron"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/netpolicy"
+	"github.com/covey-dev/covey/node/keys"
 	"github.com/covey-dev/covey/node/quota"
-)
-
-const (
-	// eventsGroup names the events group and its directory.
-	eventsGroup = "events"
-	// blobsTimeout bounds listing the blobs that events reference.
-	blobsTimeout = 30 * time.Second
 )
 
 // openEvents opens the broker. It uses the cluster's peer port, so it must close before
@@ -40,7 +31,7 @@ const (
 func (n *Node) openEvents(context.Context) error {
 	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
-		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.eventPolicy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
+		Group: n.cluster.GroupConfig(broker.GroupName), Policy: n.eventPolicy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
 		Admit: n.admitWrite,
 		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return n.cluster.ReadyConn(ctx, state.NodeID(node))
@@ -96,46 +87,6 @@ func (n *Node) watchPolicies(ctx context.Context) error {
 	}
 }
 
-// eventDigests returns the blobs that messages and items reference, in the blob store's
-// notation.
-func (n *Node) eventDigests(ctx context.Context) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		for hex, err := range n.events.Blobs(ctx) {
-			if !yield(digestPrefix+hex, err) {
-				return
-			}
-		}
-	}
-}
-
-// eventBlobs asks the events leader for the blobs that messages and items reference,
-// since this node may have no replica.
-func (n *Node) eventBlobs(ctx context.Context) (iter.Seq[blob.Digest], error) {
-	if n.cluster.View().EventsBootstrapNode() == "" {
-		return func(func(blob.Digest) bool) {}, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, blobsTimeout)
-	defer cancel()
-	var named []blob.Digest
-	for text, err := range n.eventDigests(ctx) {
-		if err != nil {
-			return nil, errors.Join(errBehind, err)
-		}
-		d, err := blob.ParseDigest(text)
-		if err != nil {
-			return nil, fmt.Errorf("blob of an event: %w", err)
-		}
-		named = append(named, d)
-	}
-	return func(yield func(blob.Digest) bool) {
-		for _, d := range named {
-			if !yield(d) {
-				return
-			}
-		}
-	}, nil
-}
-
 // openDispatch creates the event dispatcher and the service for asynchronous calls.
 func (n *Node) openDispatch(context.Context) error {
 	out := egress.DefaultConfig()
@@ -177,14 +128,14 @@ func (n *Node) openDispatch(context.Context) error {
 
 // notifier implements management.Notifier.
 type notifier struct {
-	vault
+	*keys.Vault
 	*notify.Sender
 }
 
 func (n *Node) newNotifier(out *egress.Client) notifier {
-	return notifier{vault{n}, &notify.Sender{
+	return notifier{n.keys.vault, &notify.Sender{
 		Endpoint: func(app state.AppName, name string) *clusterpb.Endpoint { return n.cluster.View().Endpoint(app, name) },
-		Unseal:   vault{n}.Open,
+		Unseal:   n.keys.vault.Open,
 		Dial: func(ctx context.Context, e *clusterpb.Endpoint, address string) (net.Conn, error) {
 			rules := n.cluster.View().NetworkPolicy(state.AppName(e.GetApp()), nil)
 			rules.Trusted = e.GetAllowPrivate()
@@ -201,21 +152,18 @@ func (n *Node) fireSchedules(ctx context.Context) {
 	}
 }
 
-// digestPrefix turns the plain hex digests in events into those of the blob store.
-const digestPrefix = "sha256:"
-
 // contentStore keeps event payloads that are too large for the Raft log.
 type contentStore struct{ store *quota.Quotas }
 
 // Put implements dispatch.Blobs.
 func (c contentStore) Put(ctx context.Context, r io.Reader) (digest string, size int64, err error) {
 	d, size, err := c.store.Put(ctx, r)
-	return strings.TrimPrefix(d.String(), digestPrefix), size, err
+	return strings.TrimPrefix(d.String(), blob.DigestPrefix), size, err
 }
 
 // Open implements dispatch.Blobs.
 func (c contentStore) Open(ctx context.Context, digest string) (io.ReadCloser, error) {
-	d, err := blob.ParseDigest(digestPrefix + digest)
+	d, err := blob.ParseDigest(blob.DigestPrefix + digest)
 	if err != nil {
 		return nil, err
 	}

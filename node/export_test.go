@@ -1,12 +1,15 @@
 package node
 
-import "github.com/covey-dev/covey/cluster/blob"
+import (
+	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/node/keys"
+)
 
 // EventsLeader returns the last known leader of the events group.
 func (n *Node) EventsLeader() string { return n.events.Leader() }
 
 // Vault returns the node's access to sealed secrets.
-func (n *Node) Vault() vault { return vault{n} }
+func (n *Node) Vault() *keys.Vault { return n.keys.vault }
 
 // Blobs returns the node's blob store.
-func (n *Node) Blobs() *blob.Store { return n.blobs }
+func (n *Node) Blobs() *blob.Store { return n.blobs.Store }

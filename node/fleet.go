@@ -48,11 +48,10 @@ func (n *Node) watchFleet(ctx context.Context) error {
 const drainSweepInterval = time.Second
 
 func (n *Node) applyFleet(view *state.View) {
-	alive := n.alive()
 	members := view.Members()
 	nodes := make([]scheduler.Node, 0, len(members))
 	for _, m := range members {
-		nodes = append(nodes, scheduler.Node{Member: m, Usable: m.ID == n.cluster.ID() || alive[m.ID] && !m.Draining})
+		nodes = append(nodes, scheduler.Node{Member: m, Usable: m.ID == n.cluster.ID() || n.cluster.Alive(m.ID) && !m.Draining})
 	}
 	n.sched.SetNodes(nodes)
 	for _, gone := range view.Tombstones() {
@@ -80,18 +79,8 @@ func (n *Node) specs(view *state.View) []executor.Spec {
 	return specs
 }
 
-// alive reports gossip's view of a node. Use it only to choose which node to try first.
-func (n *Node) alive() map[state.NodeID]bool {
-	alive := map[state.NodeID]bool{}
-	for _, p := range *n.peers.Load() {
-		alive[p.ID] = p.Alive
-	}
-	return alive
-}
-
 // onPeers is called by the cluster after any peer changed.
-func (n *Node) onPeers(peers []cluster.Peer) {
-	n.peers.Store(&peers)
+func (n *Node) onPeers([]cluster.Peer) {
 	select {
 	case n.changed <- struct{}{}:
 	default: // a wake-up is already pending

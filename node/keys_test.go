@@ -19,6 +19,7 @@ import (
 	corenode "github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
+	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -141,13 +142,13 @@ func TestSecretsOfAccessKeysAreNowhere(t *testing.T) {
 	for _, n := range c.Nodes {
 		awaitCall(t, n, key, http.StatusNotFound)
 	}
-	var backup bytes.Buffer
+	var archive bytes.Buffer
 	cl := c.Client()
 	defer cl.Close()
-	if _, err := cl.Backup(t.Context(), &backup); err != nil {
+	if _, err := cl.Backup(t.Context(), &archive); err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Contains(backup.Bytes(), []byte(key.ID)) {
+	if !bytes.Contains(archive.Bytes(), []byte(key.ID)) {
 		t.Error("the backup does not know the access key")
 	}
 	for _, n := range c.Nodes {
@@ -158,7 +159,7 @@ func TestSecretsOfAccessKeysAreNowhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	holds := func(data []byte) bool { return bytes.Contains(data, []byte(key.Secret)) || bytes.Contains(data, raw) }
-	if holds(backup.Bytes()) {
+	if holds(archive.Bytes()) {
 		t.Error("the secret is in the backup")
 	}
 	named := 0
@@ -187,7 +188,7 @@ func TestSecretsOfAccessKeysAreNowhere(t *testing.T) {
 	cfg := corenode.DefaultConfig()
 	cfg.DataDir, cfg.Name, cfg.Advertise, cfg.Logger = filepath.Join(t.TempDir(), "restored"), "restored", "127.0.0.1", nodetest.Logger(t)
 	cfg.API, cfg.Peer, cfg.Gossip = loopback.Address(t), loopback.Address(t), loopback.Address(t)
-	restored, err := corenode.Restore(t.Context(), cfg, &backup, corenode.RestoreOptions{})
+	restored, err := corenode.Restore(t.Context(), cfg, &archive, backup.RestoreOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

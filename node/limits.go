@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/httpserver"
@@ -67,10 +68,10 @@ func (n *Node) openQuotas(context.Context) (err error) {
 	if err := syscall.Statfs(n.cfg.DataDir, &fs); err != nil {
 		return fmt.Errorf("read the disk size of %s: %w", n.cfg.DataDir, err)
 	}
-	disk := n.cluster.GroupConfig(eventsGroup).Disk
+	disk := n.cluster.GroupConfig(broker.GroupName).Disk
 	usable := int64(fs.Blocks*uint64(fs.Bsize)) - disk.Low - disk.Reserve
 	n.quotas, err = quota.New(quota.Config{
-		Broker: n.events, Blobs: n.blobs, View: n.cluster.View, Fresh: control{n.cluster}.Consistent,
+		Broker: n.events, Blobs: n.blobs.Store, View: n.cluster.View, Fresh: control{n.cluster}.Consistent,
 		Default: uint64(max(usable/4>>20<<20, minQuota)), Registerer: n.registry,
 	})
 	return err

@@ -40,23 +40,6 @@ func (n *Node) networkMode() clusterpb.NetworkMode {
 	return clusterpb.NetworkMode_NETWORK_MODE_UNAVAILABLE
 }
 
-// networkWarning describes a node that does not enforce network rules.
-func networkWarning(mode clusterpb.NetworkMode) string {
-	if mode == clusterpb.NetworkMode_NETWORK_MODE_UNRESTRICTED {
-		return "cannot enforce network rules: with --unrestricted-network it runs only functions that have the default network, and they can reach all that it can"
-	}
-	return "cannot enforce network rules and runs no functions: --unrestricted-network lets it run those that have the default network, without restrictions"
-}
-
-func networkWarnings(view *state.View) (warnings []string) {
-	for _, m := range view.Members() {
-		if m.Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
-			warnings = append(warnings, m.Name+" "+networkWarning(m.Network))
-		}
-	}
-	return warnings
-}
-
 // ownAddresses lists the addresses at which other machines may reach this one, public ones
 // first. A node that advertises a private address usually listens on its public one too.
 func (n *Node) ownAddresses() []string {

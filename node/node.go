@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"net"
 	"os"
@@ -17,10 +18,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
-	"golang.org/x/sync/singleflight"
 
 	"github.com/covey-dev/covey/cluster"
-	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/blob/clusterstore"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/connector"
@@ -42,10 +43,11 @@ import (
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/backup"
+	"github.com/covey-dev/covey/node/deploy"
+	"github.com/covey-dev/covey/node/inspect"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/invoke/peer"
-	"github.com/covey-dev/covey/node/keys/secrets"
-	"github.com/covey-dev/covey/node/nodepb"
 	"github.com/covey-dev/covey/node/quota"
 	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/node/telemetry/history"
@@ -59,16 +61,10 @@ import (
 // linkProto is the ALPN name of the peer link.
 const linkProto = "covey-invoke"
 
-// recordsKept is the number of invocations that a node keeps for `covey explain`. They
-// take a few megabytes.
-const recordsKept = 4096
-
 // Node is one Covey daemon. Create it with [Start], then call [Node.Run].
 type Node struct {
 	cfg      Config
 	log      zerolog.Logger
-	started  time.Time
-	booted   time.Time // has a monotonic reading
 	registry *prometheus.Registry
 	listener net.Listener
 	budget   *budget.Budget
@@ -81,8 +77,7 @@ type Node struct {
 	runtimes runtimes.Detected
 	// connected is events, together with the queues and streams that connections back.
 	connected connector.Broker
-	blobs     *blob.Store
-	blobStore blobStore
+	blobs     *clusterstore.Store
 	quotas    *quota.Quotas
 	scanner   *advisory.Scanner
 	events    *broker.Broker
@@ -100,35 +95,32 @@ type Node struct {
 	path        *invoke.Path
 	records     *invoke.Records
 	history     *history.History
-	keyring     *auth.Keyring
 	audit       *audit.Recorder
 	credentials *auth.Directory
-	secrets     *secrets.Store
-	// rootOf is the fingerprint of the sealing key from which functionKeys derives.
-	rootOf  atomic.Pointer[string]
-	guard   *auth.Guard
-	access  *access.Log
-	meter   *usage.Meter
-	journal *usage.Journal
-	otlp    *otlp.Exporter // nil without a collector
-	api     *api.Server
-	console net.Listener // nil if it is off
-	planner *assign.Loop
+	keys        keyring
+	inspector   *inspect.Inspector
+	instances   *deploy.Instances
+	guard       *auth.Guard
+	access      *access.Log
+	meter       *usage.Meter
+	journal     *usage.Journal
+	otlp        *otlp.Exporter // nil without a collector
+	api         *api.Server
+	console     net.Listener // nil if it is off
+	planner     *assign.Loop
 	// contacts holds the results of this node's pings while it leads.
-	contacts contacts
-	lease    *lease
-	peers    atomic.Pointer[[]cluster.Peer]
+	contacts *assign.Contacts
+	lease    *assign.Lease
 	changed  chan struct{} // capacity 1: tells the fleet loop that peers changed
 	// ready is closed once the scheduler and the executor have the cluster's state.
 	ready chan struct{}
-
-	apiCertificate apiCertificate
 
 	gateway      *network.Gateway
 	proxy        *egress.Proxy
 	clusterPorts atomic.Pointer[clusterPorts]
 
-	diagnosis singleflight.Group
+	blobStoreTested bool
+
 	draining  atomic.Bool
 	closeOnce sync.Once
 	closeErr  error
@@ -161,17 +153,16 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		cfg.Clock = clock.System{}
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With().Str("component", "node").Logger(), started: cfg.Clock.Now(), booted: time.Now(),
-		registry: cfg.Registry, records: invoke.NewRecords(recordsKept), meter: usage.NewMeter(), lease: newLease(),
-		changed: make(chan struct{}, 1), ready: make(chan struct{}), apiCertificate: apiCertificate{first: make(chan struct{})},
+		cfg: cfg, log: cfg.Logger.With().Str("component", "node").Logger(),
+		registry: cfg.Registry, records: invoke.NewRecords(inspect.RecordsKept), meter: usage.NewMeter(),
+		changed: make(chan struct{}, 1), ready: make(chan struct{}),
 	}
-	n.keyring = auth.NewKeyring(accessKeys{n}.source)
-	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
 		n.testFirstBlobStore, n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
-		n.openOTLP, n.openAudit, n.openGuard, n.openSecrets, n.openHistory,
+		n.openPlanner, n.openOTLP, n.openAudit, n.openGuard, n.openKeys, n.openHistory,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
-		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
+		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls,
+		n.openInspector, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
@@ -236,7 +227,7 @@ func (n *Node) openSandbox(context.Context) (err error) {
 	n.sandbox = sb
 	n.onClose("sandbox", sb.Close)
 	if problem := sb.NetworkProblem(); problem != "" {
-		n.log.Warn().Str("reason", problem).Msg("this node " + networkWarning(n.networkMode()))
+		n.log.Warn().Str("reason", problem).Msg("this node " + inspect.NetworkWarning(n.networkMode()))
 	}
 	return nil
 }
@@ -292,7 +283,8 @@ func (n *Node) listen(name, address string, to *net.Listener) error {
 
 // clusterConfig derives the cluster's configuration from the node's.
 func (n *Node) clusterConfig() (cluster.Config, error) {
-	c := cluster.DefaultConfig()
+	c := n.cfg.forCluster()
+	c.Seeds = n.cfg.Seeds
 	if n.cfg.Fast {
 		c.Timings = cluster.FastTimings()
 	}
@@ -300,9 +292,6 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	if err != nil {
 		return c, fmt.Errorf("api address: %w", err)
 	}
-	c.DataDir, c.Name, c.Seeds = n.cfg.DataDir, n.cfg.Name, n.cfg.Seeds
-	c.Peer = cluster.Endpoint{Bind: n.cfg.Peer, Advertise: n.cfg.Advertise}
-	c.Gossip = cluster.Endpoint{Bind: n.cfg.Gossip, Advertise: n.cfg.Advertise}
 	api := cluster.Endpoint{Bind: net.JoinHostPort(host, port), Advertise: n.cfg.Advertise}
 	if c.APIAdvertise, err = api.Advertised(n.listener.Addr()); err != nil {
 		return c, fmt.Errorf("api address: %w", err)
@@ -317,12 +306,9 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 		n.log.Error().Err(reason).Msg("disk failed, exiting so that a restart can recover")
 		n.cfg.Exit(exitDisk)
 	}
-	c.Clock, c.Logger, c.Registerer = n.cfg.Clock, n.cfg.Logger, n.registry
+	c.Clock, c.Registerer = n.cfg.Clock, n.registry
 	return c, nil
 }
-
-// blobDir is the blob store's directory within the data directory.
-const blobDir = "blobs"
 
 // exitDisk is the exit code of a node whose disk fails (EX_SOFTWARE, so that a
 // service manager restarts it).
@@ -367,17 +353,18 @@ func (n *Node) openCluster(ctx context.Context) error {
 	}
 	n.onClose("cluster", n.cluster.Close)
 	n.cfg.Clock = n.cluster.Clock() // all later components use the time that the voters agree on
-	if n.planner, err = assign.New(assign.Config{
-		Cluster: n.cluster, Self: n.cluster.ID(), Contacts: n.contacts.snapshot, Settled: n.contacts.hasReleased, Logger: n.cfg.Logger, Registerer: n.registry,
-	}); err != nil {
-		return err
-	}
-	n.cluster.LeaderWork(n.lead)
-	nodepb.RegisterQueryServer(n.cluster, &peerServer{node: n})
-	nodepb.RegisterInstancesServer(n.cluster, &warmer{node: n})
-	nodepb.RegisterKeysServer(n.cluster, &keyServer{node: n})
 	n.log = n.log.With().Str("node", string(n.cluster.ID())).Logger()
 	return nil
+}
+
+func (n *Node) openPlanner(context.Context) (err error) {
+	n.lease = assign.NewLease(n.cluster, func(app, function string) int { return n.exec.Reserved(app, function) }, n.log)
+	n.contacts = assign.NewContacts(n.lease)
+	n.planner, err = assign.New(assign.Config{
+		Cluster: n.cluster, Self: n.cluster.ID(), Contacts: n.contacts.Snapshot, Settled: n.contacts.HasReleased, Logger: n.cfg.Logger, Registerer: n.registry,
+	})
+	n.cluster.LeaderWork(n.lead)
+	return err
 }
 
 func (n *Node) openScheduler(context.Context) error {
@@ -394,10 +381,10 @@ func (n *Node) openScheduler(context.Context) error {
 func (n *Node) openExecutor(context.Context) error {
 	cfg := executor.DefaultConfig()
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
-	cfg.Code, cfg.Runtimes = codeStore{n.blobs}.open, n.runtimes.Runtimes
+	cfg.Code, cfg.Runtimes = n.blobs.OpenCode, n.runtimes.Runtimes
 	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, scheduler.ShouldStart, n.announceWarm, n.metered
-	cfg.Share, cfg.Budget, cfg.Attach = n.reservedShare, n.budget, n.services.interceptor.Attach
-	cfg.Unseal = n.unseal
+	cfg.Share, cfg.Budget, cfg.Attach = n.lease.Share, n.budget, n.services.interceptor.Attach
+	cfg.Unseal = n.keys.instances.Unseal
 	if n.otlp != nil {
 		cfg.OnLog = n.otlp.Log
 	}
@@ -439,7 +426,8 @@ func (n *Node) openLink(context.Context) error {
 	}
 	n.path, err = invoke.NewPath(invoke.Config{
 		Self: n.cluster.ID(), View: n.cluster.View, Consistent: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
-		Draining: n.draining.Load, Records: n.records, Notable: n.history.Observe, Logs: n.logTail, Clock: n.cfg.Clock, Tracer: n.otlp,
+		Draining: n.draining.Load, Records: n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp,
+		Logs: func(key state.FunctionKey, requestID string) []byte { return inspect.LogTail(n.exec, key, requestID) },
 	})
 	if err != nil {
 		return err
@@ -450,32 +438,52 @@ func (n *Node) openLink(context.Context) error {
 	return nil
 }
 
-func (n *Node) openBlobs(ctx context.Context) error {
-	cfg := blob.DefaultConfig()
-	cfg.Dir, cfg.Self = filepath.Join(n.cfg.DataDir, blobDir), string(n.cluster.ID())
-	cfg.Transport = &blobTransport{conn: n.cluster.Conn}
-	cfg.Supervise = control{n.cluster}.withQuorum
-	cfg.Owners, cfg.Alive, cfg.Referenced, cfg.Everywhere = n.blobOwners, n.blobAlive, n.blobNamed, n.blobEverywhere
-	cfg.Logger, cfg.Registerer = n.cfg.Logger, n.registry
-	cfg.Watermark = n.cluster.GroupConfig(eventsGroup).Disk.Low + eventsHeadroom
-	if err := n.configureBlobStore(ctx, &cfg); err != nil {
+// testFirstBlobStore tests the flag before a new node creates or joins a cluster.
+func (n *Node) testFirstBlobStore(ctx context.Context) error {
+	if _, err := os.Stat(filepath.Join(n.cfg.DataDir, LocalTokenFile)); err == nil {
+		return nil
+	}
+	n.blobStoreTested = true
+	return clusterstore.Test(ctx, n.cfg.BlobStore)
+}
+
+func (n *Node) openBlobs(ctx context.Context) (err error) {
+	cfg := n.cfg.forBlobs()
+	cfg.Tested, cfg.EventBlobs, cfg.Registerer = n.blobStoreTested, n.events.Blobs, n.registry
+	cfg.Watermark = n.cluster.GroupConfig(broker.GroupName).Disk.Low + eventsHeadroom
+	if n.blobs, err = clusterstore.Open(ctx, n.cluster, cfg); err != nil {
 		return err
 	}
-	s, err := blob.Open(cfg)
-	if err != nil {
-		return fmt.Errorf("open blob store: %w", err)
-	}
-	n.blobs, n.scanner = s, advisory.NewScanner(s, n.cfg.DataDir, n.cfg.Clock, n.cfg.Logger)
-	n.onClose("blob store", func() error { s.Close(); return nil })
-	nodepb.RegisterBlobsServer(n.cluster, &blobServer{store: s})
+	n.scanner = advisory.NewScanner(n.blobs.Store, n.cfg.DataDir, n.cfg.Clock, n.cfg.Logger)
+	n.onClose("blob store", func() error { n.blobs.Close(); return nil })
+	return nil
+}
+
+// openInspector runs once all that it reads is open.
+func (n *Node) openInspector(context.Context) error {
+	n.inspector = inspect.New(inspect.Config{
+		Name: n.cfg.Name, Build: n.cfg.Build, DataDir: n.cfg.DataDir, Memory: n.memory(), BlobCache: n.cfg.BlobCache,
+		Network: n.networkMode(), ACME: n.domains.acme != nil, Draining: n.draining.Load,
+		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Connections: n.connected.Manager, Certificates: n.domains.certificates,
+		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(),
+		Records: n.records, History: n.history, Journal: n.journal, Access: n.access, Logger: n.log,
+	})
+	n.instances = deploy.NewInstances(deploy.Config{
+		Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, Nodes: n.inspector.Nodes, Draining: n.draining.Load, Logger: n.log,
+	})
 	return nil
 }
 
 func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
 	cfg.Listener, cfg.Console = n.listener, n.console
-	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.quotas, codeStore{n.blobs}}, n.path, operations{n}
-	cfg.AccessKeys, cfg.Async, cfg.Secrets = accessKeys{n}, n.async, n.secrets
+	cfg.Control, cfg.Code, cfg.Invoker = control{n.cluster}, uploads{n.quotas, n.blobs}, n.path
+	cfg.Inspector, cfg.Members, cfg.Instances = n.inspector, control{n.cluster}, n.instances
+	backups := &backup.Writer{Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Vault: n.keys.vault, Dir: n.cfg.DataDir}
+	cfg.Backup = func(ctx context.Context, w io.Writer, recipients []string) error {
+		return controlError(backups.Backup(ctx, w, recipients))
+	}
+	cfg.AccessKeys, cfg.Async, cfg.Secrets, cfg.RotateKey = n.keys.access, n.async, n.keys.secrets, n.keys.vault.Rotate
 	cfg.Events, cfg.Publisher, cfg.Notifier, cfg.Connector = n.connected, n.services.publisher, n.notifier, n.connected.Manager
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
@@ -484,7 +492,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.AllowPlain, _ = proxy.ParseTrusted(n.cfg.AllowPlainHTTP)
-	cfg.CA, cfg.ClusterTLS = n.cluster.Authority().Certificate(), &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: n.apiCertificate.get}
+	cfg.CA, cfg.ClusterTLS = n.cluster.Authority().Certificate(), &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: n.keys.api.Get}
 	cfg.Tokens, cfg.Fresh = n.credentials, n.checkFresh
 	cfg.Services = n.services.handlers()
 	inside := n.services.interceptor
@@ -530,5 +538,20 @@ func (n *Node) openRuntimes(ctx context.Context) error {
 		n.log.Warn().Str("reason", warning).Msg("runtime does not work on this machine")
 	}
 	n.log.Info().Strs("runtimes", n.runtimes.Names()).Any("versions", n.runtimes.Versions()).Msg("runtimes are available")
+	return nil
+}
+
+func (n *Node) openHistory(context.Context) error {
+	n.history = history.New(history.Config{
+		Dir: filepath.Join(n.cfg.DataDir, "history"), Now: n.cfg.Clock.Now, Logger: n.log,
+		Sample: func(since uint64) ([]invoke.VersionTraffic, uint64) { return n.path.Traffic().Sample(since) },
+		Exists: func(key state.VersionKey) bool { return n.cluster.View().Version(key) != nil },
+		Created: func(key state.FunctionKey) time.Time {
+			if f := n.cluster.View().Function(key.App, key.Name); f != nil {
+				return f.Created
+			}
+			return time.Time{}
+		},
+	})
 	return nil
 }

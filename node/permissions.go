@@ -2,18 +2,15 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"path/filepath"
 	"strings"
-	"sync"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/auth"
-	"github.com/covey-dev/covey/node/nodepb"
 	"github.com/covey-dev/covey/node/telemetry/access"
 )
 
@@ -45,28 +42,4 @@ func (n *Node) permitDestination(app, function string, to dispatch.Destination) 
 		return err
 	}
 	return n.guard.Check(auth.Caller{Version: v.Key, Config: v.Config}, trigger.SendRequest(app, to))
-}
-
-// Access implements nodepb.QueryServer.
-func (q *peerServer) Access(_ context.Context, req *nodepb.AccessRequest) (*nodepb.AccessReply, error) {
-	record, err := json.Marshal(q.node.access.Of(state.FunctionKey{App: state.AppName(req.GetApp()), Name: state.FunctionName(req.GetFunction())}))
-	return &nodepb.AccessReply{Record: record}, err
-}
-
-// Access implements management.Operations.
-func (o operations) Access(ctx context.Context, f state.FunctionKey) map[state.NodeID]access.Record {
-	var mu sync.Mutex // guards records
-	records := map[state.NodeID]access.Record{}
-	o.node.ask(ctx, func(ctx context.Context, m *state.Member, q peerClient) error {
-		var record access.Record
-		reply, err := q.Access(ctx, &nodepb.AccessRequest{App: string(f.App), Function: string(f.Name)})
-		if err := errors.Join(err, json.Unmarshal(reply.GetRecord(), &record)); err != nil {
-			return err
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		records[m.ID] = record
-		return nil
-	})
-	return records
 }

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/quota"
 )
 
 // layer is a group of tasks that stop together. Layers stop in the reverse order of
@@ -70,21 +72,22 @@ func (n *Node) Run(ctx context.Context) error {
 	events.run("policies", n.watchPolicies)
 	work := newLayer(fail)
 	work.run("blobs", n.blobs.Run)
-	work.run("blob store", n.watchBlobStore)
 	work.run("executor", n.exec.Run)
 	work.run("peer link", n.link.Run)
-	work.run("lease", n.renewLeaseLoop)
+	work.run("lease", n.lease.Run)
 	work.run("audit", n.audit.Run)
 	work.run("usage", n.journal.Run)
 	work.run("history", n.history.Run)
 	work.run("access", n.access.Run)
 	work.run("fleet", n.watchFleet)
-	work.run("code", n.prefetchLoop)
-	work.run("access keys", n.sweepKeys)
+	work.run("code", n.instances.Prefetch)
+	work.run("access keys", n.keys.access.Run)
 	work.run("token uses", n.commitTokenUses)
-	work.run("api certificate", n.renewAPICertificate)
-	work.run("function keys", n.followFunctionRoot)
-	work.run("secrets", n.prefetchSecrets)
+	if n.cfg.TLSCert == "" {
+		work.run("api certificate", n.keys.api.Run)
+	}
+	work.run("function keys", n.keys.instances.FollowRoot)
+	work.run("secrets", n.keys.instances.Prefetch)
 	work.run("certificates", n.domains.certificates.Run)
 	front := newLayer(fail)
 	front.run("dispatch", n.whenReady(n.dispatch.Run))
@@ -105,6 +108,29 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	n.log.Info().Msg("node has stopped")
 	return err
+}
+
+// lead runs while this node leads the control group.
+func (n *Node) lead(ctx context.Context) {
+	budgets := &quota.Budgets{Cluster: n.cluster, Usage: n.inspector.Usage, Publisher: n.services.publisher, Interval: n.bookkeeping(), Logger: n.log}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { n.contacts.Run(ctx) })
+	wg.Go(func() { n.fireSchedules(ctx) })
+	wg.Go(func() { n.followTriggers(ctx) })
+	wg.Go(func() { n.scanner.Watch(ctx, n.cluster, n.services.publisher) })
+	wg.Go(func() { n.connected.Manager.Lead(ctx) })
+	wg.Go(func() { budgets.Watch(ctx) })
+	n.planner.Run(ctx)
+}
+
+// bookkeeping returns the interval at which the node commits the uses of tokens, and the
+// leader compares usage with the monthly budgets.
+func (n *Node) bookkeeping() time.Duration {
+	if n.cfg.Fast {
+		return time.Second
+	}
+	return 10 * time.Second
 }
 
 // whenReady delays a task until the node can place calls. Until then, clients wait in

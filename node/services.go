@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 
 	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/blob/clusterstore"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
@@ -22,8 +25,10 @@ import (
 	"github.com/covey-dev/covey/node/api/aws/ssm"
 	"github.com/covey-dev/covey/node/api/aws/sts"
 	"github.com/covey-dev/covey/node/api/hostcall"
+	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/node/quota"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -37,9 +42,8 @@ type services struct {
 	aws       *aws.Server
 	signed    aws.Admit
 
-	functionKeys *auth.FunctionKeys
-	authority    *intercept.Authority
-	interceptor  *intercept.Interceptor
+	authority   *intercept.Authority
+	interceptor *intercept.Interceptor
 }
 
 // openInterceptor prepares the AWS endpoint that functions see.
@@ -57,8 +61,7 @@ func (n *Node) openInterceptor(context.Context) error {
 		address = "http://" + address
 	}
 	s := &n.services
-	s.functionKeys = auth.NewFunctionKeys(n.guard)
-	s.interceptor = &intercept.Interceptor{Keys: s.functionKeys, View: n.cluster.View, Plain: intercept.NewListener(), Secure: intercept.NewListener()}
+	s.interceptor = &intercept.Interceptor{Keys: n.keys.instances.Keys, View: n.cluster.View, Plain: intercept.NewListener(), Secure: intercept.NewListener()}
 	s.interceptor.URL, err = intercept.ParseURL(address)
 	return err
 }
@@ -77,8 +80,8 @@ func (n *Node) openServices(context.Context) (err error) {
 	s.buckets = bucket.New(n.events, n.quotas, n.cfg.Clock)
 	s.tables = table.New(n.events)
 	requests := &auth.Verifier{
-		Credentials: func() auth.Credentials { return n.credentials }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,
-		MatchesV2: accessKeys{n}.matchesV2, Functions: s.functionKeys,
+		Credentials: func() auth.Credentials { return n.credentials }, DayKey: n.keys.access.DayKey, Clock: n.cfg.Clock,
+		MatchesV2: n.keys.access.MatchesV2, Functions: n.keys.instances.Keys,
 	}
 	s.s3, err = s3.New(s3.Config{
 		Objects: s.buckets, Buckets: s3.Sources{Control: control{n.cluster}}, Verifier: requests,
@@ -92,10 +95,10 @@ func (n *Node) openServices(context.Context) (err error) {
 	s.aws, err = aws.NewServer(n.log, n.registry,
 		eventbridge.New(s.publisher),
 		kinesis.New(s.publisher),
-		secretsmanager.New(n.secrets),
+		secretsmanager.New(n.keys.secrets),
 		sns.New(s.publisher),
 		sqs.New(n.connected, s.publisher, control{n.cluster}),
-		ssm.New(n.secrets),
+		ssm.New(n.keys.secrets),
 		sts.New(),
 	)
 	return err
@@ -125,4 +128,33 @@ func (n *Node) hostCall(ctx context.Context, caller executor.Guest, call *plugin
 		n.cfg.BeforeHostCall(ctx, caller.App, call)
 	}
 	return n.hostCalls.Serve(ctx, caller, call)
+}
+
+// uploads adapts the blob store to the API's code uploads.
+type uploads struct {
+	store *quota.Quotas
+	blobs *clusterstore.Store
+}
+
+var _ management.Code = uploads{}
+
+// Put implements management.Code.
+func (u uploads) Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error) {
+	d, size, err := u.store.PutCode(ctx, app, r)
+	return d.String(), size, err
+}
+
+// PutLayer implements management.Code.
+func (u uploads) PutLayer(ctx context.Context, app string, d blob.Digest, r io.Reader) (int64, error) {
+	return u.store.PutLayer(ctx, app, d, r)
+}
+
+// Owned implements management.Code.
+func (u uploads) Owned(ctx context.Context, app string, digests []string) (map[string]uint64, error) {
+	return u.store.Owned(ctx, app, digests)
+}
+
+// Open implements management.Code.
+func (u uploads) Open(ctx context.Context, digest string) (io.ReadSeekCloser, error) {
+	return u.blobs.OpenCode(ctx, digest)
 }

@@ -2,23 +2,15 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// tokenUseInterval is how long a node collects the uses of tokens before it commits them.
-const tokenUseInterval = 10 * time.Second
-
 // commitTokenUses replicates when tokens were last used, until ctx is done. Without a quorum
 // it keeps the times for the next attempt.
 func (n *Node) commitTokenUses(ctx context.Context) error {
-	interval := tokenUseInterval
-	if n.cfg.Fast {
-		interval = time.Second
-	}
-	for backoff.Sleep(ctx, interval) {
+	for backoff.Sleep(ctx, n.bookkeeping()) {
 		uses := n.credentials.Uses.Pending()
 		if len(uses) == 0 {
 			continue

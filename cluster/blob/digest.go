@@ -10,8 +10,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// digestPrefix names the hash in a digest's text form.
-const digestPrefix = "sha256:"
+// DigestPrefix starts the text form of a digest. Events store their digests without it.
+const DigestPrefix = "sha256:"
 
 // Digest is the SHA-256 that identifies a blob. Every value is safe to use in a path.
 type Digest [sha256.Size]byte
@@ -22,9 +22,9 @@ func Sum(data []byte) Digest { return sha256.Sum256(data) }
 // ParseDigest reads the text form, "sha256:" and 64 lower-case hex digits. The
 // error wraps ErrBadDigest.
 func ParseDigest(text string) (Digest, error) {
-	hexed, ok := strings.CutPrefix(text, digestPrefix)
+	hexed, ok := strings.CutPrefix(text, DigestPrefix)
 	if !ok {
-		return Digest{}, fmt.Errorf("%w: %q lacks %q", ErrBadDigest, clip(text), digestPrefix)
+		return Digest{}, fmt.Errorf("%w: %q lacks %q", ErrBadDigest, clip(text), DigestPrefix)
 	}
 	d, ok := parseHex(hexed)
 	if !ok {
@@ -34,7 +34,7 @@ func ParseDigest(text string) (Digest, error) {
 }
 
 // String returns the text form that ParseDigest reads.
-func (d Digest) String() string { return digestPrefix + d.hex() }
+func (d Digest) String() string { return DigestPrefix + d.hex() }
 
 // MarshalText returns the text form.
 func (d Digest) MarshalText() ([]byte, error) { return []byte(d.String()), nil }

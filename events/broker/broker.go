@@ -67,6 +67,9 @@ func (c *Config) validate() error {
 	return nil
 }
 
+// GroupName names the events group and its directory.
+const GroupName = "events"
+
 // Tune adjusts a group for the events workload: large, frequent entries, and fewer
 // heartbeats to keep idle nodes cheap. Replacing a dead leader can take up to five
 // heartbeat timeouts, or three seconds.

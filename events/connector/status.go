@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -134,17 +135,17 @@ func (m *Manager) inquire(view *state.View, q *inquiry, c *clusterpb.Connection)
 }
 
 // Problems describes what is wrong with the connection, each as "PROBLEM; REMEDY" if a remedy is known.
-func (s *Status) Problems() (all []string) {
+func (s *Status) Problems() (all []error) {
 	name := s.Connection.GetApp() + "/" + s.Connection.GetName()
 	if s.Err != nil {
-		all = append(all, fmt.Sprintf("connection %s does not work: %v", name, s.Err))
+		all = append(all, fmt.Errorf("connection %s does not work: %w", name, s.Err))
 	}
 	for _, f := range s.Feeds {
 		if f.Err != nil {
-			all = append(all, fmt.Sprintf("%s cannot use connection %s: %v", f.Name, name, f.Err))
+			all = append(all, fmt.Errorf("%s cannot use connection %s: %w", f.Name, name, f.Err))
 		} else if f.Copies && f.Lag > retainedWarning {
-			all = append(all, fmt.Sprintf("slot %s of %s holds back %d MiB of write-ahead log; "+
-				"see the leader's log and the app's quota, or delete the source before the server's disk fills", f.Group, f.Name, f.Lag>>20))
+			all = append(all, errdefs.WithRemedy(fmt.Errorf("slot %s of %s holds back %d MiB of write-ahead log", f.Group, f.Name, f.Lag>>20),
+				"see the leader's log and the app's quota, or delete the source before the server's disk fills"))
 		}
 	}
 	return all

@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,6 +19,7 @@ const (
 	maxSourceLines   = 800
 	maxTestLines     = 1000
 	maxFunctionLines = 100
+	maxNodeLines     = 2500
 	maxReadmeLines   = 200
 )
 
@@ -229,5 +231,30 @@ func TestReadmeFitsOnAFewScreens(t *testing.T) {
 		if !strings.Contains(string(text), command) {
 			t.Errorf("README.md does not mention %q", command)
 		}
+	}
+}
+
+// A feature is a package with a Config, which can be tested without a whole node.
+func TestNodeOnlyWires(t *testing.T) {
+	t.Parallel()
+	lines := 0
+	for _, s := range sources(t) {
+		if filepath.Dir(s.path) != "node" || s.test() {
+			continue
+		}
+		lines += strings.Count(s.text, "\n")
+		ast.Inspect(s.file, func(n ast.Node) bool {
+			if st, ok := n.(*ast.StructType); ok {
+				for _, field := range st.Fields.List {
+					if types.ExprString(field.Type) == "*Node" {
+						t.Errorf("%s holds a *Node; give it only the parts that it needs", s.fset.Position(field.Pos()))
+					}
+				}
+			}
+			return true
+		})
+	}
+	if lines > maxNodeLines {
+		t.Errorf("package node has %d lines, over %d: move a feature into a package of its own", lines, maxNodeLines)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 
@@ -23,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/certs"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/keys/secrets"
 )
 
@@ -32,19 +34,31 @@ type AccessKeys interface {
 	management.AccessKeys
 }
 
+// Inspector reports on the cluster. Package inspect implements and documents it.
+type Inspector interface {
+	management.Health
+	management.Activity
+	Ready(ctx context.Context) []wire.Check
+}
+
 // Config wires a [Server]. Start from [DefaultConfig].
 type Config struct {
 	// Config has the listener and the limits of connections.
 	httpserver.Config
 
-	// Control, Code, Invoker, Async, Operations, Storage and AccessKeys are required.
+	// Control, Code, Invoker, Async, Inspector, Members, Instances, Storage and AccessKeys are required.
 	Control    rest.Control
 	Code       management.Code
 	Invoker    invocation.Invoker
 	Async      invocation.Async
-	Operations management.Operations
+	Inspector  Inspector
+	Members    management.Members
+	Instances  management.Instances
 	Storage    management.Storage
 	AccessKeys AccessKeys
+	// Backup is backup.Writer.Backup, and RotateKey is keys.Vault.Rotate. Their endpoints require them.
+	Backup    func(ctx context.Context, w io.Writer, recipients []string) error
+	RotateKey func(context.Context) (resealed int, err error)
 	// Console is the console's listener, or nil.
 	Console net.Listener
 	// Scanner is required to deploy.
@@ -138,7 +152,9 @@ func (c *Config) Validate() error {
 	need("Storage", c.Storage != nil, "is required")
 	need("Invoker", c.Invoker != nil, "is required")
 	need("Async", c.Async != nil, "is required")
-	need("Operations", c.Operations != nil, "is required")
+	need("Inspector", c.Inspector != nil, "is required")
+	need("Members", c.Members != nil, "is required")
+	need("Instances", c.Instances != nil, "is required")
 	need("AccessKeys", c.AccessKeys != nil, "is required")
 	need("Registry", c.Registry != nil, "is required")
 	need("Clock", c.Clock != nil, "is required")

@@ -121,24 +121,24 @@ func (n *fakeNode) Access(context.Context, state.FunctionKey) map[state.NodeID]a
 
 func (n *fakeNode) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
 
-func (n *fakeNode) Drain(_ context.Context, id state.NodeID, on bool) error {
+func (n *fakeNode) SetDraining(_ context.Context, id state.NodeID, on bool) error {
 	n.drained[id] = on
 	return nil
 }
 
-func (n *fakeNode) Remove(_ context.Context, id state.NodeID) error {
+func (n *fakeNode) RemoveMember(_ context.Context, id state.NodeID) error {
 	n.removed = append(n.removed, id)
 	return nil
 }
 
-func (n *fakeNode) Usage(_ context.Context, q wire.UsageQuery) (wire.UsageReport, error) {
+func (n *fakeNode) Usage(_ context.Context, q wire.UsageQuery) wire.UsageReport {
 	n.usageAsks = append(n.usageAsks, q)
-	return wire.UsageReport{Missing: []string{"n2"}}, nil
+	return wire.UsageReport{Missing: []string{"n2"}}
 }
 
 func (n *fakeNode) Top(ctx context.Context, q wire.TopQuery) iter.Seq[wire.Top] { return n.top(ctx, q) }
 
-func (n *fakeNode) JoinToken(_ context.Context, ttl time.Duration, uses int) (string, error) {
+func (n *fakeNode) CreateJoinToken(_ context.Context, ttl time.Duration, uses int) (string, error) {
 	return fmt.Sprintf("K10-%v-%d", ttl, uses), nil
 }
 
@@ -272,7 +272,8 @@ func answer(req *plugins.Call, body []byte) *plugins.Result {
 func newServer(t testing.TB, n *fakeNode, change ...func(*Config)) *Server {
 	t.Helper()
 	cfg := DefaultConfig()
-	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = n, n, n, n
+	cfg.Control, cfg.Code, cfg.Invoker, cfg.Inspector, cfg.Members, cfg.Instances = n, n, n, n, n, n
+	cfg.Backup, cfg.RotateKey = n.Backup, n.RotateKey
 	cfg.Storage, cfg.Scanner = unlimited{}, noPackages{}
 	cfg.Secrets = &secrets.Store{View: n.View, Vault: clearVault{}}
 	cfg.AccessKeys, cfg.Async = n, &n.calls

@@ -38,7 +38,7 @@ func (s *Server) ownRoutes() []rest.Route {
 // the cluster.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	s.probed.Store(new(time.Now()))
-	checks := append([]wire.Check{{Name: "serving", OK: !s.drain.Announced(), Detail: "draining"}}, s.cfg.Operations.Ready(r.Context())...)
+	checks := append([]wire.Check{{Name: "serving", OK: !s.drain.Announced(), Detail: "draining"}}, s.cfg.Inspector.Ready(r.Context())...)
 	if checks[0].OK {
 		checks[0].Detail = ""
 	}

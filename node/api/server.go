@@ -30,6 +30,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/console"
+	"github.com/covey-dev/covey/node/deploy"
 )
 
 // Server is a node's HTTP API. It is safe for concurrent use.
@@ -117,23 +118,26 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		management.Audit{},
 		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Connector: cfg.Connector},
 		&management.Functions{
-			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Operations: cfg.Operations, Events: cfg.Events,
+			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Events: cfg.Events,
+			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: &deploy.Deployer{
+				View: cfg.Control.View, Storage: cfg.Storage, Scanner: cfg.Scanner, Secrets: cfg.Secrets, CheckStart: cfg.Instances.CheckStart, MaxCode: cfg.MaxCode,
+			},
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
-		&management.Secrets{Store: cfg.Secrets, Operations: cfg.Operations},
+		&management.Secrets{Store: cfg.Secrets, RotateKey: cfg.RotateKey},
 		management.Connections{Connector: cfg.Connector},
 		&management.Endpoints{Notifier: cfg.Notifier, Clock: cfg.Clock},
 		&management.Triggers{
 			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Connector: cfg.Connector, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Cluster{
-			Control: cfg.Control, Operations: cfg.Operations, Logger: cfg.Logger,
+			Control: cfg.Control, Health: cfg.Inspector, Members: cfg.Members, Backup: cfg.Backup, Logger: cfg.Logger,
 		},
 		&management.Tokens{
-			Operations: cfg.Operations, AccessKeys: cfg.AccessKeys, CA: cfg.CA, Uses: &cfg.Tokens.Uses, Clock: cfg.Clock,
+			Members: cfg.Members, AccessKeys: cfg.AccessKeys, CA: cfg.CA, Uses: &cfg.Tokens.Uses, Clock: cfg.Clock,
 		},
 		&management.Telemetry{
-			Operations: cfg.Operations, Drain: s.drain, Logger: cfg.Logger,
+			Activity: cfg.Inspector, Drain: s.drain, Logger: cfg.Logger,
 		},
 		&eventing.Messages{
 			Control: cfg.Control, Events: cfg.Events, Publisher: cfg.Publisher, Bodies: bodies,

@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // ErrInvalid means that a certificate or its key cannot serve the domain.
@@ -181,9 +182,9 @@ const (
 	overdue = 10 * time.Minute
 )
 
-// Problem describes what an operator must fix about a domain's certificate, or returns "".
+// Problem describes what an operator must fix about a domain's certificate, or returns nil.
 // acme says whether this node was started with a CA.
-func Problem(d *clusterpb.Domain, now time.Time, acme bool) string {
+func Problem(d *clusterpb.Domain, now time.Time, acme bool) error {
 	expires, verb := time.UnixMilli(d.GetCertificate().GetExpiresUnixMs()).UTC(), "expires"
 	if expires.Before(now) {
 		verb = "expired"
@@ -192,30 +193,30 @@ func Problem(d *clusterpb.Domain, now time.Time, acme bool) string {
 	late := !d.GetManual() && now.Sub(time.UnixMilli(d.GetOrderUnixMs())) > overdue
 	switch {
 	case d.GetFailures() > 0:
-		return fmt.Sprintf("cannot get a certificate: %s; fix the cause and run `covey domain renew %s`", d.GetLastError(), d.GetName())
+		return errdefs.WithRemedy(errors.New("cannot get a certificate: "+d.GetLastError()), "fix the cause and run `covey domain renew "+d.GetName()+"`")
 	case d.GetCertificate() == nil && d.GetManual():
-		return "backups do not include certificates; run `covey domain import` again"
+		return errdefs.WithRemedy(errors.New("backups do not include certificates"), "run `covey domain import` again")
 	case d.GetCertificate() == nil && late && acme:
-		return "the leader has not ordered a certificate yet; check that every node has --acme"
+		return errdefs.WithRemedy(errors.New("the leader has not ordered a certificate yet"), "check that every node has --acme")
 	case d.GetCertificate() == nil:
 	case d.GetManual() && expires.Sub(now) < importWarning:
-		return expiry + "; replace it with `covey domain import`"
+		return errdefs.WithRemedy(errors.New(expiry), "replace it with `covey domain import`")
 	case late:
-		return expiry + " and its renewal is overdue; check that every node has --acme"
+		return errdefs.WithRemedy(errors.New(expiry+" and its renewal is overdue"), "check that every node has --acme")
 	}
-	return ""
+	return nil
 }
 
 // Warnings returns the first few problems, for `covey status`.
-func (s *Store) Warnings(acme bool) (all []string) {
+func (s *Store) Warnings(acme bool) (all []error) {
 	const limit = 5
 	for d := range s.Cluster.View().Domains() {
 		switch problem := Problem(d, s.Clock.Now(), acme); {
-		case problem == "":
+		case problem == nil:
 		case len(all) == limit:
-			return append(all, "more domains have problems; see `covey domain list`")
+			return append(all, errors.New("more domains have problems"))
 		default:
-			all = append(all, "domain "+d.GetName()+": "+problem)
+			all = append(all, fmt.Errorf("domain %s: %w", d.GetName(), problem))
 		}
 	}
 	return all

@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"math/big"
 	"net"
 	"net/http"
@@ -26,7 +27,7 @@ func TestFailedRenewalsKeepTheCertificateAndBackOff(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1e9, 0)
 	d := afterOrder(&clusterpb.Domain{Failures: 3}, &clusterpb.Certificate{ExpiresUnixMs: now.Add(90 * day).UnixMilli()}, nil, now)
-	if next := time.UnixMilli(d.GetOrderUnixMs()).Sub(now); next != 60*day || Problem(d, now, true) != "" {
+	if next := time.UnixMilli(d.GetOrderUnixMs()).Sub(now); next != 60*day || Problem(d, now, true) != nil {
 		t.Fatalf("renewal in %v: %v", next, d)
 	}
 	for end := now.Add(day); now.Before(end) && d.GetFailures() < 100; now = time.UnixMilli(d.GetOrderUnixMs()) {
@@ -42,11 +43,11 @@ func TestLeaderWithoutACMEIsReported(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	pending := &clusterpb.Domain{OrderUnixMs: now.UnixMilli()}
 	issued := &clusterpb.Domain{OrderUnixMs: now.UnixMilli(), Certificate: &clusterpb.Certificate{}}
-	if quiet := Problem(pending, now, true) + Problem(pending, now.Add(day), false); quiet != "" {
+	if quiet := errors.Join(Problem(pending, now, true), Problem(pending, now.Add(day), false)); quiet != nil {
 		t.Error(quiet)
 	}
-	for _, problem := range []string{Problem(pending, now.Add(day), true), Problem(issued, now.Add(day), false)} {
-		if !strings.Contains(problem, "--acme") {
+	for _, problem := range []error{Problem(pending, now.Add(day), true), Problem(issued, now.Add(day), false)} {
+		if !strings.Contains(fmt.Sprint(problem), "--acme") {
 			t.Errorf("got %q", problem)
 		}
 	}

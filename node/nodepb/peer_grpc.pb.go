@@ -4,8 +4,8 @@
 // - protoc             (unknown)
 // source: node/nodepb/peer.proto
 
-// RPCs between nodes, apart from Raft, gossip and invocations. They use the mTLS peer
-// port, so the server knows the caller's node id.
+// RPCs between nodes that stream or carry keys. Others use package cluster/query. They
+// use the mTLS peer port, so the server knows the caller's node id.
 
 package nodepb
 
@@ -22,54 +22,30 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Query_Logs_FullMethodName     = "/covey.node.v1.Query/Logs"
-	Query_Usage_FullMethodName    = "/covey.node.v1.Query/Usage"
-	Query_Explain_FullMethodName  = "/covey.node.v1.Query/Explain"
-	Query_Access_FullMethodName   = "/covey.node.v1.Query/Access"
-	Query_History_FullMethodName  = "/covey.node.v1.Query/History"
-	Query_Status_FullMethodName   = "/covey.node.v1.Query/Status"
-	Query_Traffic_FullMethodName  = "/covey.node.v1.Query/Traffic"
-	Query_Diagnose_FullMethodName = "/covey.node.v1.Query/Diagnose"
-	Query_Ping_FullMethodName     = "/covey.node.v1.Query/Ping"
+	Logs_Read_FullMethodName = "/covey.node.v1.Logs/Read"
 )
 
-// QueryClient is the client API for Query service.
+// LogsClient is the client API for Logs service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Query has the read-only RPCs about the serving node.
-type QueryClient interface {
-	// Logs streams the function log lines kept on this node, oldest first.
-	Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogLine], error)
-	// Usage returns this node's uncommitted usage.
-	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageReply, error)
-	// Explain returns the record of an invocation that entered here.
-	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error)
-	// Access returns what a function has used on this node.
-	Access(ctx context.Context, in *AccessRequest, opts ...grpc.CallOption) (*AccessReply, error)
-	// History returns the history of the calls that entered here.
-	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryReply, error)
-	// Status returns the load of this node.
-	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
-	// Traffic returns this node's call counters and load, for covey top.
-	Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficReply, error)
-	// Diagnose checks this node and its connections to the others, for covey doctor.
-	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseReply, error)
-	// Ping tells the leader's planner that this node is reachable.
-	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingReply, error)
+// Logs serves what functions have written on this node.
+type LogsClient interface {
+	// Read streams the lines, oldest first.
+	Read(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogLine], error)
 }
 
-type queryClient struct {
+type logsClient struct {
 	cc grpc.ClientConnInterface
 }
 
-func NewQueryClient(cc grpc.ClientConnInterface) QueryClient {
-	return &queryClient{cc}
+func NewLogsClient(cc grpc.ClientConnInterface) LogsClient {
+	return &logsClient{cc}
 }
 
-func (c *queryClient) Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogLine], error) {
+func (c *logsClient) Read(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogLine], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[0], Query_Logs_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Logs_ServiceDesc.Streams[0], Logs_Read_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -84,712 +60,75 @@ func (c *queryClient) Logs(ctx context.Context, in *LogsRequest, opts ...grpc.Ca
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Query_LogsClient = grpc.ServerStreamingClient[LogLine]
+type Logs_ReadClient = grpc.ServerStreamingClient[LogLine]
 
-func (c *queryClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(UsageReply)
-	err := c.cc.Invoke(ctx, Query_Usage_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *queryClient) Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(ExplainReply)
-	err := c.cc.Invoke(ctx, Query_Explain_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *queryClient) Access(ctx context.Context, in *AccessRequest, opts ...grpc.CallOption) (*AccessReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(AccessReply)
-	err := c.cc.Invoke(ctx, Query_Access_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *queryClient) History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(HistoryReply)
-	err := c.cc.Invoke(ctx, Query_History_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *queryClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(StatusReply)
-	err := c.cc.Invoke(ctx, Query_Status_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *queryClient) Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(TrafficReply)
-	err := c.cc.Invoke(ctx, Query_Traffic_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *queryClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(DiagnoseReply)
-	err := c.cc.Invoke(ctx, Query_Diagnose_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *queryClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(PingReply)
-	err := c.cc.Invoke(ctx, Query_Ping_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-// QueryServer is the server API for Query service.
-// All implementations must embed UnimplementedQueryServer
+// LogsServer is the server API for Logs service.
+// All implementations must embed UnimplementedLogsServer
 // for forward compatibility.
 //
-// Query has the read-only RPCs about the serving node.
-type QueryServer interface {
-	// Logs streams the function log lines kept on this node, oldest first.
-	Logs(*LogsRequest, grpc.ServerStreamingServer[LogLine]) error
-	// Usage returns this node's uncommitted usage.
-	Usage(context.Context, *UsageRequest) (*UsageReply, error)
-	// Explain returns the record of an invocation that entered here.
-	Explain(context.Context, *ExplainRequest) (*ExplainReply, error)
-	// Access returns what a function has used on this node.
-	Access(context.Context, *AccessRequest) (*AccessReply, error)
-	// History returns the history of the calls that entered here.
-	History(context.Context, *HistoryRequest) (*HistoryReply, error)
-	// Status returns the load of this node.
-	Status(context.Context, *StatusRequest) (*StatusReply, error)
-	// Traffic returns this node's call counters and load, for covey top.
-	Traffic(context.Context, *TrafficRequest) (*TrafficReply, error)
-	// Diagnose checks this node and its connections to the others, for covey doctor.
-	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseReply, error)
-	// Ping tells the leader's planner that this node is reachable.
-	Ping(context.Context, *PingRequest) (*PingReply, error)
-	mustEmbedUnimplementedQueryServer()
+// Logs serves what functions have written on this node.
+type LogsServer interface {
+	// Read streams the lines, oldest first.
+	Read(*LogsRequest, grpc.ServerStreamingServer[LogLine]) error
+	mustEmbedUnimplementedLogsServer()
 }
 
-// UnimplementedQueryServer must be embedded to have
+// UnimplementedLogsServer must be embedded to have
 // forward compatible implementations.
 //
 // NOTE: this should be embedded by value instead of pointer to avoid a nil
 // pointer dereference when methods are called.
-type UnimplementedQueryServer struct{}
+type UnimplementedLogsServer struct{}
 
-func (UnimplementedQueryServer) Logs(*LogsRequest, grpc.ServerStreamingServer[LogLine]) error {
-	return status.Error(codes.Unimplemented, "method Logs not implemented")
+func (UnimplementedLogsServer) Read(*LogsRequest, grpc.ServerStreamingServer[LogLine]) error {
+	return status.Error(codes.Unimplemented, "method Read not implemented")
 }
-func (UnimplementedQueryServer) Usage(context.Context, *UsageRequest) (*UsageReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
-}
-func (UnimplementedQueryServer) Explain(context.Context, *ExplainRequest) (*ExplainReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Explain not implemented")
-}
-func (UnimplementedQueryServer) Access(context.Context, *AccessRequest) (*AccessReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Access not implemented")
-}
-func (UnimplementedQueryServer) History(context.Context, *HistoryRequest) (*HistoryReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method History not implemented")
-}
-func (UnimplementedQueryServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
-}
-func (UnimplementedQueryServer) Traffic(context.Context, *TrafficRequest) (*TrafficReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Traffic not implemented")
-}
-func (UnimplementedQueryServer) Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Diagnose not implemented")
-}
-func (UnimplementedQueryServer) Ping(context.Context, *PingRequest) (*PingReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Ping not implemented")
-}
-func (UnimplementedQueryServer) mustEmbedUnimplementedQueryServer() {}
-func (UnimplementedQueryServer) testEmbeddedByValue()               {}
+func (UnimplementedLogsServer) mustEmbedUnimplementedLogsServer() {}
+func (UnimplementedLogsServer) testEmbeddedByValue()              {}
 
-// UnsafeQueryServer may be embedded to opt out of forward compatibility for this service.
-// Use of this interface is not recommended, as added methods to QueryServer will
+// UnsafeLogsServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to LogsServer will
 // result in compilation errors.
-type UnsafeQueryServer interface {
-	mustEmbedUnimplementedQueryServer()
+type UnsafeLogsServer interface {
+	mustEmbedUnimplementedLogsServer()
 }
 
-func RegisterQueryServer(s grpc.ServiceRegistrar, srv QueryServer) {
-	// If the following call panics, it indicates UnimplementedQueryServer was
+func RegisterLogsServer(s grpc.ServiceRegistrar, srv LogsServer) {
+	// If the following call panics, it indicates UnimplementedLogsServer was
 	// embedded by pointer and is nil.  This will cause panics if an
 	// unimplemented method is ever invoked, so we test this at initialization
 	// time to prevent it from happening at runtime later due to I/O.
 	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
 		t.testEmbeddedByValue()
 	}
-	s.RegisterService(&Query_ServiceDesc, srv)
+	s.RegisterService(&Logs_ServiceDesc, srv)
 }
 
-func _Query_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
+func _Logs_Read_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(LogsRequest)
 	if err := stream.RecvMsg(m); err != nil {
 		return err
 	}
-	return srv.(QueryServer).Logs(m, &grpc.GenericServerStream[LogsRequest, LogLine]{ServerStream: stream})
+	return srv.(LogsServer).Read(m, &grpc.GenericServerStream[LogsRequest, LogLine]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Query_LogsServer = grpc.ServerStreamingServer[LogLine]
+type Logs_ReadServer = grpc.ServerStreamingServer[LogLine]
 
-func _Query_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(UsageRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(QueryServer).Usage(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Query_Usage_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QueryServer).Usage(ctx, req.(*UsageRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Query_Explain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(ExplainRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(QueryServer).Explain(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Query_Explain_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QueryServer).Explain(ctx, req.(*ExplainRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Query_Access_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(AccessRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(QueryServer).Access(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Query_Access_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QueryServer).Access(ctx, req.(*AccessRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Query_History_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(HistoryRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(QueryServer).History(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Query_History_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QueryServer).History(ctx, req.(*HistoryRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Query_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(StatusRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(QueryServer).Status(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Query_Status_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QueryServer).Status(ctx, req.(*StatusRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Query_Traffic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(TrafficRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(QueryServer).Traffic(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Query_Traffic_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QueryServer).Traffic(ctx, req.(*TrafficRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Query_Diagnose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(DiagnoseRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(QueryServer).Diagnose(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Query_Diagnose_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QueryServer).Diagnose(ctx, req.(*DiagnoseRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Query_Ping_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(PingRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(QueryServer).Ping(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Query_Ping_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QueryServer).Ping(ctx, req.(*PingRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-// Query_ServiceDesc is the grpc.ServiceDesc for Query service.
+// Logs_ServiceDesc is the grpc.ServiceDesc for Logs service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
-var Query_ServiceDesc = grpc.ServiceDesc{
-	ServiceName: "covey.node.v1.Query",
-	HandlerType: (*QueryServer)(nil),
-	Methods: []grpc.MethodDesc{
-		{
-			MethodName: "Usage",
-			Handler:    _Query_Usage_Handler,
-		},
-		{
-			MethodName: "Explain",
-			Handler:    _Query_Explain_Handler,
-		},
-		{
-			MethodName: "Access",
-			Handler:    _Query_Access_Handler,
-		},
-		{
-			MethodName: "History",
-			Handler:    _Query_History_Handler,
-		},
-		{
-			MethodName: "Status",
-			Handler:    _Query_Status_Handler,
-		},
-		{
-			MethodName: "Traffic",
-			Handler:    _Query_Traffic_Handler,
-		},
-		{
-			MethodName: "Diagnose",
-			Handler:    _Query_Diagnose_Handler,
-		},
-		{
-			MethodName: "Ping",
-			Handler:    _Query_Ping_Handler,
-		},
-	},
+var Logs_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "covey.node.v1.Logs",
+	HandlerType: (*LogsServer)(nil),
+	Methods:     []grpc.MethodDesc{},
 	Streams: []grpc.StreamDesc{
 		{
-			StreamName:    "Logs",
-			Handler:       _Query_Logs_Handler,
+			StreamName:    "Read",
+			Handler:       _Logs_Read_Handler,
 			ServerStreams: true,
 		},
 	},
-	Metadata: "node/nodepb/peer.proto",
-}
-
-const (
-	Instances_Warm_FullMethodName       = "/covey.node.v1.Instances/Warm"
-	Instances_CheckStart_FullMethodName = "/covey.node.v1.Instances/CheckStart"
-)
-
-// InstancesClient is the client API for Instances service.
-//
-// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
-//
-// Instances starts instances ahead of calls.
-type InstancesClient interface {
-	// Warm starts instances of a version and returns their progress without waiting. Poll
-	// it to wait.
-	Warm(ctx context.Context, in *WarmRequest, opts ...grpc.CallOption) (*WarmReply, error)
-	// CheckStart starts and stops one instance of a version that is not committed yet. An
-	// error means that this node could not try.
-	CheckStart(ctx context.Context, in *CheckStartRequest, opts ...grpc.CallOption) (*CheckStartReply, error)
-}
-
-type instancesClient struct {
-	cc grpc.ClientConnInterface
-}
-
-func NewInstancesClient(cc grpc.ClientConnInterface) InstancesClient {
-	return &instancesClient{cc}
-}
-
-func (c *instancesClient) Warm(ctx context.Context, in *WarmRequest, opts ...grpc.CallOption) (*WarmReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(WarmReply)
-	err := c.cc.Invoke(ctx, Instances_Warm_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *instancesClient) CheckStart(ctx context.Context, in *CheckStartRequest, opts ...grpc.CallOption) (*CheckStartReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CheckStartReply)
-	err := c.cc.Invoke(ctx, Instances_CheckStart_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-// InstancesServer is the server API for Instances service.
-// All implementations must embed UnimplementedInstancesServer
-// for forward compatibility.
-//
-// Instances starts instances ahead of calls.
-type InstancesServer interface {
-	// Warm starts instances of a version and returns their progress without waiting. Poll
-	// it to wait.
-	Warm(context.Context, *WarmRequest) (*WarmReply, error)
-	// CheckStart starts and stops one instance of a version that is not committed yet. An
-	// error means that this node could not try.
-	CheckStart(context.Context, *CheckStartRequest) (*CheckStartReply, error)
-	mustEmbedUnimplementedInstancesServer()
-}
-
-// UnimplementedInstancesServer must be embedded to have
-// forward compatible implementations.
-//
-// NOTE: this should be embedded by value instead of pointer to avoid a nil
-// pointer dereference when methods are called.
-type UnimplementedInstancesServer struct{}
-
-func (UnimplementedInstancesServer) Warm(context.Context, *WarmRequest) (*WarmReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Warm not implemented")
-}
-func (UnimplementedInstancesServer) CheckStart(context.Context, *CheckStartRequest) (*CheckStartReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method CheckStart not implemented")
-}
-func (UnimplementedInstancesServer) mustEmbedUnimplementedInstancesServer() {}
-func (UnimplementedInstancesServer) testEmbeddedByValue()                   {}
-
-// UnsafeInstancesServer may be embedded to opt out of forward compatibility for this service.
-// Use of this interface is not recommended, as added methods to InstancesServer will
-// result in compilation errors.
-type UnsafeInstancesServer interface {
-	mustEmbedUnimplementedInstancesServer()
-}
-
-func RegisterInstancesServer(s grpc.ServiceRegistrar, srv InstancesServer) {
-	// If the following call panics, it indicates UnimplementedInstancesServer was
-	// embedded by pointer and is nil.  This will cause panics if an
-	// unimplemented method is ever invoked, so we test this at initialization
-	// time to prevent it from happening at runtime later due to I/O.
-	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
-		t.testEmbeddedByValue()
-	}
-	s.RegisterService(&Instances_ServiceDesc, srv)
-}
-
-func _Instances_Warm_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(WarmRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(InstancesServer).Warm(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Instances_Warm_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(InstancesServer).Warm(ctx, req.(*WarmRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Instances_CheckStart_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(CheckStartRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(InstancesServer).CheckStart(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Instances_CheckStart_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(InstancesServer).CheckStart(ctx, req.(*CheckStartRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-// Instances_ServiceDesc is the grpc.ServiceDesc for Instances service.
-// It's only intended for direct use with grpc.RegisterService,
-// and not to be introspected or modified (even as a copy)
-var Instances_ServiceDesc = grpc.ServiceDesc{
-	ServiceName: "covey.node.v1.Instances",
-	HandlerType: (*InstancesServer)(nil),
-	Methods: []grpc.MethodDesc{
-		{
-			MethodName: "Warm",
-			Handler:    _Instances_Warm_Handler,
-		},
-		{
-			MethodName: "CheckStart",
-			Handler:    _Instances_CheckStart_Handler,
-		},
-	},
-	Streams:  []grpc.StreamDesc{},
-	Metadata: "node/nodepb/peer.proto",
-}
-
-const (
-	Blobs_Put_FullMethodName = "/covey.node.v1.Blobs/Put"
-	Blobs_Get_FullMethodName = "/covey.node.v1.Blobs/Get"
-	Blobs_Has_FullMethodName = "/covey.node.v1.Blobs/Has"
-)
-
-// BlobsClient is the client API for Blobs service.
-//
-// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
-//
-// Blobs transfers blobs between nodes in chunks.
-type BlobsClient interface {
-	// Put stores one chunk. The blob is durable once next equals its size.
-	Put(ctx context.Context, in *BlobPutRequest, opts ...grpc.CallOption) (*BlobPutReply, error)
-	// Get reads a chunk. It fails with NOT_FOUND if the blob is not here.
-	Get(ctx context.Context, in *BlobGetRequest, opts ...grpc.CallOption) (*BlobGetReply, error)
-	// Has reports for each digest, in order, whether it is stored here.
-	Has(ctx context.Context, in *BlobHasRequest, opts ...grpc.CallOption) (*BlobHasReply, error)
-}
-
-type blobsClient struct {
-	cc grpc.ClientConnInterface
-}
-
-func NewBlobsClient(cc grpc.ClientConnInterface) BlobsClient {
-	return &blobsClient{cc}
-}
-
-func (c *blobsClient) Put(ctx context.Context, in *BlobPutRequest, opts ...grpc.CallOption) (*BlobPutReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(BlobPutReply)
-	err := c.cc.Invoke(ctx, Blobs_Put_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *blobsClient) Get(ctx context.Context, in *BlobGetRequest, opts ...grpc.CallOption) (*BlobGetReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(BlobGetReply)
-	err := c.cc.Invoke(ctx, Blobs_Get_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *blobsClient) Has(ctx context.Context, in *BlobHasRequest, opts ...grpc.CallOption) (*BlobHasReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(BlobHasReply)
-	err := c.cc.Invoke(ctx, Blobs_Has_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-// BlobsServer is the server API for Blobs service.
-// All implementations must embed UnimplementedBlobsServer
-// for forward compatibility.
-//
-// Blobs transfers blobs between nodes in chunks.
-type BlobsServer interface {
-	// Put stores one chunk. The blob is durable once next equals its size.
-	Put(context.Context, *BlobPutRequest) (*BlobPutReply, error)
-	// Get reads a chunk. It fails with NOT_FOUND if the blob is not here.
-	Get(context.Context, *BlobGetRequest) (*BlobGetReply, error)
-	// Has reports for each digest, in order, whether it is stored here.
-	Has(context.Context, *BlobHasRequest) (*BlobHasReply, error)
-	mustEmbedUnimplementedBlobsServer()
-}
-
-// UnimplementedBlobsServer must be embedded to have
-// forward compatible implementations.
-//
-// NOTE: this should be embedded by value instead of pointer to avoid a nil
-// pointer dereference when methods are called.
-type UnimplementedBlobsServer struct{}
-
-func (UnimplementedBlobsServer) Put(context.Context, *BlobPutRequest) (*BlobPutReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Put not implemented")
-}
-func (UnimplementedBlobsServer) Get(context.Context, *BlobGetRequest) (*BlobGetReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
-}
-func (UnimplementedBlobsServer) Has(context.Context, *BlobHasRequest) (*BlobHasReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Has not implemented")
-}
-func (UnimplementedBlobsServer) mustEmbedUnimplementedBlobsServer() {}
-func (UnimplementedBlobsServer) testEmbeddedByValue()               {}
-
-// UnsafeBlobsServer may be embedded to opt out of forward compatibility for this service.
-// Use of this interface is not recommended, as added methods to BlobsServer will
-// result in compilation errors.
-type UnsafeBlobsServer interface {
-	mustEmbedUnimplementedBlobsServer()
-}
-
-func RegisterBlobsServer(s grpc.ServiceRegistrar, srv BlobsServer) {
-	// If the following call panics, it indicates UnimplementedBlobsServer was
-	// embedded by pointer and is nil.  This will cause panics if an
-	// unimplemented method is ever invoked, so we test this at initialization
-	// time to prevent it from happening at runtime later due to I/O.
-	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
-		t.testEmbeddedByValue()
-	}
-	s.RegisterService(&Blobs_ServiceDesc, srv)
-}
-
-func _Blobs_Put_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(BlobPutRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(BlobsServer).Put(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Blobs_Put_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(BlobsServer).Put(ctx, req.(*BlobPutRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Blobs_Get_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(BlobGetRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(BlobsServer).Get(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Blobs_Get_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(BlobsServer).Get(ctx, req.(*BlobGetRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Blobs_Has_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(BlobHasRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(BlobsServer).Has(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Blobs_Has_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(BlobsServer).Has(ctx, req.(*BlobHasRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-// Blobs_ServiceDesc is the grpc.ServiceDesc for Blobs service.
-// It's only intended for direct use with grpc.RegisterService,
-// and not to be introspected or modified (even as a copy)
-var Blobs_ServiceDesc = grpc.ServiceDesc{
-	ServiceName: "covey.node.v1.Blobs",
-	HandlerType: (*BlobsServer)(nil),
-	Methods: []grpc.MethodDesc{
-		{
-			MethodName: "Put",
-			Handler:    _Blobs_Put_Handler,
-		},
-		{
-			MethodName: "Get",
-			Handler:    _Blobs_Get_Handler,
-		},
-		{
-			MethodName: "Has",
-			Handler:    _Blobs_Has_Handler,
-		},
-	},
-	Streams:  []grpc.StreamDesc{},
 	Metadata: "node/nodepb/peer.proto",
 }
 

@@ -1,5 +1,5 @@
 // Package s3store is a client for one prefix of a bucket in an S3-compatible store. Every
-// request fails once it stalls, and errors have the form "PROBLEM; FIX".
+// request fails once it stalls, and errors carry their remedy.
 //
 // Credentials come from AWS's usual sources, in this order: the environment, the shared
 // credentials and config files, and the role of the pod, task or instance.
@@ -24,6 +24,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -134,7 +136,8 @@ func (s *Store) Test(ctx context.Context) (err error) {
 	defer body.Close()
 	got, err := io.ReadAll(io.LimitReader(body, int64(len(name))+1))
 	if err == nil && (!listed || string(got) != name) {
-		return fmt.Errorf("%s does not list or return an object that it has just stored; use a store with read-after-write consistency", s.at)
+		return errdefs.WithRemedy(fmt.Errorf("%s does not list or return an object that it has just stored", s.at),
+			"use a store with read-after-write consistency")
 	}
 	return err
 }
@@ -247,7 +250,7 @@ func (w *watchdog) explain(err error) error {
 	case errors.Is(err, http.ErrSchemeMismatch):
 		fix = "the server has no TLS, so start the endpoint with http://"
 	}
-	return fmt.Errorf("%s %s%s/%s: %w; %s", w.verb, Scheme, w.at.Bucket, w.key, err, fix)
+	return errdefs.WithRemedy(fmt.Errorf("%s %s%s/%s: %w", w.verb, Scheme, w.at.Bucket, w.key, err), fix)
 }
 
 type upload struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client"
 )
 
@@ -99,7 +100,7 @@ func uploadBackup(ctx context.Context, sess *session, url string, write func(io.
 func restoreCommand(sess *session) *cobra.Command {
 	d := newDaemon()
 	var identity string
-	var opts node.RestoreOptions
+	var opts backup.RestoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Create a new cluster from a backup",

@@ -69,13 +69,14 @@ type unused struct {
 	invocation.Invoker
 	api.AccessKeys
 	invocation.Async
+	management.Members
 }
 
-type operations struct{ management.Operations }
+type noInstances struct{ management.Instances }
 
-func (operations) PrepareSDK(context.Context, string) error { return nil }
+func (noInstances) PrepareSDK(context.Context, string) error { return nil }
 
-func (operations) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
+func (noInstances) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
 
 // eventCluster gives a script a real API, state machine and single-node broker.
 // Functions do not run.
@@ -131,9 +132,9 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 		return "", "", nil, err
 	}
 	cfg := api.DefaultConfig()
-	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations, cfg.AccessKeys = c, c, unused{}, operations{}, unused{}
+	cfg.Control, cfg.Code, cfg.Invoker, cfg.Instances, cfg.AccessKeys = c, c, unused{}, noInstances{}, unused{}
 	cfg.Storage, cfg.Scanner = noStorage{}, noPackages{}
-	cfg.Async = unused{}
+	cfg.Async, cfg.Inspector, cfg.Members = unused{}, struct{ api.Inspector }{}, unused{}
 	cfg.Events, cfg.Publisher = backend, publish.New(backend, nil, c, clock.System{})
 	cfg.Tables = tables.New(backend)
 	requests := &auth.Verifier{Credentials: func() auth.Credentials { return c.View() }, Clock: clock.System{}}

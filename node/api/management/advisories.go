@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 )
 
 func (s *Functions) advisoryRoutes() []rest.Route {
@@ -37,9 +38,8 @@ func (s *Functions) advisoryRoutes() []rest.Route {
 
 // Scanner finds known vulnerabilities. Package advisory implements and documents it.
 type Scanner interface {
-	Record(ctx context.Context, code []*clusterpb.Artifact) (digest string, release func())
+	deploy.Scanner
 	WithInventory(ctx context.Context, view *state.View, cfg *clusterpb.VersionConfig, use func(context.Context, *sbom.Inventory) error) error
-	Scan(ctx context.Context, view *state.View, key state.VersionKey, cfg *clusterpb.VersionConfig) *wire.Scan
 	Describe(ctx context.Context, digest string) (*clusterpb.AdvisoryIndex, error)
 }
 
@@ -114,37 +114,4 @@ func (s *Functions) getVulnerabilities(c *rest.Request) error {
 	}
 	rest.SetReadDeadline(c.W, time.Time{})
 	return c.Reply(http.StatusOK, s.Scanner.Scan(c.R.Context(), s.Control.View(), v.Key, v.Config))
-}
-
-// recordPackages sets the inventory of a new version. Call release after committing it.
-func (s *Functions) recordPackages(ctx context.Context, view *state.View, key state.VersionKey, cfg *clusterpb.VersionConfig) (release func()) {
-	sameCode := func(a, b *clusterpb.Artifact) bool {
-		return a.GetDigest() == b.GetDigest() && slices.Equal(state.LayerDigests(a), state.LayerDigests(b))
-	}
-	if live, err := view.Resolve(key.App, key.Function, "", 0); err == nil && live.Config.GetInventory() != "" &&
-		slices.EqualFunc(live.Config.GetArtifacts(), cfg.GetArtifacts(), sameCode) {
-		cfg.Inventory = live.Config.GetInventory()
-		return func() {}
-	}
-	cfg.Inventory, release = s.Scanner.Record(ctx, cfg.GetArtifacts())
-	return release
-}
-
-// enforce refuses a version that fails the request's threshold or its app's. The request
-// therefore cannot loosen the policy.
-func enforce(view *state.View, scan *wire.Scan, failOn string) error {
-	if err := advisory.CheckThreshold(failOn); err != nil {
-		return rest.BadRequest("fail_on: " + err.Error())
-	}
-	policy := view.AdvisoryPolicy(state.AppName(scan.App)).GetFailOn()
-	refuse := func(rule string, cause error) error {
-		return rest.Error(http.StatusUnprocessableEntity, wire.CodeVulnerable, fmt.Sprintf("refused by %s: %v", rule, cause))
-	}
-	if err := advisory.Enforce(scan, policy); err != nil {
-		return refuse("the app's policy (fail on "+policy+")", err)
-	}
-	if err := advisory.Enforce(scan, failOn); err != nil {
-		return refuse("--fail-on "+failOn, err)
-	}
-	return nil
 }

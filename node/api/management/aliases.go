@@ -156,5 +156,5 @@ func (s *Functions) warmVersion(c *rest.Request) error {
 			like = append(like, a.Other)
 		}
 	}
-	return c.Reply(http.StatusOK, s.Operations.Warm(c.R.Context(), v, like, in))
+	return c.Reply(http.StatusOK, s.Instances.Warm(c.R.Context(), v, like, in))
 }

@@ -26,7 +26,7 @@ func (s *Functions) putAWSSDK(c *rest.Request) error {
 	}
 	sdk := &clusterpb.AwsSdk{Digest: in.Digest, Packages: in.Packages}
 	if in.Digest != "" {
-		if err := s.Operations.PrepareSDK(c.R.Context(), in.Digest); err != nil {
+		if err := s.Instances.PrepareSDK(c.R.Context(), in.Digest); err != nil {
 			return rest.BadRequest("the archive is unusable: " + err.Error())
 		}
 		inventory, release := s.Scanner.Record(c.R.Context(), []*clusterpb.Artifact{{Digest: in.Digest}})

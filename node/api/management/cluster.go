@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"iter"
 	"net/http"
 	"strings"
 	"time"
@@ -15,59 +14,30 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/telemetry/access"
 )
 
-// Operations provides the cluster operations that need more than the replicated state.
-type Operations interface {
-	// Nodes returns every member, with live figures from the reachable ones.
-	Nodes(ctx context.Context) []wire.NodeStatus
+// Health reports on the cluster and its nodes. Package inspect implements and documents it.
+type Health interface {
 	Status(ctx context.Context) wire.Status
-	// Diagnose checks every node and the connections between them.
+	Nodes(ctx context.Context) []wire.NodeStatus
 	Diagnose(ctx context.Context) []wire.Finding
-	// Warm starts instances of version on the nodes where the versions in like are
-	// warm. It reports progress without waiting.
-	Warm(ctx context.Context, version *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport
-	// CheckStart starts and stops an instance of an uncommitted version on one of the able
-	// nodes, of which there is at least one. Its error is meant for the client.
-	CheckStart(ctx context.Context, version *state.Version, able []*state.Member) error
-	// Drain starts or stops draining a node.
-	Drain(ctx context.Context, node state.NodeID, on bool) error
-	// Remove removes a node and retires its id.
-	Remove(ctx context.Context, node state.NodeID) error
-	// Logs yields the lines of all nodes in order. With Follow, it continues until ctx
-	// is done.
-	Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error]
-	Usage(ctx context.Context, query wire.UsageQuery) (wire.UsageReport, error)
-	// History merges the histories of the nodes that respond.
-	History(ctx context.Context, query wire.HistoryQuery) wire.History
-	// Top yields a traffic report at the end of each interval.
-	Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top]
-	// Explain fetches an invocation's record from its entry node, or returns
-	// [plugins.ErrNotFound]. An empty app means any.
-	Explain(ctx context.Context, app, requestID string) (*invoke.Record, error)
-	// Access returns what a function has used on each node that responds.
-	Access(ctx context.Context, function state.FunctionKey) map[state.NodeID]access.Record
-	// JoinToken creates a join token for that many nodes.
-	JoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
-	// Backup writes a consistent copy of the state and the code, with the sealing key
-	// encrypted to the age recipients, if there are any.
-	Backup(ctx context.Context, w io.Writer, recipients []string) error
-	// RotateKey replaces the sealing key, and counts the values that it sealed again.
-	RotateKey(ctx context.Context) (resealed int, err error)
-	// PrepareSDK unpacks and compiles an archive of AWS's SDKs on this node.
-	PrepareSDK(ctx context.Context, digest string) error
-	// Ready returns the readiness checks. It does not use the network.
-	Ready(ctx context.Context) []wire.Check
+}
+
+// Members changes who belongs to the cluster. Package cluster documents the methods.
+type Members interface {
+	CreateJoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
+	SetDraining(ctx context.Context, node state.NodeID, on bool) error
+	RemoveMember(ctx context.Context, node state.NodeID) error
 }
 
 // Cluster serves the status of the cluster, its nodes and backups.
 // It is safe for concurrent use. api.Config documents its fields.
 type Cluster struct {
-	Control    rest.Control
-	Operations Operations
-	Logger     zerolog.Logger
+	Control rest.Control
+	Health  Health
+	Members Members
+	Backup  func(ctx context.Context, w io.Writer, recipients []string) error
+	Logger  zerolog.Logger
 }
 
 // Routes lists the endpoints that s serves.
@@ -91,17 +61,17 @@ func (s *Cluster) Routes() []rest.Route {
 
 // status serves GET /v1/status: the cluster as this node sees it.
 func (s *Cluster) status(c *rest.Request) error {
-	return c.Reply(http.StatusOK, s.Operations.Status(c.R.Context()))
+	return c.Reply(http.StatusOK, s.Health.Status(c.R.Context()))
 }
 
 // diagnose serves GET /v1/diagnosis.
 func (s *Cluster) diagnose(c *rest.Request) error {
-	return c.Reply(http.StatusOK, wire.List[wire.Finding]{Items: s.Operations.Diagnose(c.R.Context())})
+	return c.Reply(http.StatusOK, wire.List[wire.Finding]{Items: s.Health.Diagnose(c.R.Context())})
 }
 
 // listNodes serves GET /v1/nodes.
 func (s *Cluster) listNodes(c *rest.Request) error {
-	out := wire.List[wire.NodeStatus]{Items: s.Operations.Nodes(c.R.Context())}
+	out := wire.List[wire.NodeStatus]{Items: s.Health.Nodes(c.R.Context())}
 	if out.Items == nil {
 		out.Items = []wire.NodeStatus{}
 	}
@@ -141,7 +111,7 @@ func (s *Cluster) drainNode(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := s.Operations.Drain(c.R.Context(), id, in.On); err != nil {
+	if err := s.Members.SetDraining(c.R.Context(), id, in.On); err != nil {
 		return err
 	}
 	return c.NoContent()
@@ -153,7 +123,7 @@ func (s *Cluster) removeNode(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := s.Operations.Remove(c.R.Context(), id); err != nil {
+	if err := s.Members.RemoveMember(c.R.Context(), id); err != nil {
 		return err
 	}
 	return c.NoContent()
@@ -172,7 +142,7 @@ func (s *Cluster) backup(c *rest.Request) error {
 		}
 		c.W.Header().Set(wire.HeaderWarning, "this backup has no sealing key, so a restore will lose: "+strings.Join(lost, ", "))
 	}
-	if err := s.Operations.Backup(c.R.Context(), out, recipients); err != nil {
+	if err := s.Backup(c.R.Context(), out, recipients); err != nil {
 		if !out.started {
 			return err
 		}

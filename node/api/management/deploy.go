@@ -9,14 +9,13 @@ import (
 	"strings"
 
 	jsonv2 "github.com/go-json-experiment/json"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/api/rest"
-	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 )
 
 // deploy serves PUT on a function. It creates a version and, by default, points "live"
@@ -76,58 +75,15 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		return rest.BadRequest(err.Error())
 	}
 	cfg := view.WithNetworkRules(app, state.WithDefaults(configOf(&in.FunctionSpec)))
-	cfg.DeployedByAdmin = c.Caller.Allows(auth.Admin, auth.Cluster) == nil
-	op := &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, ExpectedLiveRevision: liveRevision}
-	seal := func() error {
-		return s.Secrets.SealEnv(c.R.Context(), state.FunctionKey{App: app, Name: state.FunctionName(name)}, cfg, in.Env)
-	}
-	var result *clusterpb.Result
-	var scan *wire.Scan
-	err := s.Storage.Deploy(c.R.Context(), c.Caller, string(app), cfg.GetArtifacts(), func() error {
-		if err := seal(); err != nil {
-			return err
-		}
-		for _, a := range cfg.GetArtifacts() { // it may have been uploaded as a layer
-			if a.GetSize() > uint64(s.MaxCode) {
-				return &http.MaxBytesError{Limit: s.MaxCode}
-			}
-		}
-		// The code runs only once it has passed every limit and network rule.
-		version, err := view.Preview(op)
-		if err != nil {
-			return err
-		}
-		defer s.recordPackages(c.R.Context(), view, version.Key, cfg)()
-		scan = s.Scanner.Scan(c.R.Context(), view, version.Key, cfg)
-		if err := enforce(view, scan, in.FailOn); err != nil {
-			return err
-		}
-		able, err := nodesFor(view, cfg)
-		if err == nil && !in.NoCheck {
-			err = s.Operations.CheckStart(c.R.Context(), version, able)
-		}
-		if err == nil {
-			err = seal() // the key may have been rotated during the check
-		}
-		if err == nil {
-			result, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: op}})
-		}
-		return err
+	out, err := s.Deployer.Deploy(c.R.Context(), view, deploy.Request{
+		Op:  &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, ExpectedLiveRevision: liveRevision},
+		Env: in.Env, Caller: c.Caller, FailOn: in.FailOn, NoCheck: in.NoCheck, Propose: c.Propose,
 	})
 	if err != nil {
-		return s.noNode(err, cfg)
+		return err
 	}
 	// Respond from the proposal, because the local state may lag.
-	out := wire.Deployed{
-		Version: wire.Version{
-			App: string(app), Function: name, Number: result.GetVersion(), Created: s.Clock.Now().UTC(), Spec: specOf(cfg),
-		},
-		Warnings: s.runnableWarnings(cfg),
-	}
-	if now := s.Control.View(); !proto.Equal(now.Advisories(), view.Advisories()) { // their rescan may have missed this version
-		scan = s.Scanner.Scan(c.R.Context(), now, state.VersionKey{App: app, Function: state.FunctionName(name)}, cfg)
-	}
-	out.Scan, scan.Version = scan, out.Number
+	out.App, out.Function, out.Created, out.Spec = string(app), name, s.Clock.Now().UTC(), specOf(cfg)
 	if before, err := view.Resolve(app, state.FunctionName(name), "", 1); err == nil {
 		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
 		out.Changes = changes(settingsOf(before.Config, env), settingsOf(cfg, in.Env))
@@ -136,25 +92,6 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		}
 	}
 	return c.Reply(http.StatusCreated, out)
-}
-
-// nodesFor returns the eligible nodes that have enough memory for one instance, or an error
-// if there are none.
-func nodesFor(view *state.View, cfg *clusterpb.VersionConfig) (able []*state.Member, err error) {
-	var most uint64
-	for _, m := range view.Members() {
-		if !m.Eligible(cfg) {
-			continue
-		}
-		if most = max(most, m.MemoryBytes); m.MemoryBytes >= cfg.GetMemoryBytes() {
-			able = append(able, m)
-		}
-	}
-	if len(able) == 0 {
-		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, fmt.Sprintf(
-			"no node can run it; --memory is %v, and the largest node has %d MiB for functions (--node-memory)", setting.Bytes(cfg.GetMemoryBytes()), most>>20))
-	}
-	return able, nil
 }
 
 // settingsOf returns a configuration as a JSON object, with the values of its variables.

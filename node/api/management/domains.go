@@ -82,7 +82,10 @@ func (s *Domains) Routes() []rest.Route {
 
 func (s *Domains) view(view *state.View, d *clusterpb.Domain) Domain {
 	out := Domain{
-		Name: d.GetName(), App: d.GetApp(), Routes: view.DomainRoutes(d), Certificate: "none", Problem: certs.Problem(d, s.Clock.Now(), s.ACME != nil),
+		Name: d.GetName(), App: d.GetApp(), Routes: view.DomainRoutes(d), Certificate: "none",
+	}
+	if err := certs.Problem(d, s.Clock.Now(), s.ACME != nil); err != nil {
+		out.Problem = err.Error()
 	}
 	c := d.GetCertificate()
 	switch {

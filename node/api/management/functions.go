@@ -8,9 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -24,6 +26,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 	"github.com/covey-dev/covey/node/keys/secrets"
 )
 
@@ -41,6 +44,13 @@ type Code interface {
 	Open(ctx context.Context, digest string) (io.ReadSeekCloser, error)
 }
 
+// Instances prepares versions ahead of their calls. Package deploy implements and documents it.
+type Instances interface {
+	CheckStart(ctx context.Context, version *state.Version, able []*state.Member) error
+	Warm(ctx context.Context, version *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport
+	PrepareSDK(ctx context.Context, digest string) error
+}
+
 // Functions serves functions, versions, aliases and code uploads.
 // It is safe for concurrent use. api.Config documents its fields.
 type Functions struct {
@@ -49,7 +59,10 @@ type Functions struct {
 	Storage     Storage
 	Scanner     Scanner
 	Secrets     *secrets.Store
-	Operations  Operations
+	Deployer    *deploy.Deployer
+	Instances   Instances
+	Health      Health
+	Activity    Activity
 	Events      Broker
 	MaxCode     int64
 	BodyTimeout time.Duration
@@ -181,7 +194,7 @@ func (s *Functions) describe(c *rest.Request) error {
 			out.Current = &current
 		}
 	}
-	for _, node := range s.Operations.Nodes(c.R.Context()) {
+	for _, node := range s.Health.Nodes(c.R.Context()) {
 		for _, load := range node.Functions {
 			if load.App == out.App && load.Function == out.Name {
 				out.Placements = append(out.Placements, wire.Placement{Node: node.ID, Name: node.Name, Sandbox: node.Sandbox, Load: load})
@@ -353,4 +366,27 @@ func (s *Functions) upload(c *rest.Request, limit int64, put func(io.Reader) (di
 		return fmt.Errorf("store code: %w", err)
 	}
 	return c.Reply(http.StatusCreated, wire.Upload{Digest: digest, Size: size})
+}
+
+// listPlatforms serves GET /v1/platforms.
+func (s *Functions) listPlatforms(c *rest.Request) error {
+	all, labels := []wire.Platform{}, c.R.URL.Query()["label"]
+	for _, m := range s.Control.View().Members() {
+		if slices.ContainsFunc(labels, func(label string) bool {
+			name, want, _ := strings.Cut(label, "=")
+			value, ok := m.Labels[name]
+			return !ok || value != want
+		}) {
+			continue
+		}
+		i := slices.IndexFunc(all, func(p wire.Platform) bool {
+			return p.OS == m.OS && p.Arch == m.Arch && maps.Equal(p.Versions, m.Versions)
+		})
+		if i < 0 {
+			i, all = len(all), append(all, wire.Platform{OS: m.OS, Arch: m.Arch, Versions: m.Versions})
+		}
+		all[i].Nodes++
+	}
+	slices.SortStableFunc(all, func(a, b wire.Platform) int { return b.Nodes - a.Nodes })
+	return c.Reply(http.StatusOK, wire.List[wire.Platform]{Items: all})
 }

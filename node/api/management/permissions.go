@@ -27,7 +27,7 @@ func (s *Functions) suggest(c *rest.Request) error {
 		return err
 	}
 	view, live := s.Control.View(), f.Version(f.Alias(state.Live).Version).Config
-	records := s.Operations.Access(c.R.Context(), f.Key())
+	records := s.Activity.Access(c.R.Context(), f.Key())
 	var out wire.Suggestion
 	var uses []access.Use
 	networkKnown := true

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"time"
@@ -16,8 +17,8 @@ import (
 // Secrets serves the secrets of apps. No endpoint returns a value.
 // It is safe for concurrent use. api.Config documents its fields.
 type Secrets struct {
-	Store      *secrets.Store
-	Operations Operations
+	Store     *secrets.Store
+	RotateKey func(context.Context) (resealed int, err error)
 }
 
 // Routes lists the endpoints that s serves.
@@ -85,7 +86,7 @@ func putSecret(s *clusterpb.Secret) *clusterpb.Command {
 
 func (s *Secrets) rotate(c *rest.Request) error {
 	rest.SetReadDeadline(c.W, time.Time{})
-	resealed, err := s.Operations.RotateKey(c.R.Context())
+	resealed, err := s.RotateKey(c.R.Context())
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"net/http"
 	"slices"
 	"strconv"
@@ -18,15 +19,27 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/plugins"
 )
+
+// Activity reports what functions do on all nodes. Package inspect implements and documents it.
+type Activity interface {
+	Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error]
+	Usage(ctx context.Context, query wire.UsageQuery) wire.UsageReport
+	History(ctx context.Context, query wire.HistoryQuery) wire.History
+	Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top]
+	Explain(ctx context.Context, app, requestID string) (*invoke.Record, error)
+	Access(ctx context.Context, function state.FunctionKey) map[state.NodeID]access.Record
+}
 
 // Telemetry serves logs, usage, live traffic and the records of invocations.
 // It is safe for concurrent use. api.Config documents its fields.
 type Telemetry struct {
-	Operations Operations
-	Drain      *httpserver.Drain
-	Logger     zerolog.Logger
+	Activity Activity
+	Drain    *httpserver.Drain
+	Logger   zerolog.Logger
 }
 
 // Routes lists the endpoints that s serves.
@@ -73,7 +86,7 @@ func (s *Telemetry) logs(c *rest.Request) error {
 		out.start() // send the header before the first line exists
 		defer out.keepAlive(ctx, cancel)()
 	}
-	for line, err := range s.Operations.Logs(ctx, query) {
+	for line, err := range s.Activity.Logs(ctx, query) {
 		if err != nil {
 			if !out.started() && ctx.Err() == nil {
 				return err
@@ -146,10 +159,7 @@ func (s *Telemetry) usage(c *rest.Request) error {
 	if query.Until, err = c.QueryTime("until"); err != nil {
 		return err
 	}
-	report, err := s.Operations.Usage(c.R.Context(), query)
-	if err != nil {
-		return err
-	}
+	report := s.Activity.Usage(c.R.Context(), query)
 	if report.Rows == nil {
 		report.Rows = []wire.UsageRow{}
 	}
@@ -169,7 +179,7 @@ func (s *Telemetry) history(c *rest.Request) (err error) {
 	if query.Step, err = time.ParseDuration(cmp.Or(values.Get("step"), "0")); err != nil || query.Step < 0 || query.Step%time.Minute != 0 {
 		return rest.BadRequest("step must be whole minutes, such as 5m")
 	}
-	return c.Reply(http.StatusOK, s.Operations.History(c.R.Context(), query))
+	return c.Reply(http.StatusOK, s.Activity.History(c.R.Context(), query))
 }
 
 // Limits of the interval of GET /v1/top. Each report queries all nodes, and a client
@@ -193,7 +203,7 @@ func (s *Telemetry) top(c *rest.Request) error {
 	out := &lineWriter{w: c.W, flush: true}
 	out.start()
 	defer out.keepAlive(ctx, cancel)()
-	for report := range s.Operations.Top(ctx, query) {
+	for report := range s.Activity.Top(ctx, query) {
 		if err := out.write(report); err != nil {
 			break // the client disconnected
 		}
@@ -224,7 +234,7 @@ func topQuery(c *rest.Request) (wire.TopQuery, error) {
 // explain serves GET /v1/explain/{request}. An app-scoped token gets 404 for another
 // app's record.
 func (s *Telemetry) explain(c *rest.Request) error {
-	record, err := s.Operations.Explain(c.R.Context(), cmp.Or(string(c.Caller.App), c.R.URL.Query().Get("app")), c.R.PathValue("request"))
+	record, err := s.Activity.Explain(c.R.Context(), cmp.Or(string(c.Caller.App), c.R.URL.Query().Get("app")), c.R.PathValue("request"))
 	if errors.Is(err, plugins.ErrNotFound) || err == nil && !c.Caller.Sees(state.AppName(record.App)) {
 		return rest.NotFound("no reachable node has a record of this request")
 	}

@@ -25,7 +25,7 @@ type AccessKeys interface {
 // Tokens serves API tokens, access keys and join tokens.
 // It is safe for concurrent use. api.Config documents its fields.
 type Tokens struct {
-	Operations Operations
+	Members    Members
 	AccessKeys AccessKeys
 	CA         []byte
 	Uses       *auth.Uses
@@ -180,7 +180,7 @@ func (s *Tokens) createJoinToken(c *rest.Request) error {
 	if in.TTLSeconds > 0 {
 		ttl = min(time.Duration(in.TTLSeconds)*time.Second, maxJoinTTL)
 	}
-	token, err := s.Operations.JoinToken(c.R.Context(), ttl, max(in.Uses, 1))
+	token, err := s.Members.CreateJoinToken(c.R.Context(), ttl, max(in.Uses, 1))
 	if err != nil {
 		return err
 	}

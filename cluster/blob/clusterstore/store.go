@@ -1,0 +1,275 @@
+// Package clusterstore connects a node's [blob.Store] to its cluster. It carries blobs between
+// the members, tells the store which blobs the cluster references, and connects to the S3
+// store that the replicated state names.
+package clusterstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/blob/blobpb"
+	"github.com/covey-dev/covey/cluster/blob/s3store"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
+)
+
+const (
+	// dirName is the store's directory within the data directory.
+	dirName = "blobs"
+	// listTimeout bounds each step of listing the blobs that the cluster references.
+	listTimeout = 30 * time.Second
+)
+
+// Config configures a [Store].
+type Config struct {
+	DataDir string
+	// URL is this node's --blob-store, or empty. The first node that has one sets it for the
+	// whole cluster.
+	URL string
+	// Tested means that the caller has passed URL to [Test].
+	Tested bool
+	// CacheMax and Watermark are those of [blob.Config].
+	CacheMax, Watermark int64
+	// EventBlobs yields the blobs that messages and items reference, as plain hexadecimal digests.
+	// It asks the events leader, since this node may have no replica.
+	EventBlobs func(context.Context) iter.Seq2[string, error]
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Store is a node's blob store. It is safe for concurrent use.
+type Store struct {
+	*blob.Store
+	cfg     Config
+	cluster *cluster.Cluster
+
+	connecting singleflight.Group
+	client     atomic.Pointer[s3store.Store] // set once the S3 store has shown the cluster's marker
+	problem    atomic.Pointer[error]         // result of the last check of the S3 store
+	twin       atomic.Pointer[error]         // why the last collection was refused, or nil
+}
+
+// Open opens the store, and serves it to other nodes. Call it before the cluster runs. It succeeds
+// even if the S3 store that the cluster already uses is down, because the node can run cached
+// functions. The caller must close the store.
+func Open(ctx context.Context, c *cluster.Cluster, cfg Config) (_ *Store, err error) {
+	if !cfg.Tested && c.View().BlobStore() == nil {
+		if err := Test(ctx, cfg.URL); err != nil {
+			return nil, err
+		}
+	}
+	s, b := &Store{cfg: cfg, cluster: c}, cfg.forBlob()
+	b.Self, b.Transport, b.Supervise = string(c.ID()), &transport{conn: c.Conn}, s.withQuorum
+	b.Owners, b.Referenced, b.Everywhere = s.owners, s.referenced, s.everywhere
+	b.Alive = func(node string) bool { return c.Alive(state.NodeID(node)) }
+	b.Remote, b.UsesRemote, b.Keep, b.MayCollect = s.remote, s.usesRemote, s.inUse, s.announceCollection
+	if s.Store, err = blob.Open(b); err != nil {
+		return nil, fmt.Errorf("open blob store: %w", err)
+	}
+	blobpb.RegisterBlobsServer(c, &server{store: s.Store})
+	return s, nil
+}
+
+func (cfg Config) forBlob() blob.Config {
+	b := blob.DefaultConfig()
+	b.Dir, b.CacheMax, b.Watermark = filepath.Join(cfg.DataDir, dirName), cfg.CacheMax, cfg.Watermark
+	b.Logger, b.Registerer = cfg.Logger, cfg.Registerer
+	return b
+}
+
+// Restore calls fill with the store of a cluster that does not exist yet. With cfg.URL, the blobs go
+// to that cluster's prefix there, and the result is the record for its state.
+func Restore(ctx context.Context, cfg Config, id state.ClusterID, fill func(*blob.Store) error) (record *clusterpb.BlobStore, err error) {
+	const self = "restore"
+	b := cfg.forBlob()
+	b.Self, b.Transport = self, &transport{}
+	b.Owners = func(blob.Digest) []string { return []string{self} }
+	b.Alive = func(string) bool { return true }
+	b.Referenced = func(context.Context) (iter.Seq[blob.Digest], error) { return nil, errBehind }
+	if cfg.URL != "" {
+		if err := Test(ctx, cfg.URL); err != nil {
+			return nil, err
+		}
+		if record, err = claim(ctx, cfg.URL, id); err != nil {
+			return nil, err
+		}
+		remote, err := openS3(cfg.URL, id)
+		if err != nil {
+			return nil, err
+		}
+		defer remote.Close()
+		b.Remote = func(context.Context) (blob.Remote, error) { return remote, nil }
+		b.UsesRemote = func() bool { return true }
+		b.Keep = func() iter.Seq[blob.Digest] { return slices.Values([]blob.Digest{}) }
+	}
+	store, err := blob.Open(b)
+	if err != nil {
+		return nil, fmt.Errorf("restore code: %w", err)
+	}
+	defer store.Close()
+	return record, fill(store)
+}
+
+// Run repairs, collects and scrubs blobs, and watches the S3 store, until ctx is done.
+func (s *Store) Run(ctx context.Context) error {
+	tasks, ctx := errgroup.WithContext(ctx)
+	tasks.Go(func() error { return s.Store.Run(ctx) })
+	tasks.Go(func() error { return s.watch(ctx) })
+	return tasks.Wait()
+}
+
+// Close closes the store and its connection to the S3 store.
+func (s *Store) Close() {
+	s.Store.Close()
+	if remote := s.client.Load(); remote != nil {
+		remote.Close()
+	}
+}
+
+// OpenCode is [blob.Store.Open] for a digest as the replicated state spells it.
+func (s *Store) OpenCode(ctx context.Context, digest string) (*os.File, error) {
+	d, err := blob.ParseDigest(digest)
+	if err != nil {
+		return nil, err
+	}
+	return s.Open(ctx, d)
+}
+
+// quorumCheck is how often withQuorum checks the quorum.
+const quorumCheck = 500 * time.Millisecond
+
+// withQuorum runs a step that prepares a write, such as replicating a blob. Without a quorum
+// the write would fail anyway, so it then cancels the step and reports that instead.
+func (s *Store) withQuorum(ctx context.Context, step func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	check := func() {
+		if _, err := s.cluster.Consistent(ctx); errors.Is(err, raftgroup.ErrNoQuorum) {
+			cancel(err)
+		}
+	}
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel(nil)
+	watcher.Go(func() {
+		for backoff.Sleep(ctx, quorumCheck) {
+			check()
+		}
+	})
+	err := step(ctx)
+	if err == nil {
+		return nil
+	}
+	check()
+	if cause := context.Cause(ctx); errors.Is(cause, raftgroup.ErrNoQuorum) {
+		return fmt.Errorf("%w: %w", blob.ErrNotDurable, cause)
+	}
+	return err
+}
+
+// errBehind stops the blob store from collecting garbage based on stale state.
+var errBehind = errors.New("this node's state may be behind the cluster's")
+
+// owners ranks the members as owners of a digest.
+func (s *Store) owners(d blob.Digest) []string {
+	members := s.cluster.View().Members()
+	ids := make([]string, 0, len(members))
+	for _, m := range members {
+		ids = append(ids, string(m.ID))
+	}
+	return blob.Rank(d, ids)
+}
+
+// everywhere yields the digests of function code. It omits layers, because a node that
+// runs an image keeps them unpacked.
+func (s *Store) everywhere() iter.Seq[blob.Digest] {
+	return parseDigests(s.cluster.View().DigestsWithoutLayers())
+}
+
+func parseDigests(texts iter.Seq[string]) iter.Seq[blob.Digest] {
+	return func(yield func(blob.Digest) bool) {
+		for text := range texts {
+			if d, err := blob.ParseDigest(text); err == nil && !yield(d) {
+				return
+			}
+		}
+	}
+}
+
+// referenced yields every digest that the cluster references.
+func (s *Store) referenced(ctx context.Context) (iter.Seq[blob.Digest], error) {
+	if s.cluster.Leader() == "" {
+		return nil, errBehind
+	}
+	inEvents, err := s.eventBlobs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// Catch up second: a deploy moves its code's reference from the events to the state.
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	if _, err := s.cluster.Consistent(ctx); err != nil {
+		return nil, errors.Join(errBehind, err)
+	}
+	return func(yield func(blob.Digest) bool) {
+		for _, some := range []iter.Seq[blob.Digest]{slices.Values(inEvents), parseDigests(s.cluster.View().Digests())} {
+			for d := range some {
+				if !yield(d) {
+					return
+				}
+			}
+		}
+	}, nil
+}
+
+// inUse yields the code of the versions that have an alias.
+func (s *Store) inUse() iter.Seq[blob.Digest] {
+	view := s.cluster.View()
+	digests := []string{view.AWSSDK().GetDigest()}
+	for _, f := range view.Functions("") {
+		for _, ver := range f.Versions {
+			for _, a := range ver.Config.GetArtifacts() {
+				if f.Aliased(ver.Key.Number) {
+					digests = append(digests, a.GetDigest())
+				}
+			}
+		}
+	}
+	return parseDigests(slices.Values(digests))
+}
+
+// eventBlobs lists the blobs that messages and items reference.
+func (s *Store) eventBlobs(ctx context.Context) (named []blob.Digest, _ error) {
+	if s.cluster.View().EventsBootstrapNode() == "" {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	for hex, err := range s.cfg.EventBlobs(ctx) {
+		if err != nil {
+			return nil, errors.Join(errBehind, err)
+		}
+		d, err := blob.ParseDigest(blob.DigestPrefix + hex)
+		if err != nil {
+			return nil, fmt.Errorf("blob of an event: %w", err)
+		}
+		named = append(named, d)
+	}
+	return named, nil
+}

@@ -1,0 +1,161 @@
+package clusterstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/blob/blobpb"
+	"github.com/covey-dev/covey/cluster/state"
+)
+
+// transport reaches the blob stores of other nodes over gRPC.
+type transport struct {
+	conn func(ctx context.Context, node state.NodeID) (*grpc.ClientConn, error)
+}
+
+var _ blob.Transport = (*transport)(nil)
+
+func (t *transport) client(ctx context.Context, node string) (blobpb.BlobsClient, error) {
+	conn, err := t.conn(ctx, state.NodeID(node))
+	if err != nil {
+		return nil, err
+	}
+	return blobpb.NewBlobsClient(conn), nil
+}
+
+// Has implements blob.Transport.
+func (t *transport) Has(ctx context.Context, node string, digests []blob.Digest) ([]bool, error) {
+	c, err := t.client(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	req := &blobpb.HasRequest{Digests: make([][]byte, len(digests))}
+	for i := range digests {
+		req.Digests[i] = digests[i][:]
+	}
+	reply, err := c.Has(ctx, req)
+	if err != nil {
+		return nil, fromStatus(err)
+	}
+	if len(reply.GetHas()) != len(digests) {
+		return nil, fmt.Errorf("node %s reported on %d of %d digests", node, len(reply.GetHas()), len(digests))
+	}
+	return reply.GetHas(), nil
+}
+
+// Get implements blob.Transport.
+func (t *transport) Get(ctx context.Context, node string, d blob.Digest, offset int64, buf []byte) (n int, size int64, err error) {
+	c, err := t.client(ctx, node)
+	if err != nil {
+		return 0, 0, err
+	}
+	reply, err := c.Get(ctx, &blobpb.GetRequest{Digest: d[:], Offset: offset, Length: int64(len(buf))})
+	if err != nil {
+		return 0, 0, fromStatus(err)
+	}
+	return copy(buf, reply.GetData()), reply.GetSize(), nil
+}
+
+// Put implements blob.Transport.
+func (t *transport) Put(ctx context.Context, node string, chunk blob.Chunk) (next int64, err error) {
+	c, err := t.client(ctx, node)
+	if err != nil {
+		return 0, err
+	}
+	reply, err := c.Put(ctx, &blobpb.PutRequest{Digest: chunk.Digest[:], Size: chunk.Size, Offset: chunk.Offset, Data: chunk.Data})
+	if err != nil {
+		return 0, fromStatus(err)
+	}
+	return reply.GetNext(), nil
+}
+
+// server serves this node's blob store to other nodes.
+type server struct {
+	blobpb.UnimplementedBlobsServer
+	store *blob.Store
+}
+
+// Has implements blobpb.BlobsServer.
+func (s *server) Has(_ context.Context, req *blobpb.HasRequest) (*blobpb.HasReply, error) {
+	digests := make([]blob.Digest, len(req.GetDigests()))
+	for i, raw := range req.GetDigests() {
+		d, err := digestOf(raw)
+		if err != nil {
+			return nil, err
+		}
+		digests[i] = d
+	}
+	return &blobpb.HasReply{Has: s.store.ServeHas(digests)}, nil
+}
+
+// Get implements blobpb.BlobsServer.
+func (s *server) Get(ctx context.Context, req *blobpb.GetRequest) (*blobpb.GetReply, error) {
+	d, err := digestOf(req.GetDigest())
+	if err != nil {
+		return nil, err
+	}
+	buf := make([]byte, min(max(req.GetLength(), 0), blob.ChunkMax))
+	n, size, err := s.store.ServeGet(ctx, d, req.GetOffset(), buf)
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	return &blobpb.GetReply{Data: buf[:n], Size: size}, nil
+}
+
+// Put implements blobpb.BlobsServer.
+func (s *server) Put(ctx context.Context, req *blobpb.PutRequest) (*blobpb.PutReply, error) {
+	d, err := digestOf(req.GetDigest())
+	if err != nil {
+		return nil, err
+	}
+	next, err := s.store.ServePut(ctx, blob.Chunk{Digest: d, Size: req.GetSize(), Offset: req.GetOffset(), Data: req.GetData()})
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	return &blobpb.PutReply{Next: next}, nil
+}
+
+func digestOf(raw []byte) (blob.Digest, error) {
+	var d blob.Digest
+	if copy(d[:], raw) != len(d) || len(raw) != len(d) {
+		return d, status.Errorf(codes.InvalidArgument, "digest of %d bytes", len(raw))
+	}
+	return d, nil
+}
+
+// statusCodes maps the blob store's errors to gRPC codes.
+func statusCodes() map[codes.Code]error {
+	return map[codes.Code]error{
+		codes.NotFound:           blob.ErrNotFound,
+		codes.ResourceExhausted:  blob.ErrNoSpace,
+		codes.Aborted:            blob.ErrBusy,
+		codes.InvalidArgument:    blob.ErrBadChunk,
+		codes.OutOfRange:         blob.ErrTooLarge,
+		codes.DataLoss:           blob.ErrMismatch,
+		codes.FailedPrecondition: blob.ErrClosed,
+	}
+}
+
+// toStatus converts a store error to a gRPC status.
+func toStatus(err error) error {
+	for code, known := range statusCodes() {
+		if errors.Is(err, known) {
+			return status.Error(code, err.Error())
+		}
+	}
+	return err
+}
+
+// fromStatus is the inverse of toStatus.
+func fromStatus(err error) error {
+	if known, ok := statusCodes()[status.Code(err)]; ok {
+		return fmt.Errorf("%w: %w", known, err)
+	}
+	return err
+}

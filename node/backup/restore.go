@@ -1,0 +1,163 @@
+package backup
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/blob/clusterstore"
+	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/node/keys"
+)
+
+// ErrIncomplete means that a backup is truncated and must not be used.
+var ErrIncomplete = errors.New("backup is incomplete")
+
+// Restored describes the result of a restore.
+type Restored struct {
+	// AdminToken is the new cluster's admin token.
+	AdminToken string
+	// Lost describes the sealed values that were not restored for lack of the key.
+	Lost []string
+}
+
+// RestoreOptions say what to do with a backup's sealing key. If it has one, one of them must be set.
+type RestoreOptions struct {
+	// Identity is the content of an age key file that decrypts the key.
+	Identity []byte
+	// WithoutKey gives up the sealed values.
+	WithoutKey bool
+}
+
+// Restore initializes cfg.DataDir from a backup, as the first node of a new cluster.
+// The node and the cluster get new ids. The blobs go to the node's disk or, with blobs.URL,
+// to the new cluster's own prefix there. After an error, delete the directory before
+// retrying.
+func Restore(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config, r io.Reader, opts RestoreOptions) (*Restored, error) {
+	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
+		return nil, fmt.Errorf("restore: %w", err)
+	}
+	in := tar.NewReader(r)
+	head, err := in.Next()
+	if err != nil || head.Name != entryState {
+		return nil, fmt.Errorf("restore: this is not a backup: %w", errors.Join(ErrIncomplete, err))
+	}
+	// Store the blobs before the state, so that an interrupted restore leaves no
+	// cluster behind.
+	scratch, err := os.CreateTemp(cfg.DataDir, "restore-*")
+	if err != nil {
+		return nil, fmt.Errorf("restore: %w", err)
+	}
+	defer func() { _ = errors.Join(scratch.Close(), os.Remove(scratch.Name())) }()
+	if _, err := io.Copy(scratch, in); err != nil {
+		return nil, fmt.Errorf("restore state: %w", err)
+	}
+	var ring pki.Keyring
+	cfg.NewID = state.ClusterID(uuid.NewString())
+	cfg.BlobStore, err = clusterstore.Restore(ctx, blobs, cfg.NewID, func(store *blob.Store) (err error) {
+		ring, err = restoreRest(ctx, cfg.DataDir, store, in, opts)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := scratch.Seek(0, io.SeekStart); err != nil {
+		return nil, fmt.Errorf("restore state: %w", err)
+	}
+	result, err := cluster.Restore(ctx, cfg, scratch, ring)
+	if err != nil {
+		return nil, err
+	}
+	return &Restored{AdminToken: result.AdminToken, Lost: result.Lost}, nil
+}
+
+// restoreRest restores the event store and the blobs, and requires the end marker. It
+// returns the sealing keys, or nil.
+func restoreRest(ctx context.Context, dataDir string, store *blob.Store, in *tar.Reader, opts RestoreOptions) (ring pki.Keyring, _ error) {
+	for {
+		head, err := in.Next()
+		if err != nil {
+			return nil, fmt.Errorf("restore code: %w", errors.Join(ErrIncomplete, err))
+		}
+		if head.Name == entryEnd {
+			return ring, nil
+		}
+		if head.Name == entryKey {
+			if ring, err = opts.keyring(in); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		if head.Name == entryEvents {
+			if err := broker.Restore(cluster.GroupDir(dataDir, broker.GroupName), in); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		want, ok := strings.CutPrefix(head.Name, entryBlobs)
+		if !ok {
+			return nil, fmt.Errorf("restore code: unknown entry %q: %w", head.Name, ErrIncomplete)
+		}
+		got, _, err := store.Put(ctx, in)
+		if err != nil {
+			return nil, fmt.Errorf("restore code %s: %w", want, err)
+		}
+		if d, err := blob.ParseDigest(want); err != nil || d != got {
+			return nil, fmt.Errorf("restore code %s: %w", want, blob.ErrMismatch)
+		}
+	}
+}
+
+func (o RestoreOptions) keyring(encrypted io.Reader) (pki.Keyring, error) {
+	switch {
+	case o.Identity != nil:
+		return keys.Import(encrypted, o.Identity)
+	case o.WithoutKey:
+		return nil, nil
+	}
+	return nil, errors.New("the backup has an encrypted sealing key; give its --identity, or --without-key to lose all secrets and variables")
+}
+
+// Recover makes this node the only voter after the others are permanently lost; see
+// cluster.Recover. The daemon must be stopped.
+func Recover(ctx context.Context, cfg cluster.Config, dryRun bool) (*cluster.RecoverReport, error) {
+	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
+	defer cancel()
+	// Check both groups before changing either.
+	report, err := recoverGroups(ctx, cfg, true)
+	if err != nil || dryRun {
+		return report, err
+	}
+	return recoverGroups(ctx, cfg, false)
+}
+
+func recoverGroups(ctx context.Context, cfg cluster.Config, dryRun bool) (*cluster.RecoverReport, error) {
+	report, err := cluster.Recover(ctx, cfg, dryRun)
+	if err != nil {
+		return nil, err
+	}
+	salvaged, err := broker.Recover(ctx, broker.RecoverConfig{
+		Dir: cluster.GroupDir(cfg.DataDir, broker.GroupName), MarkFile: cluster.GroupMark(cfg.DataDir, broker.GroupName),
+		Self: raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Alone: len(report.Removed) == 0,
+		Backup: report.Backup + "-" + broker.GroupName, DryRun: dryRun, Logger: cfg.Logger,
+	})
+	if salvaged != nil {
+		report.Salvaged = append(report.Salvaged, salvaged)
+	}
+	return report, err
+}
+
+// recoverTimeout bounds the replay of the log; a log of a gigabyte takes a minute.
+const recoverTimeout = 10 * time.Minute

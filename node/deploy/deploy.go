@@ -1,0 +1,158 @@
+// Package deploy takes a new version from a request to running instances. [Deployer] checks
+// and commits it. [Instances] starts it for a test, fetches its code and warms it up.
+package deploy
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/advisory"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/keys/secrets"
+)
+
+// Storage charges code to an app. Package quota implements and documents it.
+type Storage interface {
+	Deploy(ctx context.Context, caller auth.Principal, app string, artifacts []*clusterpb.Artifact, propose func() error) error
+}
+
+// Scanner finds known vulnerabilities. Package advisory implements and documents it.
+type Scanner interface {
+	Record(ctx context.Context, code []*clusterpb.Artifact) (digest string, release func())
+	Scan(ctx context.Context, view *state.View, key state.VersionKey, cfg *clusterpb.VersionConfig) *wire.Scan
+}
+
+// Deployer creates versions. All its fields are required. It is safe for concurrent use.
+type Deployer struct {
+	View    func() *state.View
+	Storage Storage
+	Scanner Scanner
+	Secrets *secrets.Store
+	// CheckStart is [Instances.CheckStart].
+	CheckStart func(ctx context.Context, version *state.Version, able []*state.Member) error
+	// MaxCode is the largest artifact, in bytes.
+	MaxCode int64
+}
+
+// Request asks for one version.
+type Request struct {
+	// Op is the command to commit. Deploy completes its configuration.
+	Op *clusterpb.Deploy
+	// Env holds the values of the variables, which Deploy seals.
+	Env    map[string]string
+	Caller auth.Principal
+	// FailOn is the severity of advisories that refuses the version, or empty.
+	FailOn string
+	// NoCheck skips the start of a test instance.
+	NoCheck bool
+	// Propose commits a command in the caller's name, and returns a refusal as an error.
+	Propose func(*clusterpb.Command) (*clusterpb.Result, error)
+}
+
+// Deploy checks a version against view and commits it. It blocks during the start check. Of the
+// result it sets the version's number, the scan and the warnings.
+func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (out wire.Deployed, err error) {
+	cfg, key := in.Op.GetConfig(), state.FunctionKey{App: state.AppName(in.Op.GetApp()), Name: state.FunctionName(in.Op.GetName())}
+	cfg.DeployedByAdmin = in.Caller.Allows(auth.Admin, auth.Cluster) == nil
+	var result *clusterpb.Result
+	err = d.Storage.Deploy(ctx, in.Caller, string(key.App), cfg.GetArtifacts(), func() error {
+		if err := d.Secrets.SealEnv(ctx, key, cfg, in.Env); err != nil {
+			return err
+		}
+		for _, a := range cfg.GetArtifacts() { // it may have been uploaded as a layer
+			if a.GetSize() > uint64(d.MaxCode) {
+				return &http.MaxBytesError{Limit: d.MaxCode}
+			}
+		}
+		// The code runs only once it has passed every limit and network rule.
+		version, err := view.Preview(in.Op)
+		if err != nil {
+			return err
+		}
+		defer d.recordPackages(ctx, view, version.Key, cfg)()
+		out.Scan = d.Scanner.Scan(ctx, view, version.Key, cfg)
+		if err := enforce(view, out.Scan, in.FailOn); err != nil {
+			return err
+		}
+		able, err := nodesFor(view, cfg)
+		if err == nil && !in.NoCheck {
+			err = d.CheckStart(ctx, version, able)
+		}
+		if err == nil {
+			err = d.Secrets.SealEnv(ctx, key, cfg, in.Env) // the key may have been rotated during the check
+		}
+		if err == nil {
+			result, err = in.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: in.Op}})
+		}
+		return err
+	})
+	if err != nil {
+		return out, d.noNode(err, cfg)
+	}
+	if now := d.View(); !proto.Equal(now.Advisories(), view.Advisories()) { // their rescan may have missed this version
+		out.Scan = d.Scanner.Scan(ctx, now, state.VersionKey{App: key.App, Function: key.Name}, cfg)
+	}
+	out.Number, out.Scan.Version, out.Warnings = result.GetVersion(), result.GetVersion(), d.runnableWarnings(cfg)
+	return out, nil
+}
+
+// nodesFor returns the eligible nodes that have enough memory for one instance, or an error
+// if there are none.
+func nodesFor(view *state.View, cfg *clusterpb.VersionConfig) (able []*state.Member, err error) {
+	var most uint64
+	for _, m := range view.Members() {
+		if !m.Eligible(cfg) {
+			continue
+		}
+		if most = max(most, m.MemoryBytes); m.MemoryBytes >= cfg.GetMemoryBytes() {
+			able = append(able, m)
+		}
+	}
+	if len(able) == 0 {
+		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, fmt.Sprintf(
+			"no node can run it; --memory is %v, and the largest node has %d MiB for functions (--node-memory)", setting.Bytes(cfg.GetMemoryBytes()), most>>20))
+	}
+	return able, nil
+}
+
+// recordPackages sets the inventory of a new version. Call release after committing it.
+func (d *Deployer) recordPackages(ctx context.Context, view *state.View, key state.VersionKey, cfg *clusterpb.VersionConfig) (release func()) {
+	sameCode := func(a, b *clusterpb.Artifact) bool {
+		return a.GetDigest() == b.GetDigest() && slices.Equal(state.LayerDigests(a), state.LayerDigests(b))
+	}
+	if live, err := view.Resolve(key.App, key.Function, "", 0); err == nil && live.Config.GetInventory() != "" &&
+		slices.EqualFunc(live.Config.GetArtifacts(), cfg.GetArtifacts(), sameCode) {
+		cfg.Inventory = live.Config.GetInventory()
+		return func() {}
+	}
+	cfg.Inventory, release = d.Scanner.Record(ctx, cfg.GetArtifacts())
+	return release
+}
+
+// enforce refuses a version that fails the request's threshold or its app's. The request
+// therefore cannot loosen the policy.
+func enforce(view *state.View, scan *wire.Scan, failOn string) error {
+	if err := advisory.CheckThreshold(failOn); err != nil {
+		return rest.BadRequest("fail_on: " + err.Error())
+	}
+	policy := view.AdvisoryPolicy(state.AppName(scan.App)).GetFailOn()
+	refuse := func(rule string, cause error) error {
+		return rest.Error(http.StatusUnprocessableEntity, wire.CodeVulnerable, fmt.Sprintf("refused by %s: %v", rule, cause))
+	}
+	if err := advisory.Enforce(scan, policy); err != nil {
+		return refuse("the app's policy (fail on "+policy+")", err)
+	}
+	if err := advisory.Enforce(scan, failOn); err != nil {
+		return refuse("--fail-on "+failOn, err)
+	}
+	return nil
+}

@@ -1,0 +1,113 @@
+package deploy
+
+import (
+	"context"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/scheduler"
+)
+
+// Config wires [Instances]. All fields are required.
+type Config struct {
+	Cluster   *cluster.Cluster
+	Executor  *executor.Executor
+	Scheduler *scheduler.Scheduler
+	// Nodes returns the members, with the instances of those that respond.
+	Nodes func(context.Context) []wire.NodeStatus
+	// Draining reports whether this node is stopping.
+	Draining func() bool
+	Logger   zerolog.Logger
+}
+
+// Instances prepares versions ahead of their calls, on any node. It is safe for concurrent use.
+type Instances struct {
+	Config
+	check *query.Query[checkRequest, string]
+	warm  *query.Query[warmRequest, wire.WarmNode]
+}
+
+// NewInstances returns Instances that also serve other nodes. Call it before the cluster runs.
+func NewInstances(cfg Config) *Instances {
+	s := &Instances{Config: cfg}
+	s.check = query.New(cfg.Cluster, "CheckStart", 0, s.checkHere)
+	s.warm = query.New(cfg.Cluster, "Warm", warmTimeout, s.warmHere)
+	return s
+}
+
+// PrepareSDK unpacks and compiles an archive of AWS's SDKs on this node.
+func (s *Instances) PrepareSDK(ctx context.Context, digest string) error {
+	return s.Executor.PrepareSDK(ctx, digest)
+}
+
+const (
+	// maxPrefetchBytes limits the code that a node prefetches, which in most clusters
+	// is all of it. Other code is fetched on its first call.
+	maxPrefetchBytes = 1 << 30
+	// codeRetry is the delay before retrying a failed prefetch.
+	codeRetry = 10 * time.Second
+)
+
+// Prefetch fetches and prepares the code of aliased versions that may run here.
+// First calls then need not wait, and the node can serve them even if it is cut off.
+func (s *Instances) Prefetch(ctx context.Context) error {
+	have := map[string]bool{}
+	for {
+		changed := s.Cluster.Changed() // before View, so that no change is missed
+		var again <-chan time.Time
+		if !s.prefetch(ctx, s.Cluster.View(), have) {
+			again = time.After(codeRetry)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-again:
+		}
+	}
+}
+
+// prefetch fetches the code that is not in have, and reports whether all of it
+// succeeded.
+func (s *Instances) prefetch(ctx context.Context, view *state.View, have map[string]bool) bool {
+	self := view.Member(s.Cluster.ID())
+	if self == nil {
+		return true
+	}
+	all, budget := true, uint64(maxPrefetchBytes)
+	if sdk := view.AWSSDK().GetDigest(); sdk != "" && !have[sdk] {
+		all = s.Executor.PrepareSDK(ctx, sdk) == nil // otherwise each start reports the error
+		have[sdk] = all
+	}
+	for _, f := range view.Functions("") {
+		for _, ver := range f.Versions {
+			// Images are large, so only the start of an instance fetches them.
+			if !f.Aliased(ver.Key.Number) || !self.Eligible(ver.Config) || state.IsImage(ver.Config) {
+				continue
+			}
+			artifact := self.Artifact(ver.Config)
+			if artifact == nil || artifact.GetSize() > budget {
+				continue
+			}
+			budget -= artifact.GetSize()
+			spec := executor.Spec{Runtime: ver.Config.GetRuntime(), Digest: artifact.GetDigest(), Handler: ver.Config.GetHandler()}
+			id := spec.Runtime + " " + spec.Digest
+			if have[id] || ctx.Err() != nil {
+				continue
+			}
+			if err := s.Executor.Prepare(ctx, &spec); err != nil {
+				s.Logger.Debug().Str("function", ver.Key.String()).Err(err).Msg("code prefetch failed")
+				all = false
+				continue
+			}
+			have[id] = true
+		}
+	}
+	return all
+}

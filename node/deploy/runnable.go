@@ -1,0 +1,134 @@
+package deploy
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// remedies tells operators how to install the runtimes that are not built in.
+var remedies = map[string]string{
+	"python": "install python3 (3.9 or newer) on a node and restart its daemon",
+	"nodejs": "install nodejs (18 or newer) on a node and restart its daemon",
+}
+
+// noNode extends a "no node can run this" refusal with each node's reason. It returns
+// other errors unchanged.
+func (d *Deployer) noNode(err error, cfg *clusterpb.VersionConfig) error {
+	refused, ok := errors.AsType[*state.RefusalError](err)
+	if !ok || refused.Code != clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE {
+		return err
+	}
+	reasons, _, runtime := groupByReason(d.View().Members(), cfg)
+	if reasons == "" {
+		return err // an eligible node has just joined
+	}
+	text := "no node can run it; " + reasons
+	if remedy := remedies[cfg.GetRuntime()]; remedy != "" && runtime {
+		text += "; " + remedy
+	}
+	if len(cfg.GetNodeSelector()) > 0 && strings.Contains(reasons, "label ") {
+		text += "; label a node with covey start --node-label NAME=VALUE"
+	}
+	return rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, text)
+}
+
+// runnableWarnings warns if only some nodes can run a version, since that reduces its
+// fault tolerance.
+func (d *Deployer) runnableWarnings(cfg *clusterpb.VersionConfig) []string {
+	members := d.View().Members()
+	reasons, able, _ := groupByReason(members, cfg)
+	if reasons == "" || len(able) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("only %d of %d nodes can run it (%s); %s", len(able), len(members), summarizeNames(able), reasons)}
+}
+
+// groupByReason groups the members that cannot run a version by reason. It also returns
+// those that can, and whether a missing runtime is among the reasons.
+func groupByReason(members []*state.Member, cfg *clusterpb.VersionConfig) (reasons string, able []string, runtime bool) {
+	var order []string
+	who := map[string][]string{}
+	for _, m := range members {
+		why := ineligibleReason(m, cfg)
+		if why == "" {
+			able = append(able, m.Name)
+			continue
+		}
+		runtime = runtime || !slices.Contains(m.Runtimes, cfg.GetRuntime())
+		if who[why] == nil {
+			order = append(order, why)
+		}
+		who[why] = append(who[why], m.Name)
+	}
+	for i, why := range order {
+		order[i] = summarizeNames(who[why]) + ": " + why
+	}
+	return strings.Join(order, "; "), able, runtime
+}
+
+// ineligibleReason returns why a node cannot run a version, or "". It mirrors
+// state.Member.Eligible.
+func ineligibleReason(m *state.Member, cfg *clusterpb.VersionConfig) string {
+	switch {
+	case m.Eligible(cfg):
+		return ""
+	case !slices.Contains(m.Runtimes, cfg.GetRuntime()):
+		has := "no runtime at all"
+		if len(m.Runtimes) > 0 {
+			has = "only " + strings.Join(m.Runtimes, ", ")
+		}
+		return fmt.Sprintf("no %s, %s", cfg.GetRuntime(), has)
+	case state.IsImage(cfg) && !slices.Contains(m.Runtimes, state.ImageRuntime):
+		return "cannot run container images (its log says why when it starts)"
+	case m.Artifact(cfg) == nil:
+		var machines []string
+		for _, a := range cfg.GetArtifacts() {
+			machines = append(machines, a.GetOs()+"/"+a.GetArch())
+		}
+		return fmt.Sprintf("%s/%s, and the code is for %s", m.OS, m.Arch, strings.Join(machines, ", "))
+	case m.SandboxLevel < int(cfg.GetMinSandbox()):
+		return fmt.Sprintf("sandbox level %s, and the function wants %s", sandbox.Level(m.SandboxLevel), sandbox.Level(cfg.GetMinSandbox()))
+	case !m.ServesNetwork(cfg) && cfg.GetNetworkRestricted():
+		return "cannot enforce the function's network list or ceiling (see `covey doctor`)"
+	case !m.ServesNetwork(cfg):
+		return "cannot enforce network rules, and was started without --unrestricted-network"
+	default:
+		return labelMismatch(m, cfg)
+	}
+}
+
+// labelMismatch describes the selected labels that a node lacks.
+func labelMismatch(m *state.Member, cfg *clusterpb.VersionConfig) string {
+	var wrong []string
+	for _, name := range slices.Sorted(maps.Keys(cfg.GetNodeSelector())) {
+		want := cfg.GetNodeSelector()[name]
+		has, ok := m.Labels[name]
+		switch {
+		case !ok:
+			wrong = append(wrong, fmt.Sprintf("no label %s=%s", name, want))
+		case has != want:
+			wrong = append(wrong, fmt.Sprintf("label %s=%s, and the function wants %s=%s", name, has, name, want))
+		}
+	}
+	return strings.Join(wrong, ", ")
+}
+
+// summarizeNames lists the first few names and counts the rest.
+func summarizeNames(names []string) string {
+	const limit = 5
+	slices.Sort(names)
+	if more := len(names) - limit; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), more)
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,107 @@
+// Package inspect tells operators what a cluster is doing: its status and problems, the doctor's
+// checks, live traffic, history, logs and usage. Any node collects them from all the others.
+// None of them needs a quorum, and each result names the nodes that did not respond.
+package inspect
+
+import (
+	"context"
+	"time"
+
+	"github.com/rs/zerolog"
+	"golang.org/x/sync/singleflight"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/blob/clusterstore"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/node/certs"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/node/nodepb"
+	"github.com/covey-dev/covey/node/telemetry/access"
+	"github.com/covey-dev/covey/node/telemetry/history"
+	"github.com/covey-dev/covey/node/telemetry/usage"
+)
+
+// Config has the parts of a node that an [Inspector] reads. All fields are required.
+type Config struct {
+	Name, Build, DataDir string
+	// Memory is what the node has for instances, and BlobCache for the S3 store's cache, in bytes.
+	Memory, BlobCache int64
+	Network           clusterpb.NetworkMode
+	// ACME is set if the node orders certificates.
+	ACME bool
+	// Draining reports whether the node is stopping.
+	Draining func() bool
+
+	Cluster      *cluster.Cluster
+	Events       *broker.Broker
+	Blobs        *clusterstore.Store
+	Connections  *connector.Manager
+	Certificates *certs.Store
+	Sandbox      *sandbox.Sandbox
+	Runtimes     runtimes.Detected
+	Executor     *executor.Executor
+	Traffic      *invoke.Traffic
+	Records      *invoke.Records
+	History      *history.History
+	Journal      *usage.Journal
+	Access       *access.Log
+	Logger       zerolog.Logger
+}
+
+// Inspector collects reports from all nodes. Its methods block until each node has responded or
+// timed out. It is safe for concurrent use.
+type Inspector struct {
+	cfg     Config
+	cluster *cluster.Cluster
+	started time.Time // by the cluster's clock
+	booted  time.Time // has a monotonic reading
+
+	status   *query.Query[struct{}, nodeStatus]
+	findings *query.Query[struct{}, []wire.Finding]
+	traffic  *query.Query[trafficRequest, traffic]
+	usage    *query.Query[string, []usage.Row]
+	history  *query.Query[wire.HistoryQuery, history.Part]
+	record   *query.Query[recordRequest, *invoke.Record]
+	access   *query.Query[state.FunctionKey, access.Record]
+
+	diagnosis singleflight.Group
+}
+
+// New returns an inspector that also answers other nodes. Call it before the cluster runs.
+func New(cfg Config) *Inspector {
+	c := cfg.Cluster
+	in := &Inspector{cfg: cfg, cluster: c, started: c.Clock().Now(), booted: time.Now()}
+	in.status = query.New(c, "Status", query.Timeout, func(context.Context, struct{}) (nodeStatus, error) { return in.ownStatus(), nil })
+	in.findings = query.New(c, "Diagnose", 3*query.Timeout, in.diagnose)
+	in.traffic = query.New(c, "Traffic", query.Timeout, always(in.ownTraffic))
+	in.usage = query.New(c, "Usage", query.Timeout, always(cfg.Journal.Rows))
+	in.history = query.New(c, "History", query.Timeout, always(cfg.History.Query))
+	in.record = query.New(c, "Explain", query.Timeout, always(in.ownRecord))
+	in.access = query.New(c, "Access", query.Timeout, always(cfg.Access.Of))
+	nodepb.RegisterLogsServer(c, &logServer{inspector: in})
+	return in
+}
+
+// always adapts an answer that neither blocks nor fails.
+func always[Req, Reply any](answer func(Req) Reply) func(context.Context, Req) (Reply, error) {
+	return func(_ context.Context, req Req) (Reply, error) { return answer(req), nil }
+}
+
+// Access returns what a function has used on each node that responds.
+func (in *Inspector) Access(ctx context.Context, f state.FunctionKey) map[state.NodeID]access.Record {
+	records := map[state.NodeID]access.Record{}
+	for _, r := range in.access.All(ctx, f) {
+		if r.Err == nil {
+			records[r.Member.ID] = r.Reply
+		}
+	}
+	return records
+}

@@ -1,0 +1,117 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// seeLog is the remedy of last resort.
+const seeLog = "see the node's log"
+
+// alerts converts the errors that are not nil. fallback is the remedy of those that have none.
+func alerts(severity, fallback string, errs ...error) (all []wire.Alert) {
+	for _, err := range errs {
+		if err != nil {
+			problem, remedy := errdefs.Explain(err, fallback)
+			all = append(all, wire.Alert{Severity: severity, Text: problem, Remedy: remedy})
+		}
+	}
+	return all
+}
+
+// problems ranks what is wrong with the cluster, the most urgent first. s must be complete
+// otherwise. reported comes from other nodes and servers.
+func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire.Alert) {
+	add := func(severity, remedy string, texts ...string) {
+		for _, text := range texts {
+			all = append(all, wire.Alert{Severity: severity, Text: text, Remedy: remedy})
+		}
+	}
+	view := in.cluster.View()
+	var down []string
+	for _, m := range view.Members() {
+		if !in.cluster.Alive(m.ID) {
+			down = append(down, m.Name)
+		}
+	}
+	slices.Sort(down)
+	if !s.Quorum {
+		add(wire.Critical, "start the voters that are down; if they are gone for good, see `covey recover --help`",
+			"no quorum: deployed functions keep working, but deploys and other changes fail")
+	}
+	if err := in.cluster.Halted(); err != nil {
+		add(wire.Critical, "see its log", "this node no longer follows the cluster's state: "+err.Error())
+	}
+	if slices.ContainsFunc(s.Groups, func(g wire.GroupStatus) bool { return g.Leader == "" && g.Name == broker.GroupName }) {
+		add(wire.Critical, "start the voters that are down", "the events group has no leader: queues, streams, buckets and tables are unavailable")
+	}
+	if len(down) == 1 {
+		add(wire.Critical, "start it, or run `covey node delete "+down[0]+"`", down[0]+" is down")
+	} else if len(down) > 1 {
+		add(wire.Critical, "start them, or see `covey nodes`", fmt.Sprintf("%d nodes are down: %.200s", len(down), strings.Join(down, ", ")))
+	}
+	all = append(all, reported...)
+	for _, g := range s.Groups {
+		if g.Healthy < g.Voters && (g.Leader != "" || g.Name != broker.GroupName) {
+			add(wire.Warning, "see `covey nodes`", fmt.Sprintf("only %d of the %s group's %d voters are healthy", g.Healthy, g.Name, g.Voters))
+		}
+	}
+	all = append(all, alerts(wire.Warning, "see `covey domain list`", in.cfg.Certificates.Warnings(in.cfg.ACME)...)...)
+	if off := in.cluster.ClockOffset(); off.Abs() > clockWarning {
+		add(wire.Warning, "enable NTP", fmt.Sprintf("this node's clock differs from the others' by %v", off.Round(time.Millisecond)))
+	}
+	switch nodes := s.Voters + s.Standbys + s.Observers; {
+	case s.Voters == 1 && nodes > 2:
+		add(wire.Warning, "if this lasts, run `covey doctor`", "only one voter: the other nodes are catching up or unreachable")
+	case s.Voters == 1 && nodes == 2:
+		add(wire.Warning, "run at least three nodes", "only one voter: losing its disk loses the cluster's state")
+	}
+	for _, m := range view.Members() {
+		if m.Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
+			add(wire.Warning, "run the node as root", m.Name+" "+NetworkWarning(m.Network))
+		}
+	}
+	add(wire.Warning, "run `covey doctor`", in.sandboxWarnings()...)
+	return all
+}
+
+// nodeProblems names the nodes that report each problem. An outage gives all of them the same one.
+func nodeProblems(nodes []query.Result[nodeStatus]) (all []wire.Alert) {
+	names := map[wire.Alert][]string{}
+	for _, r := range nodes {
+		for _, a := range r.Reply.Problems {
+			names[a] = append(names[a], r.Member.Name)
+		}
+	}
+	for a, names := range names {
+		a.Text = fmt.Sprintf("%.200s: %s", strings.Join(slices.Sorted(slices.Values(names)), ", "), a.Text)
+		all = append(all, a)
+	}
+	slices.SortFunc(all, func(a, b wire.Alert) int { return strings.Compare(a.Text, b.Text) })
+	return all
+}
+
+// connectionProblems describes the connections that do not work, and what cannot use them.
+func (in *Inspector) connectionProblems(ctx context.Context) (all []wire.Alert) {
+	for _, s := range in.cfg.Connections.Statuses(ctx, "") {
+		all = append(all, alerts(wire.Critical, "see `covey connection list`", s.Problems()...)...)
+	}
+	return all
+}
+
+// NetworkWarning completes a sentence about a node that does not enforce network rules.
+func NetworkWarning(mode clusterpb.NetworkMode) string {
+	if mode == clusterpb.NetworkMode_NETWORK_MODE_UNRESTRICTED {
+		return "cannot enforce network rules: with --unrestricted-network it runs only functions that have the default network, and they can reach all that it can"
+	}
+	return "cannot enforce network rules and runs no functions: --unrestricted-network lets it run those that have the default network, without restrictions"
+}

@@ -1,0 +1,190 @@
+package keys
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/node/nodepb"
+)
+
+const (
+	// apiKeyFile caches the API's key and certificate in the data directory, so that a node
+	// can restart while no voter is reachable.
+	apiKeyFile = "api.key"
+	// apiCertificateCheck is how soon a node notices new addresses or a due renewal.
+	apiCertificateCheck = time.Minute
+	// apiCertificateWait is how long a handshake waits for a new node's first certificate.
+	apiCertificateWait = 5 * time.Second
+)
+
+// dnsName matches the lower-case host names that a certificate can hold.
+var dnsName = sync.OnceValue(func() *regexp.Regexp { // slow to compile, and every sandbox starts this binary
+	return regexp.MustCompile(`^(\*\.)?[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*$`)
+})
+
+// APICertificate is the certificate that the cluster's CA issues for this node's API. It is
+// safe for concurrent use.
+type APICertificate struct {
+	vault   *Vault
+	path    string
+	hosts   func() []string
+	current atomic.Pointer[tls.Certificate]
+	first   chan struct{} // closed once current is set
+}
+
+// NewAPICertificate returns a certificate that [APICertificate.Run] obtains and caches in dataDir.
+// hosts returns the names and addresses by which clients may reach this node, the most important first.
+func NewAPICertificate(v *Vault, dataDir string, hosts func() []string) *APICertificate {
+	return &APICertificate{vault: v, path: filepath.Join(dataDir, apiKeyFile), hosts: hosts, first: make(chan struct{})}
+}
+
+// Get implements tls.Config.GetCertificate.
+func (c *APICertificate) Get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	select {
+	case <-c.first:
+		return c.current.Load(), nil
+	case <-time.After(apiCertificateWait):
+		return nil, errors.New("no voter has issued this node's certificate yet")
+	}
+}
+
+// set installs a PEM key and chain, if they match and come from the given CA.
+func (c *APICertificate) set(text, ca []byte) error {
+	cert, err := tls.X509KeyPair(text, text)
+	if err != nil {
+		return fmt.Errorf("parse api certificate: %w", err)
+	}
+	root, err := x509.ParseCertificate(ca)
+	if err != nil || !bytes.Equal(cert.Certificate[len(cert.Certificate)-1], ca) || cert.Leaf.CheckSignatureFrom(root) != nil {
+		return fmt.Errorf("check api certificate: %w", pki.ErrWrongCA)
+	}
+	if c.current.Swap(&cert) == nil {
+		close(c.first)
+	}
+	return nil
+}
+
+// due reports whether the certificate is missing, has other names, or is two thirds through
+// its lifetime.
+func (c *APICertificate) due(names []string, now time.Time) bool {
+	cert := c.current.Load()
+	if cert == nil {
+		return true
+	}
+	has := slices.Clone(cert.Leaf.DNSNames)
+	for _, ip := range cert.Leaf.IPAddresses {
+		has = append(has, ip.String())
+	}
+	slices.Sort(has)
+	return !slices.Equal(has, names) || cert.Leaf.NotAfter.Sub(now) < pki.CertificateLifetime/3
+}
+
+// names returns the sorted names that the certificate needs.
+func (c *APICertificate) names() (names []string) {
+	for _, name := range c.hosts() {
+		if name = CertificateName(name); name != "" && !slices.Contains(names, name) && len(names) < pki.MaxServerNames {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// CertificateName returns the canonical form of a host name or address, or "" if a
+// certificate cannot hold it.
+func CertificateName(name string) string {
+	switch ip, name := net.ParseIP(name), strings.ToLower(name); {
+	case ip != nil && !ip.IsUnspecified():
+		return ip.String()
+	case ip == nil && dnsName().MatchString(name):
+		return name
+	}
+	return ""
+}
+
+// Run keeps the API's certificate current until ctx is done. The previous
+// one stays in use while no voter responds.
+func (c *APICertificate) Run(ctx context.Context) error {
+	if text, err := os.ReadFile(c.path); err == nil {
+		_ = c.set(text, c.vault.cluster.Authority().Certificate()) // a damaged file is replaced
+	}
+	const minBackoff, warnAfter = 50 * time.Millisecond, 8 // a new node first has to learn of the voters
+	for failures := 0; ; {
+		wait := apiCertificateCheck
+		if names := c.names(); c.due(names, c.vault.cluster.Clock().Now()) {
+			if err := c.issue(ctx, names); err == nil {
+				failures = 0
+			} else {
+				wait = backoff.Delay(minBackoff, apiCertificateWait, min(failures, warnAfter))
+				if failures++; failures == warnAfter {
+					c.vault.log.Warn().Err(err).Msg("cannot get a certificate for the api")
+				}
+			}
+		}
+		if !backoff.Sleep(ctx, wait) {
+			return nil
+		}
+	}
+}
+
+// issue gets a certificate for a new key, installs it and stores it.
+func (c *APICertificate) issue(ctx context.Context, names []string) error {
+	key, err := pki.NewKey()
+	if err != nil {
+		return err
+	}
+	public, publicErr := x509.MarshalPKIXPublicKey(key.Public())
+	private, err := x509.MarshalPKCS8PrivateKey(key)
+	if err := errors.Join(err, publicErr); err != nil {
+		return fmt.Errorf("encode api key: %w", err)
+	}
+	req := &nodepb.SignServerRequest{PublicKey: public, Names: names}
+	reply, err := (&server{vault: c.vault}).SignServer(ctx, req)
+	if errors.Is(err, pki.ErrNoAuthority) {
+		err = c.vault.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (_ bool, err error) {
+			reply, err = voter.SignServer(ctx, req)
+			return err == nil, err
+		})
+	}
+	if err != nil {
+		return err
+	}
+	// The chain includes the CA, for clients that know only its hash.
+	ca := c.vault.cluster.Authority().Certificate()
+	text := slices.Concat(encodePEM("PRIVATE KEY", private), encodePEM("CERTIFICATE", reply.GetCertificate()), encodePEM("CERTIFICATE", ca))
+	if err := c.set(text, ca); err != nil {
+		return err
+	}
+	c.vault.log.Info().Strs("names", names).Msg("api certificate issued")
+	if err := fsync.WriteFile(c.path, text); err != nil {
+		c.vault.log.Warn().Err(err).Msg("the api certificate will not survive a restart")
+	}
+	return nil
+}
+
+// SignServer implements nodepb.KeysServer.
+func (s *server) SignServer(_ context.Context, req *nodepb.SignServerRequest) (*nodepb.SignServerReply, error) {
+	der, err := s.vault.cluster.Authority().SignServer(req.GetPublicKey(), req.GetNames(), s.vault.cluster.Clock().Now())
+	return &nodepb.SignServerReply{Certificate: der}, err
+}
+
+func encodePEM(kind string, der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
+}

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package node
-
-// machineTicks is not implemented on this platform.
-func machineTicks() (busy, total uint64) { return 0, 0 }

@@ -1,0 +1,21 @@
+package node
+
+import (
+	"context"
+	"io"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/node/backup"
+)
+
+// Restore initializes cfg.DataDir from a backup; see [backup.Restore].
+func Restore(ctx context.Context, cfg Config, r io.Reader, opts backup.RestoreOptions) (*backup.Restored, error) {
+	c := cfg.forCluster()
+	c.AdminToken = adminTokenFor(cfg.DataDir)
+	return backup.Restore(ctx, c, cfg.forBlobs(), r, opts)
+}
+
+// Recover makes the stopped node in cfg.DataDir the only voter; see [backup.Recover].
+func Recover(ctx context.Context, cfg Config, dryRun bool) (*cluster.RecoverReport, error) {
+	return backup.Recover(ctx, cfg.forCluster(), dryRun)
+}

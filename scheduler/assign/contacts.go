@@ -1,0 +1,93 @@
+package assign
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/cluster/state"
+)
+
+const (
+	// pingInterval is how often the leader pings each member. A node loses its shares
+	// after 15 s without a response, which allows for a few lost pings.
+	pingInterval   = 3 * time.Second
+	contactTimeout = 3 * time.Second
+	// maxConcurrentPings limits the pings in flight.
+	maxConcurrentPings = 32
+)
+
+// Contacts records each member's latest response to the leader's pings. The planner relies on
+// them rather than on gossip. It is safe for concurrent use.
+type Contacts struct {
+	cluster *cluster.Cluster
+	ping    *query.Query[struct{}, []settledShare]
+
+	mu   sync.Mutex
+	last map[state.NodeID]time.Time // guarded by mu
+	// settled holds the shares of reserved concurrency that each node last reported as
+	// released.
+	settled map[state.NodeID][]settledShare // guarded by mu
+}
+
+// NewContacts answers the leader's pings with the shares that lease has released. Call it
+// before the cluster runs.
+func NewContacts(lease *Lease) *Contacts {
+	answer := func(context.Context, struct{}) ([]settledShare, error) { return lease.settled(), nil }
+	return &Contacts{
+		cluster: lease.cluster, ping: query.New(lease.cluster, "Ping", contactTimeout, answer),
+		last: map[state.NodeID]time.Time{}, settled: map[state.NodeID][]settledShare{},
+	}
+}
+
+// HasReleased reports whether a node has released a share. It implements
+// [Config.Settled].
+func (c *Contacts) HasReleased(fn state.FunctionKey, id state.NodeID, since state.Index) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Contains(c.settled[id], settledShare{fn, since})
+}
+
+// heard records a node's response, with the shares that it has released.
+func (c *Contacts) heard(id state.NodeID, settled []settledShare) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.last[id], c.settled[id] = time.Now(), settled
+}
+
+// Snapshot implements [Config.Contacts].
+func (c *Contacts) Snapshot() map[state.NodeID]time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.last)
+}
+
+// Run pings every member in rounds until ctx is done.
+func (c *Contacts) Run(ctx context.Context) {
+	tick := time.NewTicker(pingInterval)
+	defer tick.Stop()
+	for {
+		var wg sync.WaitGroup
+		slots := make(chan struct{}, maxConcurrentPings) // bounds the goroutines below
+		for _, m := range c.cluster.View().Members() {
+			slots <- struct{}{}
+			wg.Go(func() {
+				defer func() { <-slots }()
+				// Any error counts as no response. The planner decides when a node is unreachable.
+				if settled, err := c.ping.Ask(ctx, m.ID, struct{}{}); err == nil {
+					c.heard(m.ID, settled)
+				}
+			})
+		}
+		wg.Wait()
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
