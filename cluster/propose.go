@@ -178,9 +178,9 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTooLarge, err)
 	}
-	propose := c.group.ProposeSystem
-	if isClientWrite(command) {
-		propose = c.group.Propose
+	propose := c.group.Propose
+	if state.IsSystemWrite(command) {
+		propose = c.group.ProposeSystem
 	}
 	response, _, err := propose(ctx, data)
 	if err != nil {
@@ -194,17 +194,6 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 		return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, outcome.err)
 	}
 	return outcome.result, nil
-}
-
-// isClientWrite reports whether command adds user data. Such writes are rejected when
-// the disk is full, unlike maintenance commands and deletions.
-func isClientWrite(command *clusterpb.Command) bool {
-	switch command.GetOp().(type) {
-	case *clusterpb.Command_Deploy, *clusterpb.Command_PutAlias, *clusterpb.Command_PutToken, *clusterpb.Command_RecordAudit:
-		return true
-	default:
-		return false
-	}
 }
 
 // Leader returns the current leader, or "" if it is unknown.

@@ -19,8 +19,8 @@ func TestOvertakenRotationLeavesValuesAlone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		put := &clusterpb.Command_PutSecret{PutSecret: &clusterpb.Secret{App: "shop", Name: "DB", Sealed: sealed}}
-		if _, err := c.Propose(t.Context(), &clusterpb.Command{Op: put}); err != nil {
+		put := state.Put(&clusterpb.Secret{App: "shop", Name: "DB", Sealed: sealed})
+		if _, err := c.Propose(t.Context(), put); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := c.RotateKEK(t.Context()); n != 1 || err != nil {

@@ -153,23 +153,12 @@ type Command struct {
 	//	*Command_UseBlobStore
 	//	*Command_RecordCollection
 	//	*Command_PutAdvisories
-	//	*Command_PutGrant
-	//	*Command_PutSecret
 	//	*Command_UseSealingKey
 	//	*Command_Reseal
 	//	*Command_RetireSealingKeys
-	//	*Command_PutSource
-	//	*Command_DeleteSource
-	//	*Command_PutEndpoint
-	//	*Command_DeleteEndpoint
-	//	*Command_PutConnection
-	//	*Command_DeleteConnection
-	//	*Command_PutTrigger
-	//	*Command_DeleteTrigger
+	//	*Command_Put
+	//	*Command_Delete
 	//	*Command_BootstrapEvents
-	//	*Command_PutDomain
-	//	*Command_DeleteDomain
-	//	*Command_PutSealed
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -481,24 +470,6 @@ func (x *Command) GetPutAdvisories() *Advisories {
 	return nil
 }
 
-func (x *Command) GetPutGrant() *Grant {
-	if x != nil {
-		if x, ok := x.Op.(*Command_PutGrant); ok {
-			return x.PutGrant
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetPutSecret() *Secret {
-	if x != nil {
-		if x, ok := x.Op.(*Command_PutSecret); ok {
-			return x.PutSecret
-		}
-	}
-	return nil
-}
-
 func (x *Command) GetUseSealingKey() *UseSealingKey {
 	if x != nil {
 		if x, ok := x.Op.(*Command_UseSealingKey); ok {
@@ -526,73 +497,19 @@ func (x *Command) GetRetireSealingKeys() *RetireSealingKeys {
 	return nil
 }
 
-func (x *Command) GetPutSource() *PutSource {
+func (x *Command) GetPut() *Put {
 	if x != nil {
-		if x, ok := x.Op.(*Command_PutSource); ok {
-			return x.PutSource
+		if x, ok := x.Op.(*Command_Put); ok {
+			return x.Put
 		}
 	}
 	return nil
 }
 
-func (x *Command) GetDeleteSource() *DeleteSource {
+func (x *Command) GetDelete() *Delete {
 	if x != nil {
-		if x, ok := x.Op.(*Command_DeleteSource); ok {
-			return x.DeleteSource
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetPutEndpoint() *PutEndpoint {
-	if x != nil {
-		if x, ok := x.Op.(*Command_PutEndpoint); ok {
-			return x.PutEndpoint
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetDeleteEndpoint() *DeleteEndpoint {
-	if x != nil {
-		if x, ok := x.Op.(*Command_DeleteEndpoint); ok {
-			return x.DeleteEndpoint
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetPutConnection() *PutConnection {
-	if x != nil {
-		if x, ok := x.Op.(*Command_PutConnection); ok {
-			return x.PutConnection
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetDeleteConnection() *DeleteConnection {
-	if x != nil {
-		if x, ok := x.Op.(*Command_DeleteConnection); ok {
-			return x.DeleteConnection
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetPutTrigger() *PutTrigger {
-	if x != nil {
-		if x, ok := x.Op.(*Command_PutTrigger); ok {
-			return x.PutTrigger
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetDeleteTrigger() *DeleteTrigger {
-	if x != nil {
-		if x, ok := x.Op.(*Command_DeleteTrigger); ok {
-			return x.DeleteTrigger
+		if x, ok := x.Op.(*Command_Delete); ok {
+			return x.Delete
 		}
 	}
 	return nil
@@ -602,33 +519,6 @@ func (x *Command) GetBootstrapEvents() *BootstrapEvents {
 	if x != nil {
 		if x, ok := x.Op.(*Command_BootstrapEvents); ok {
 			return x.BootstrapEvents
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetPutDomain() *PutDomain {
-	if x != nil {
-		if x, ok := x.Op.(*Command_PutDomain); ok {
-			return x.PutDomain
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetDeleteDomain() *DeleteDomain {
-	if x != nil {
-		if x, ok := x.Op.(*Command_DeleteDomain); ok {
-			return x.DeleteDomain
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetPutSealed() *Sealed {
-	if x != nil {
-		if x, ok := x.Op.(*Command_PutSealed); ok {
-			return x.PutSealed
 		}
 	}
 	return nil
@@ -745,16 +635,6 @@ type Command_PutAdvisories struct {
 	PutAdvisories *Advisories `protobuf:"bytes,150,opt,name=put_advisories,json=putAdvisories,proto3,oneof"`
 }
 
-type Command_PutGrant struct {
-	// Replaces a grant. One without rules is deleted.
-	PutGrant *Grant `protobuf:"bytes,130,opt,name=put_grant,json=putGrant,proto3,oneof"`
-}
-
-type Command_PutSecret struct {
-	// Sets a secret. One without a value is deleted.
-	PutSecret *Secret `protobuf:"bytes,140,opt,name=put_secret,json=putSecret,proto3,oneof"`
-}
-
 type Command_UseSealingKey struct {
 	UseSealingKey *UseSealingKey `protobuf:"bytes,141,opt,name=use_sealing_key,json=useSealingKey,proto3,oneof"`
 }
@@ -767,52 +647,16 @@ type Command_RetireSealingKeys struct {
 	RetireSealingKeys *RetireSealingKeys `protobuf:"bytes,143,opt,name=retire_sealing_keys,json=retireSealingKeys,proto3,oneof"`
 }
 
-type Command_PutSource struct {
-	PutSource *PutSource `protobuf:"bytes,40,opt,name=put_source,json=putSource,proto3,oneof"`
+type Command_Put struct {
+	Put *Put `protobuf:"bytes,40,opt,name=put,proto3,oneof"`
 }
 
-type Command_DeleteSource struct {
-	DeleteSource *DeleteSource `protobuf:"bytes,41,opt,name=delete_source,json=deleteSource,proto3,oneof"`
-}
-
-type Command_PutEndpoint struct {
-	PutEndpoint *PutEndpoint `protobuf:"bytes,90,opt,name=put_endpoint,json=putEndpoint,proto3,oneof"`
-}
-
-type Command_DeleteEndpoint struct {
-	DeleteEndpoint *DeleteEndpoint `protobuf:"bytes,91,opt,name=delete_endpoint,json=deleteEndpoint,proto3,oneof"`
-}
-
-type Command_PutConnection struct {
-	PutConnection *PutConnection `protobuf:"bytes,200,opt,name=put_connection,json=putConnection,proto3,oneof"`
-}
-
-type Command_DeleteConnection struct {
-	DeleteConnection *DeleteConnection `protobuf:"bytes,201,opt,name=delete_connection,json=deleteConnection,proto3,oneof"`
-}
-
-type Command_PutTrigger struct {
-	PutTrigger *PutTrigger `protobuf:"bytes,42,opt,name=put_trigger,json=putTrigger,proto3,oneof"`
-}
-
-type Command_DeleteTrigger struct {
-	DeleteTrigger *DeleteTrigger `protobuf:"bytes,43,opt,name=delete_trigger,json=deleteTrigger,proto3,oneof"`
+type Command_Delete struct {
+	Delete *Delete `protobuf:"bytes,41,opt,name=delete,proto3,oneof"`
 }
 
 type Command_BootstrapEvents struct {
 	BootstrapEvents *BootstrapEvents `protobuf:"bytes,44,opt,name=bootstrap_events,json=bootstrapEvents,proto3,oneof"`
-}
-
-type Command_PutDomain struct {
-	PutDomain *PutDomain `protobuf:"bytes,80,opt,name=put_domain,json=putDomain,proto3,oneof"`
-}
-
-type Command_DeleteDomain struct {
-	DeleteDomain *DeleteDomain `protobuf:"bytes,81,opt,name=delete_domain,json=deleteDomain,proto3,oneof"`
-}
-
-type Command_PutSealed struct {
-	PutSealed *Sealed `protobuf:"bytes,82,opt,name=put_sealed,json=putSealed,proto3,oneof"`
 }
 
 func (*Command_BootstrapCluster) isCommand_Op() {}
@@ -867,39 +711,17 @@ func (*Command_RecordCollection) isCommand_Op() {}
 
 func (*Command_PutAdvisories) isCommand_Op() {}
 
-func (*Command_PutGrant) isCommand_Op() {}
-
-func (*Command_PutSecret) isCommand_Op() {}
-
 func (*Command_UseSealingKey) isCommand_Op() {}
 
 func (*Command_Reseal) isCommand_Op() {}
 
 func (*Command_RetireSealingKeys) isCommand_Op() {}
 
-func (*Command_PutSource) isCommand_Op() {}
+func (*Command_Put) isCommand_Op() {}
 
-func (*Command_DeleteSource) isCommand_Op() {}
-
-func (*Command_PutEndpoint) isCommand_Op() {}
-
-func (*Command_DeleteEndpoint) isCommand_Op() {}
-
-func (*Command_PutConnection) isCommand_Op() {}
-
-func (*Command_DeleteConnection) isCommand_Op() {}
-
-func (*Command_PutTrigger) isCommand_Op() {}
-
-func (*Command_DeleteTrigger) isCommand_Op() {}
+func (*Command_Delete) isCommand_Op() {}
 
 func (*Command_BootstrapEvents) isCommand_Op() {}
-
-func (*Command_PutDomain) isCommand_Op() {}
-
-func (*Command_DeleteDomain) isCommand_Op() {}
-
-func (*Command_PutSealed) isCommand_Op() {}
 
 // BootstrapCluster is the first command in a cluster's log.
 type BootstrapCluster struct {
@@ -2176,33 +1998,32 @@ func (x *RecordUsage) GetUsage() []*Usage {
 	return nil
 }
 
-// PutSource creates a source or replaces its settings.
-type PutSource struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Revision, created and updated are set by the state machine.
-	Source *Source `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
-	// Revision that the source must have; 0 means no check.
+// Put creates or replaces a resource.
+type Put struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Resource *Resource              `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// Revision that the resource must have; 0 means no check.
 	ExpectedRevision uint64 `protobuf:"varint,2,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// The source must not exist yet.
+	// The resource must not exist yet.
 	CreateOnly    bool `protobuf:"varint,3,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *PutSource) Reset() {
-	*x = PutSource{}
+func (x *Put) Reset() {
+	*x = Put{}
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *PutSource) String() string {
+func (x *Put) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*PutSource) ProtoMessage() {}
+func (*Put) ProtoMessage() {}
 
-func (x *PutSource) ProtoReflect() protoreflect.Message {
+func (x *Put) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -2214,59 +2035,62 @@ func (x *PutSource) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use PutSource.ProtoReflect.Descriptor instead.
-func (*PutSource) Descriptor() ([]byte, []int) {
+// Deprecated: Use Put.ProtoReflect.Descriptor instead.
+func (*Put) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
 }
 
-func (x *PutSource) GetSource() *Source {
+func (x *Put) GetResource() *Resource {
 	if x != nil {
-		return x.Source
+		return x.Resource
 	}
 	return nil
 }
 
-func (x *PutSource) GetExpectedRevision() uint64 {
+func (x *Put) GetExpectedRevision() uint64 {
 	if x != nil {
 		return x.ExpectedRevision
 	}
 	return 0
 }
 
-func (x *PutSource) GetCreateOnly() bool {
+func (x *Put) GetCreateOnly() bool {
 	if x != nil {
 		return x.CreateOnly
 	}
 	return false
 }
 
-// DeleteSource removes a source.
-type DeleteSource struct {
+// Delete removes a resource that nothing uses.
+type Delete struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	App   string                 `protobuf:"bytes,2,opt,name=app,proto3" json:"app,omitempty"`
-	Name  string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// Also delete its triggers. Otherwise they block the deletion, as does any trigger
+	// Only the fields that identify it matter.
+	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// Revision that the resource must have; 0 means no check.
+	ExpectedRevision uint64 `protobuf:"varint,2,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	// Succeed if it does not exist.
+	MissingOk bool `protobuf:"varint,3,opt,name=missing_ok,json=missingOk,proto3" json:"missing_ok,omitempty"`
+	// Also delete a source's triggers. Otherwise they block the deletion, as does any trigger
 	// that uses the source as a destination.
 	WithTriggers  bool `protobuf:"varint,4,opt,name=with_triggers,json=withTriggers,proto3" json:"with_triggers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *DeleteSource) Reset() {
-	*x = DeleteSource{}
+func (x *Delete) Reset() {
+	*x = Delete{}
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *DeleteSource) String() string {
+func (x *Delete) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*DeleteSource) ProtoMessage() {}
+func (*Delete) ProtoMessage() {}
 
-func (x *DeleteSource) ProtoReflect() protoreflect.Message {
+func (x *Delete) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -2278,520 +2102,37 @@ func (x *DeleteSource) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use DeleteSource.ProtoReflect.Descriptor instead.
-func (*DeleteSource) Descriptor() ([]byte, []int) {
+// Deprecated: Use Delete.ProtoReflect.Descriptor instead.
+func (*Delete) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
-func (x *DeleteSource) GetKind() string {
+func (x *Delete) GetResource() *Resource {
 	if x != nil {
-		return x.Kind
+		return x.Resource
 	}
-	return ""
+	return nil
 }
 
-func (x *DeleteSource) GetApp() string {
+func (x *Delete) GetExpectedRevision() uint64 {
 	if x != nil {
-		return x.App
+		return x.ExpectedRevision
 	}
-	return ""
+	return 0
 }
 
-func (x *DeleteSource) GetName() string {
+func (x *Delete) GetMissingOk() bool {
 	if x != nil {
-		return x.Name
+		return x.MissingOk
 	}
-	return ""
+	return false
 }
 
-func (x *DeleteSource) GetWithTriggers() bool {
+func (x *Delete) GetWithTriggers() bool {
 	if x != nil {
 		return x.WithTriggers
 	}
 	return false
-}
-
-// PutConnection creates or replaces a connection.
-type PutConnection struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Connection    *Connection            `protobuf:"bytes,1,opt,name=connection,proto3" json:"connection,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PutConnection) Reset() {
-	*x = PutConnection{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PutConnection) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PutConnection) ProtoMessage() {}
-
-func (x *PutConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PutConnection.ProtoReflect.Descriptor instead.
-func (*PutConnection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
-}
-
-func (x *PutConnection) GetConnection() *Connection {
-	if x != nil {
-		return x.Connection
-	}
-	return nil
-}
-
-// DeleteConnection removes a connection, unless a trigger or a source uses it.
-type DeleteConnection struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DeleteConnection) Reset() {
-	*x = DeleteConnection{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DeleteConnection) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DeleteConnection) ProtoMessage() {}
-
-func (x *DeleteConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DeleteConnection.ProtoReflect.Descriptor instead.
-func (*DeleteConnection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
-}
-
-func (x *DeleteConnection) GetApp() string {
-	if x != nil {
-		return x.App
-	}
-	return ""
-}
-
-func (x *DeleteConnection) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-// PutEndpoint creates or replaces an endpoint.
-type PutEndpoint struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Endpoint      *Endpoint              `protobuf:"bytes,1,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PutEndpoint) Reset() {
-	*x = PutEndpoint{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PutEndpoint) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PutEndpoint) ProtoMessage() {}
-
-func (x *PutEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PutEndpoint.ProtoReflect.Descriptor instead.
-func (*PutEndpoint) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
-}
-
-func (x *PutEndpoint) GetEndpoint() *Endpoint {
-	if x != nil {
-		return x.Endpoint
-	}
-	return nil
-}
-
-// DeleteEndpoint removes an endpoint, unless a trigger uses it.
-type DeleteEndpoint struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DeleteEndpoint) Reset() {
-	*x = DeleteEndpoint{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DeleteEndpoint) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DeleteEndpoint) ProtoMessage() {}
-
-func (x *DeleteEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DeleteEndpoint.ProtoReflect.Descriptor instead.
-func (*DeleteEndpoint) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
-}
-
-func (x *DeleteEndpoint) GetApp() string {
-	if x != nil {
-		return x.App
-	}
-	return ""
-}
-
-func (x *DeleteEndpoint) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-// PutTrigger creates or replaces a trigger.
-type PutTrigger struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Revision, created and updated are set by the state machine.
-	Trigger *Trigger `protobuf:"bytes,1,opt,name=trigger,proto3" json:"trigger,omitempty"`
-	// Revision that the trigger must have; 0 means no check.
-	ExpectedRevision uint64 `protobuf:"varint,2,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// The trigger must not exist yet.
-	CreateOnly    bool `protobuf:"varint,3,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PutTrigger) Reset() {
-	*x = PutTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PutTrigger) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PutTrigger) ProtoMessage() {}
-
-func (x *PutTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PutTrigger.ProtoReflect.Descriptor instead.
-func (*PutTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
-}
-
-func (x *PutTrigger) GetTrigger() *Trigger {
-	if x != nil {
-		return x.Trigger
-	}
-	return nil
-}
-
-func (x *PutTrigger) GetExpectedRevision() uint64 {
-	if x != nil {
-		return x.ExpectedRevision
-	}
-	return 0
-}
-
-func (x *PutTrigger) GetCreateOnly() bool {
-	if x != nil {
-		return x.CreateOnly
-	}
-	return false
-}
-
-// DeleteTrigger removes a trigger.
-type DeleteTrigger struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	App              string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
-	Name             string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	ExpectedRevision uint64                 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
-}
-
-func (x *DeleteTrigger) Reset() {
-	*x = DeleteTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DeleteTrigger) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DeleteTrigger) ProtoMessage() {}
-
-func (x *DeleteTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DeleteTrigger.ProtoReflect.Descriptor instead.
-func (*DeleteTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
-}
-
-func (x *DeleteTrigger) GetApp() string {
-	if x != nil {
-		return x.App
-	}
-	return ""
-}
-
-func (x *DeleteTrigger) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-func (x *DeleteTrigger) GetExpectedRevision() uint64 {
-	if x != nil {
-		return x.ExpectedRevision
-	}
-	return 0
-}
-
-// PutDomain assigns a domain to an app, or updates its certificate.
-type PutDomain struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Domain *Domain                `protobuf:"bytes,1,opt,name=domain,proto3" json:"domain,omitempty"`
-	// Revision that the domain must have; 0 means no check.
-	ExpectedRevision uint64 `protobuf:"varint,2,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// The domain must not exist yet.
-	CreateOnly    bool `protobuf:"varint,3,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PutDomain) Reset() {
-	*x = PutDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PutDomain) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PutDomain) ProtoMessage() {}
-
-func (x *PutDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PutDomain.ProtoReflect.Descriptor instead.
-func (*PutDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
-}
-
-func (x *PutDomain) GetDomain() *Domain {
-	if x != nil {
-		return x.Domain
-	}
-	return nil
-}
-
-func (x *PutDomain) GetExpectedRevision() uint64 {
-	if x != nil {
-		return x.ExpectedRevision
-	}
-	return 0
-}
-
-func (x *PutDomain) GetCreateOnly() bool {
-	if x != nil {
-		return x.CreateOnly
-	}
-	return false
-}
-
-// DeleteDomain removes a domain that no route uses.
-type DeleteDomain struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DeleteDomain) Reset() {
-	*x = DeleteDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DeleteDomain) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DeleteDomain) ProtoMessage() {}
-
-func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DeleteDomain.ProtoReflect.Descriptor instead.
-func (*DeleteDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
-}
-
-func (x *DeleteDomain) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-// Sealed is a named value that is encrypted with the key-encryption key. Putting an
-// empty value deletes it.
-type Sealed struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Sealed) Reset() {
-	*x = Sealed{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Sealed) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Sealed) ProtoMessage() {}
-
-func (x *Sealed) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Sealed.ProtoReflect.Descriptor instead.
-func (*Sealed) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
-}
-
-func (x *Sealed) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-func (x *Sealed) GetValue() []byte {
-	if x != nil {
-		return x.Value
-	}
-	return nil
 }
 
 // UseSealingKey makes a key current. Every voter must have it.
@@ -2804,7 +2145,7 @@ type UseSealingKey struct {
 
 func (x *UseSealingKey) Reset() {
 	*x = UseSealingKey{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2816,7 +2157,7 @@ func (x *UseSealingKey) String() string {
 func (*UseSealingKey) ProtoMessage() {}
 
 func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2829,7 +2170,7 @@ func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSealingKey.ProtoReflect.Descriptor instead.
 func (*UseSealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UseSealingKey) GetFingerprint() []byte {
@@ -2852,7 +2193,7 @@ type Reseal struct {
 
 func (x *Reseal) Reset() {
 	*x = Reseal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +2205,7 @@ func (x *Reseal) String() string {
 func (*Reseal) ProtoMessage() {}
 
 func (x *Reseal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +2218,7 @@ func (x *Reseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reseal.ProtoReflect.Descriptor instead.
 func (*Reseal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Reseal) GetOld() [][]byte {
@@ -2904,7 +2245,7 @@ type RetireSealingKeys struct {
 
 func (x *RetireSealingKeys) Reset() {
 	*x = RetireSealingKeys{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +2257,7 @@ func (x *RetireSealingKeys) String() string {
 func (*RetireSealingKeys) ProtoMessage() {}
 
 func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +2270,7 @@ func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireSealingKeys.ProtoReflect.Descriptor instead.
 func (*RetireSealingKeys) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RetireSealingKeys) GetFingerprints() [][]byte {
@@ -2950,7 +2291,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +2303,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +2316,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{37}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2995,7 +2336,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +2348,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +2361,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{38}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -3042,7 +2383,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[39]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +2395,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[39]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +2408,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{39}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -3093,7 +2434,7 @@ type Result struct {
 	Refusal *Refusal `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	// The version that Deploy created, or that an alias now points to.
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	// New revision of an alias.
+	// New revision of an alias or a resource.
 	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The command was applied before, at index.
 	Duplicate bool `protobuf:"varint,5,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
@@ -3105,7 +2446,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[40]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3117,7 +2458,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[40]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3130,7 +2471,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{40}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -3185,7 +2526,7 @@ type RecordCollection struct {
 
 func (x *RecordCollection) Reset() {
 	*x = RecordCollection{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[41]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3197,7 +2538,7 @@ func (x *RecordCollection) String() string {
 func (*RecordCollection) ProtoMessage() {}
 
 func (x *RecordCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[41]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3210,7 +2551,7 @@ func (x *RecordCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordCollection.ProtoReflect.Descriptor instead.
 func (*RecordCollection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{41}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RecordCollection) GetName() string {
@@ -3224,7 +2565,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xec\x18\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xd6\x12\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -3259,29 +2600,13 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12D\n" +
 	"\x0euse_blob_store\x18\xdc\x01 \x01(\v2\x1b.covey.cluster.v1.BlobStoreH\x00R\fuseBlobStore\x12R\n" +
 	"\x11record_collection\x18\xdd\x01 \x01(\v2\".covey.cluster.v1.RecordCollectionH\x00R\x10recordCollection\x12F\n" +
-	"\x0eput_advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesH\x00R\rputAdvisories\x127\n" +
-	"\tput_grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\bputGrant\x12:\n" +
-	"\n" +
-	"put_secret\x18\x8c\x01 \x01(\v2\x18.covey.cluster.v1.SecretH\x00R\tputSecret\x12J\n" +
+	"\x0eput_advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesH\x00R\rputAdvisories\x12J\n" +
 	"\x0fuse_sealing_key\x18\x8d\x01 \x01(\v2\x1f.covey.cluster.v1.UseSealingKeyH\x00R\ruseSealingKey\x123\n" +
 	"\x06reseal\x18\x8e\x01 \x01(\v2\x18.covey.cluster.v1.ResealH\x00R\x06reseal\x12V\n" +
-	"\x13retire_sealing_keys\x18\x8f\x01 \x01(\v2#.covey.cluster.v1.RetireSealingKeysH\x00R\x11retireSealingKeys\x12<\n" +
-	"\n" +
-	"put_source\x18( \x01(\v2\x1b.covey.cluster.v1.PutSourceH\x00R\tputSource\x12E\n" +
-	"\rdelete_source\x18) \x01(\v2\x1e.covey.cluster.v1.DeleteSourceH\x00R\fdeleteSource\x12B\n" +
-	"\fput_endpoint\x18Z \x01(\v2\x1d.covey.cluster.v1.PutEndpointH\x00R\vputEndpoint\x12K\n" +
-	"\x0fdelete_endpoint\x18[ \x01(\v2 .covey.cluster.v1.DeleteEndpointH\x00R\x0edeleteEndpoint\x12I\n" +
-	"\x0eput_connection\x18\xc8\x01 \x01(\v2\x1f.covey.cluster.v1.PutConnectionH\x00R\rputConnection\x12R\n" +
-	"\x11delete_connection\x18\xc9\x01 \x01(\v2\".covey.cluster.v1.DeleteConnectionH\x00R\x10deleteConnection\x12?\n" +
-	"\vput_trigger\x18* \x01(\v2\x1c.covey.cluster.v1.PutTriggerH\x00R\n" +
-	"putTrigger\x12H\n" +
-	"\x0edelete_trigger\x18+ \x01(\v2\x1f.covey.cluster.v1.DeleteTriggerH\x00R\rdeleteTrigger\x12N\n" +
-	"\x10bootstrap_events\x18, \x01(\v2!.covey.cluster.v1.BootstrapEventsH\x00R\x0fbootstrapEvents\x12<\n" +
-	"\n" +
-	"put_domain\x18P \x01(\v2\x1b.covey.cluster.v1.PutDomainH\x00R\tputDomain\x12E\n" +
-	"\rdelete_domain\x18Q \x01(\v2\x1e.covey.cluster.v1.DeleteDomainH\x00R\fdeleteDomain\x129\n" +
-	"\n" +
-	"put_sealed\x18R \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\tputSealedB\x04\n" +
+	"\x13retire_sealing_keys\x18\x8f\x01 \x01(\v2#.covey.cluster.v1.RetireSealingKeysH\x00R\x11retireSealingKeys\x12)\n" +
+	"\x03put\x18( \x01(\v2\x15.covey.cluster.v1.PutH\x00R\x03put\x122\n" +
+	"\x06delete\x18) \x01(\v2\x18.covey.cluster.v1.DeleteH\x00R\x06delete\x12N\n" +
+	"\x10bootstrap_events\x18, \x01(\v2!.covey.cluster.v1.BootstrapEventsH\x00R\x0fbootstrapEventsB\x04\n" +
 	"\x02op\"V\n" +
 	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
@@ -3363,48 +2688,17 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\fhour_unix_ms\x18\x04 \x01(\x03R\n" +
 	"hourUnixMs\x12-\n" +
 	"\x05usage\x18\x05 \x03(\v2\x17.covey.cluster.v1.UsageR\x05usage\"\x8b\x01\n" +
-	"\tPutSource\x120\n" +
-	"\x06source\x18\x01 \x01(\v2\x18.covey.cluster.v1.SourceR\x06source\x12+\n" +
+	"\x03Put\x126\n" +
+	"\bresource\x18\x01 \x01(\v2\x1a.covey.cluster.v1.ResourceR\bresource\x12+\n" +
 	"\x11expected_revision\x18\x02 \x01(\x04R\x10expectedRevision\x12\x1f\n" +
 	"\vcreate_only\x18\x03 \x01(\bR\n" +
-	"createOnly\"m\n" +
-	"\fDeleteSource\x12\x12\n" +
-	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
-	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\x12#\n" +
-	"\rwith_triggers\x18\x04 \x01(\bR\fwithTriggers\"M\n" +
-	"\rPutConnection\x12<\n" +
+	"createOnly\"\xb1\x01\n" +
+	"\x06Delete\x126\n" +
+	"\bresource\x18\x01 \x01(\v2\x1a.covey.cluster.v1.ResourceR\bresource\x12+\n" +
+	"\x11expected_revision\x18\x02 \x01(\x04R\x10expectedRevision\x12\x1d\n" +
 	"\n" +
-	"connection\x18\x01 \x01(\v2\x1c.covey.cluster.v1.ConnectionR\n" +
-	"connection\"8\n" +
-	"\x10DeleteConnection\x12\x10\n" +
-	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"E\n" +
-	"\vPutEndpoint\x126\n" +
-	"\bendpoint\x18\x01 \x01(\v2\x1a.covey.cluster.v1.EndpointR\bendpoint\"6\n" +
-	"\x0eDeleteEndpoint\x12\x10\n" +
-	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\x8f\x01\n" +
-	"\n" +
-	"PutTrigger\x123\n" +
-	"\atrigger\x18\x01 \x01(\v2\x19.covey.cluster.v1.TriggerR\atrigger\x12+\n" +
-	"\x11expected_revision\x18\x02 \x01(\x04R\x10expectedRevision\x12\x1f\n" +
-	"\vcreate_only\x18\x03 \x01(\bR\n" +
-	"createOnly\"b\n" +
-	"\rDeleteTrigger\x12\x10\n" +
-	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
-	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\"\x8b\x01\n" +
-	"\tPutDomain\x120\n" +
-	"\x06domain\x18\x01 \x01(\v2\x18.covey.cluster.v1.DomainR\x06domain\x12+\n" +
-	"\x11expected_revision\x18\x02 \x01(\x04R\x10expectedRevision\x12\x1f\n" +
-	"\vcreate_only\x18\x03 \x01(\bR\n" +
-	"createOnly\"\"\n" +
-	"\fDeleteDomain\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"2\n" +
-	"\x06Sealed\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"1\n" +
+	"missing_ok\x18\x03 \x01(\bR\tmissingOk\x12#\n" +
+	"\rwith_triggers\x18\x04 \x01(\bR\fwithTriggers\"1\n" +
 	"\rUseSealingKey\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\fR\vfingerprint\",\n" +
 	"\x06Reseal\x12\x10\n" +
@@ -3456,7 +2750,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -3482,51 +2776,36 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*PutLimits)(nil),         // 21: covey.cluster.v1.PutLimits
 	(*PutBudgetStatus)(nil),   // 22: covey.cluster.v1.PutBudgetStatus
 	(*RecordUsage)(nil),       // 23: covey.cluster.v1.RecordUsage
-	(*PutSource)(nil),         // 24: covey.cluster.v1.PutSource
-	(*DeleteSource)(nil),      // 25: covey.cluster.v1.DeleteSource
-	(*PutConnection)(nil),     // 26: covey.cluster.v1.PutConnection
-	(*DeleteConnection)(nil),  // 27: covey.cluster.v1.DeleteConnection
-	(*PutEndpoint)(nil),       // 28: covey.cluster.v1.PutEndpoint
-	(*DeleteEndpoint)(nil),    // 29: covey.cluster.v1.DeleteEndpoint
-	(*PutTrigger)(nil),        // 30: covey.cluster.v1.PutTrigger
-	(*DeleteTrigger)(nil),     // 31: covey.cluster.v1.DeleteTrigger
-	(*PutDomain)(nil),         // 32: covey.cluster.v1.PutDomain
-	(*DeleteDomain)(nil),      // 33: covey.cluster.v1.DeleteDomain
-	(*Sealed)(nil),            // 34: covey.cluster.v1.Sealed
-	(*UseSealingKey)(nil),     // 35: covey.cluster.v1.UseSealingKey
-	(*Reseal)(nil),            // 36: covey.cluster.v1.Reseal
-	(*RetireSealingKeys)(nil), // 37: covey.cluster.v1.RetireSealingKeys
-	(*BootstrapEvents)(nil),   // 38: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 39: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 40: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 41: covey.cluster.v1.Result
-	(*RecordCollection)(nil),  // 42: covey.cluster.v1.RecordCollection
-	(*Actor)(nil),             // 43: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 44: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 45: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 46: covey.cluster.v1.AwsSdk
-	(*BlobStore)(nil),         // 47: covey.cluster.v1.BlobStore
-	(*Advisories)(nil),        // 48: covey.cluster.v1.Advisories
-	(*Grant)(nil),             // 49: covey.cluster.v1.Grant
-	(*Secret)(nil),            // 50: covey.cluster.v1.Secret
-	(*Member)(nil),            // 51: covey.cluster.v1.Member
-	(Role)(0),                 // 52: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 53: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 54: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 55: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 56: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 57: covey.cluster.v1.Token
-	(*Limits)(nil),            // 58: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 59: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 60: covey.cluster.v1.Usage
-	(*Source)(nil),            // 61: covey.cluster.v1.Source
-	(*Connection)(nil),        // 62: covey.cluster.v1.Connection
-	(*Endpoint)(nil),          // 63: covey.cluster.v1.Endpoint
-	(*Trigger)(nil),           // 64: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 65: covey.cluster.v1.Domain
+	(*Put)(nil),               // 24: covey.cluster.v1.Put
+	(*Delete)(nil),            // 25: covey.cluster.v1.Delete
+	(*UseSealingKey)(nil),     // 26: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 27: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 28: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 29: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 30: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 31: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 32: covey.cluster.v1.Result
+	(*RecordCollection)(nil),  // 33: covey.cluster.v1.RecordCollection
+	(*Actor)(nil),             // 34: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 35: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 36: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 37: covey.cluster.v1.AwsSdk
+	(*BlobStore)(nil),         // 38: covey.cluster.v1.BlobStore
+	(*Advisories)(nil),        // 39: covey.cluster.v1.Advisories
+	(*Member)(nil),            // 40: covey.cluster.v1.Member
+	(Role)(0),                 // 41: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 42: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 43: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 44: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 45: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 46: covey.cluster.v1.Token
+	(*Limits)(nil),            // 47: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 48: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 49: covey.cluster.v1.Usage
+	(*Resource)(nil),          // 50: covey.cluster.v1.Resource
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	43, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	34, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
@@ -3545,57 +2824,43 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	21, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
 	22, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
 	23, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	44, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	39, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	35, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	30, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
 	13, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	45, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	46, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	47, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
-	42, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
-	48, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	49, // 27: covey.cluster.v1.Command.put_grant:type_name -> covey.cluster.v1.Grant
-	50, // 28: covey.cluster.v1.Command.put_secret:type_name -> covey.cluster.v1.Secret
-	35, // 29: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	36, // 30: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	37, // 31: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
-	24, // 32: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	25, // 33: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	28, // 34: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
-	29, // 35: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
-	26, // 36: covey.cluster.v1.Command.put_connection:type_name -> covey.cluster.v1.PutConnection
-	27, // 37: covey.cluster.v1.Command.delete_connection:type_name -> covey.cluster.v1.DeleteConnection
-	30, // 38: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	31, // 39: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	38, // 40: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	32, // 41: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	33, // 42: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	34, // 43: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	51, // 44: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	52, // 45: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	53, // 46: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	54, // 47: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	55, // 48: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	56, // 49: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	54, // 50: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 51: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 52: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	57, // 53: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	19, // 54: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	58, // 55: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	59, // 56: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	60, // 57: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	61, // 58: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	62, // 59: covey.cluster.v1.PutConnection.connection:type_name -> covey.cluster.v1.Connection
-	63, // 60: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
-	64, // 61: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	65, // 62: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 63: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	40, // 64: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	65, // [65:65] is the sub-list for method output_type
-	65, // [65:65] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	36, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	37, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	38, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
+	33, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
+	39, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	26, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	27, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	28, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	24, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
+	25, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
+	29, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	40, // 33: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	41, // 34: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	42, // 35: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	43, // 36: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	44, // 37: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	45, // 38: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	43, // 39: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 40: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 41: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	46, // 42: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	19, // 43: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	47, // 44: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	48, // 45: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	49, // 46: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	50, // 47: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
+	50, // 48: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
+	0,  // 49: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	31, // 50: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3605,8 +2870,8 @@ func file_cluster_clusterpb_command_proto_init() {
 	}
 	file_cluster_clusterpb_advisories_proto_init()
 	file_cluster_clusterpb_audit_proto_init()
-	file_cluster_clusterpb_events_proto_init()
 	file_cluster_clusterpb_model_proto_init()
+	file_cluster_clusterpb_resource_proto_init()
 	file_cluster_clusterpb_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_BootstrapCluster)(nil),
 		(*Command_PutMember)(nil),
@@ -3634,23 +2899,12 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_UseBlobStore)(nil),
 		(*Command_RecordCollection)(nil),
 		(*Command_PutAdvisories)(nil),
-		(*Command_PutGrant)(nil),
-		(*Command_PutSecret)(nil),
 		(*Command_UseSealingKey)(nil),
 		(*Command_Reseal)(nil),
 		(*Command_RetireSealingKeys)(nil),
-		(*Command_PutSource)(nil),
-		(*Command_DeleteSource)(nil),
-		(*Command_PutEndpoint)(nil),
-		(*Command_DeleteEndpoint)(nil),
-		(*Command_PutConnection)(nil),
-		(*Command_DeleteConnection)(nil),
-		(*Command_PutTrigger)(nil),
-		(*Command_DeleteTrigger)(nil),
+		(*Command_Put)(nil),
+		(*Command_Delete)(nil),
 		(*Command_BootstrapEvents)(nil),
-		(*Command_PutDomain)(nil),
-		(*Command_DeleteDomain)(nil),
-		(*Command_PutSealed)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3658,7 +2912,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   42,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

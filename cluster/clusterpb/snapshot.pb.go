@@ -42,15 +42,8 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Outcome
 	//	*SnapshotRecord_Audit
 	//	*SnapshotRecord_Reservation
-	//	*SnapshotRecord_Endpoint
-	//	*SnapshotRecord_Connection
-	//	*SnapshotRecord_Source
-	//	*SnapshotRecord_Trigger
+	//	*SnapshotRecord_Resource
 	//	*SnapshotRecord_Trailer
-	//	*SnapshotRecord_Domain
-	//	*SnapshotRecord_Sealed
-	//	*SnapshotRecord_Secret
-	//	*SnapshotRecord_Grant
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -210,37 +203,10 @@ func (x *SnapshotRecord) GetReservation() *Reservation {
 	return nil
 }
 
-func (x *SnapshotRecord) GetEndpoint() *Endpoint {
+func (x *SnapshotRecord) GetResource() *Resource {
 	if x != nil {
-		if x, ok := x.Record.(*SnapshotRecord_Endpoint); ok {
-			return x.Endpoint
-		}
-	}
-	return nil
-}
-
-func (x *SnapshotRecord) GetConnection() *Connection {
-	if x != nil {
-		if x, ok := x.Record.(*SnapshotRecord_Connection); ok {
-			return x.Connection
-		}
-	}
-	return nil
-}
-
-func (x *SnapshotRecord) GetSource() *Source {
-	if x != nil {
-		if x, ok := x.Record.(*SnapshotRecord_Source); ok {
-			return x.Source
-		}
-	}
-	return nil
-}
-
-func (x *SnapshotRecord) GetTrigger() *Trigger {
-	if x != nil {
-		if x, ok := x.Record.(*SnapshotRecord_Trigger); ok {
-			return x.Trigger
+		if x, ok := x.Record.(*SnapshotRecord_Resource); ok {
+			return x.Resource
 		}
 	}
 	return nil
@@ -250,42 +216,6 @@ func (x *SnapshotRecord) GetTrailer() *SnapshotTrailer {
 	if x != nil {
 		if x, ok := x.Record.(*SnapshotRecord_Trailer); ok {
 			return x.Trailer
-		}
-	}
-	return nil
-}
-
-func (x *SnapshotRecord) GetDomain() *Domain {
-	if x != nil {
-		if x, ok := x.Record.(*SnapshotRecord_Domain); ok {
-			return x.Domain
-		}
-	}
-	return nil
-}
-
-func (x *SnapshotRecord) GetSealed() *Sealed {
-	if x != nil {
-		if x, ok := x.Record.(*SnapshotRecord_Sealed); ok {
-			return x.Sealed
-		}
-	}
-	return nil
-}
-
-func (x *SnapshotRecord) GetSecret() *Secret {
-	if x != nil {
-		if x, ok := x.Record.(*SnapshotRecord_Secret); ok {
-			return x.Secret
-		}
-	}
-	return nil
-}
-
-func (x *SnapshotRecord) GetGrant() *Grant {
-	if x != nil {
-		if x, ok := x.Record.(*SnapshotRecord_Grant); ok {
-			return x.Grant
 		}
 	}
 	return nil
@@ -347,40 +277,12 @@ type SnapshotRecord_Reservation struct {
 	Reservation *Reservation `protobuf:"bytes,12,opt,name=reservation,proto3,oneof"`
 }
 
-type SnapshotRecord_Endpoint struct {
-	Endpoint *Endpoint `protobuf:"bytes,90,opt,name=endpoint,proto3,oneof"`
-}
-
-type SnapshotRecord_Connection struct {
-	Connection *Connection `protobuf:"bytes,200,opt,name=connection,proto3,oneof"`
-}
-
-type SnapshotRecord_Source struct {
-	Source *Source `protobuf:"bytes,13,opt,name=source,proto3,oneof"`
-}
-
-type SnapshotRecord_Trigger struct {
-	Trigger *Trigger `protobuf:"bytes,14,opt,name=trigger,proto3,oneof"`
+type SnapshotRecord_Resource struct {
+	Resource *Resource `protobuf:"bytes,13,opt,name=resource,proto3,oneof"`
 }
 
 type SnapshotRecord_Trailer struct {
 	Trailer *SnapshotTrailer `protobuf:"bytes,15,opt,name=trailer,proto3,oneof"`
-}
-
-type SnapshotRecord_Domain struct {
-	Domain *Domain `protobuf:"bytes,80,opt,name=domain,proto3,oneof"`
-}
-
-type SnapshotRecord_Sealed struct {
-	Sealed *Sealed `protobuf:"bytes,81,opt,name=sealed,proto3,oneof"`
-}
-
-type SnapshotRecord_Secret struct {
-	Secret *Secret `protobuf:"bytes,140,opt,name=secret,proto3,oneof"`
-}
-
-type SnapshotRecord_Grant struct {
-	Grant *Grant `protobuf:"bytes,130,opt,name=grant,proto3,oneof"`
 }
 
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
@@ -409,23 +311,9 @@ func (*SnapshotRecord_Audit) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Reservation) isSnapshotRecord_Record() {}
 
-func (*SnapshotRecord_Endpoint) isSnapshotRecord_Record() {}
-
-func (*SnapshotRecord_Connection) isSnapshotRecord_Record() {}
-
-func (*SnapshotRecord_Source) isSnapshotRecord_Record() {}
-
-func (*SnapshotRecord_Trigger) isSnapshotRecord_Record() {}
+func (*SnapshotRecord_Resource) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Trailer) isSnapshotRecord_Record() {}
-
-func (*SnapshotRecord_Domain) isSnapshotRecord_Record() {}
-
-func (*SnapshotRecord_Sealed) isSnapshotRecord_Record() {}
-
-func (*SnapshotRecord_Secret) isSnapshotRecord_Record() {}
-
-func (*SnapshotRecord_Grant) isSnapshotRecord_Record() {}
 
 // SnapshotHeader starts a stream.
 type SnapshotHeader struct {
@@ -921,7 +809,7 @@ var File_cluster_clusterpb_snapshot_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xf5\t\n" +
+	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xfa\x06\n" +
 	"\x0eSnapshotRecord\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .covey.cluster.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.covey.cluster.v1.MemberH\x00R\x06member\x12;\n" +
@@ -940,17 +828,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\v \x01(\v2\x19.covey.cluster.v1.OutcomeH\x00R\aoutcome\x126\n" +
 	"\x05audit\x18\xaa\x01 \x01(\v2\x1d.covey.cluster.v1.AuditRecordH\x00R\x05audit\x12A\n" +
 	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x128\n" +
-	"\bendpoint\x18Z \x01(\v2\x1a.covey.cluster.v1.EndpointH\x00R\bendpoint\x12?\n" +
-	"\n" +
-	"connection\x18\xc8\x01 \x01(\v2\x1c.covey.cluster.v1.ConnectionH\x00R\n" +
-	"connection\x122\n" +
-	"\x06source\x18\r \x01(\v2\x18.covey.cluster.v1.SourceH\x00R\x06source\x125\n" +
-	"\atrigger\x18\x0e \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x12=\n" +
-	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailer\x122\n" +
-	"\x06domain\x18P \x01(\v2\x18.covey.cluster.v1.DomainH\x00R\x06domain\x122\n" +
-	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealed\x123\n" +
-	"\x06secret\x18\x8c\x01 \x01(\v2\x18.covey.cluster.v1.SecretH\x00R\x06secret\x120\n" +
-	"\x05grant\x18\x82\x01 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\x05grantB\b\n" +
+	"\bresource\x18\r \x01(\v2\x1a.covey.cluster.v1.ResourceH\x00R\bresource\x12=\n" +
+	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailerB\b\n" +
 	"\x06record\"\x81\x04\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
@@ -1024,21 +903,14 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Token)(nil),           // 12: covey.cluster.v1.Token
 	(*AuditRecord)(nil),     // 13: covey.cluster.v1.AuditRecord
 	(*Reservation)(nil),     // 14: covey.cluster.v1.Reservation
-	(*Endpoint)(nil),        // 15: covey.cluster.v1.Endpoint
-	(*Connection)(nil),      // 16: covey.cluster.v1.Connection
-	(*Source)(nil),          // 17: covey.cluster.v1.Source
-	(*Trigger)(nil),         // 18: covey.cluster.v1.Trigger
-	(*Domain)(nil),          // 19: covey.cluster.v1.Domain
-	(*Sealed)(nil),          // 20: covey.cluster.v1.Sealed
-	(*Secret)(nil),          // 21: covey.cluster.v1.Secret
-	(*Grant)(nil),           // 22: covey.cluster.v1.Grant
-	(*NetworkRules)(nil),    // 23: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),          // 24: covey.cluster.v1.AwsSdk
-	(*Advisories)(nil),      // 25: covey.cluster.v1.Advisories
-	(*SealingKey)(nil),      // 26: covey.cluster.v1.SealingKey
-	(*BlobStore)(nil),       // 27: covey.cluster.v1.BlobStore
-	(*Usage)(nil),           // 28: covey.cluster.v1.Usage
-	(*Result)(nil),          // 29: covey.cluster.v1.Result
+	(*Resource)(nil),        // 15: covey.cluster.v1.Resource
+	(*NetworkRules)(nil),    // 16: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),          // 17: covey.cluster.v1.AwsSdk
+	(*Advisories)(nil),      // 18: covey.cluster.v1.Advisories
+	(*SealingKey)(nil),      // 19: covey.cluster.v1.SealingKey
+	(*BlobStore)(nil),       // 20: covey.cluster.v1.BlobStore
+	(*Usage)(nil),           // 21: covey.cluster.v1.Usage
+	(*Result)(nil),          // 22: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -1054,27 +926,20 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	7,  // 10: covey.cluster.v1.SnapshotRecord.outcome:type_name -> covey.cluster.v1.Outcome
 	13, // 11: covey.cluster.v1.SnapshotRecord.audit:type_name -> covey.cluster.v1.AuditRecord
 	14, // 12: covey.cluster.v1.SnapshotRecord.reservation:type_name -> covey.cluster.v1.Reservation
-	15, // 13: covey.cluster.v1.SnapshotRecord.endpoint:type_name -> covey.cluster.v1.Endpoint
-	16, // 14: covey.cluster.v1.SnapshotRecord.connection:type_name -> covey.cluster.v1.Connection
-	17, // 15: covey.cluster.v1.SnapshotRecord.source:type_name -> covey.cluster.v1.Source
-	18, // 16: covey.cluster.v1.SnapshotRecord.trigger:type_name -> covey.cluster.v1.Trigger
-	2,  // 17: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
-	19, // 18: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
-	20, // 19: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
-	21, // 20: covey.cluster.v1.SnapshotRecord.secret:type_name -> covey.cluster.v1.Secret
-	22, // 21: covey.cluster.v1.SnapshotRecord.grant:type_name -> covey.cluster.v1.Grant
-	23, // 22: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
-	24, // 23: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	25, // 24: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
-	26, // 25: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
-	27, // 26: covey.cluster.v1.SnapshotHeader.blob_store:type_name -> covey.cluster.v1.BlobStore
-	28, // 27: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	29, // 28: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	15, // 13: covey.cluster.v1.SnapshotRecord.resource:type_name -> covey.cluster.v1.Resource
+	2,  // 14: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
+	16, // 15: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
+	17, // 16: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	18, // 17: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
+	19, // 18: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
+	20, // 19: covey.cluster.v1.SnapshotHeader.blob_store:type_name -> covey.cluster.v1.BlobStore
+	21, // 20: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	22, // 21: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }
@@ -1085,8 +950,8 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 	file_cluster_clusterpb_advisories_proto_init()
 	file_cluster_clusterpb_audit_proto_init()
 	file_cluster_clusterpb_command_proto_init()
-	file_cluster_clusterpb_events_proto_init()
 	file_cluster_clusterpb_model_proto_init()
+	file_cluster_clusterpb_resource_proto_init()
 	file_cluster_clusterpb_snapshot_proto_msgTypes[0].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Member)(nil),
@@ -1101,15 +966,8 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 		(*SnapshotRecord_Outcome)(nil),
 		(*SnapshotRecord_Audit)(nil),
 		(*SnapshotRecord_Reservation)(nil),
-		(*SnapshotRecord_Endpoint)(nil),
-		(*SnapshotRecord_Connection)(nil),
-		(*SnapshotRecord_Source)(nil),
-		(*SnapshotRecord_Trigger)(nil),
+		(*SnapshotRecord_Resource)(nil),
 		(*SnapshotRecord_Trailer)(nil),
-		(*SnapshotRecord_Domain)(nil),
-		(*SnapshotRecord_Sealed)(nil),
-		(*SnapshotRecord_Secret)(nil),
-		(*SnapshotRecord_Grant)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

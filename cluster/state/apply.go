@@ -100,28 +100,10 @@ func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refu
 		return tx.putAssignments(op.PutAssignments, res)
 	case *clusterpb.Command_PutReservations:
 		return tx.putReservations(op.PutReservations, res)
-	case *clusterpb.Command_PutSource:
-		return tx.putSource(op.PutSource, res)
-	case *clusterpb.Command_PutConnection:
-		return tx.putConnection(op.PutConnection.GetConnection())
-	case *clusterpb.Command_DeleteConnection:
-		return tx.deleteConnection(op.DeleteConnection)
-	case *clusterpb.Command_PutEndpoint:
-		return tx.putEndpoint(op.PutEndpoint.GetEndpoint())
-	case *clusterpb.Command_DeleteEndpoint:
-		return tx.deleteEndpoint(op.DeleteEndpoint)
-	case *clusterpb.Command_DeleteSource:
-		return tx.deleteSource(op.DeleteSource)
-	case *clusterpb.Command_PutTrigger:
-		return tx.putTrigger(op.PutTrigger, res)
-	case *clusterpb.Command_DeleteTrigger:
-		return tx.deleteTrigger(op.DeleteTrigger)
-	case *clusterpb.Command_PutDomain:
-		return tx.putDomain(op.PutDomain, res)
-	case *clusterpb.Command_DeleteDomain:
-		return tx.deleteDomain(op.DeleteDomain.GetName())
-	case *clusterpb.Command_PutSealed:
-		return tx.putSealed(op.PutSealed)
+	case *clusterpb.Command_Put:
+		return tx.putResource(op.Put, res)
+	case *clusterpb.Command_Delete:
+		return tx.deleteResource(op.Delete)
 	case *clusterpb.Command_BootstrapEvents:
 		return tx.bootstrapEvents(NodeID(op.BootstrapEvents.GetNode()))
 	case *clusterpb.Command_PutToken:
@@ -146,16 +128,12 @@ func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refu
 		return tx.putAWSSDK(op.PutAwsSdk)
 	case *clusterpb.Command_PutAdvisories:
 		return tx.putAdvisories(op.PutAdvisories)
-	case *clusterpb.Command_PutSecret:
-		return tx.putSecret(op.PutSecret)
 	case *clusterpb.Command_UseSealingKey:
 		return tx.useSealingKey(op.UseSealingKey.GetFingerprint())
 	case *clusterpb.Command_Reseal:
 		return tx.reseal(op.Reseal)
 	case *clusterpb.Command_RetireSealingKeys:
 		return tx.retireSealingKeys(op.RetireSealingKeys.GetFingerprints())
-	case *clusterpb.Command_PutGrant:
-		return tx.putGrant(op.PutGrant)
 	case *clusterpb.Command_RecordAudit:
 		return tx.recordAudit(op.RecordAudit)
 	case *clusterpb.Command_RecordUsage:

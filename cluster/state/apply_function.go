@@ -169,13 +169,11 @@ func (tx txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	}
 	bound := slices.Collect(tx.FunctionTriggers(key))
 	if !op.GetWithTriggers() {
-		if refusal := tx.checkUnused(key.String(), bound, key.App, boundFunction, string(key.Name)); refusal != nil {
-			return refusal
+		if users := tx.triggersUsing(bound, key.App, boundFunction, string(key.Name)); len(users) > 0 {
+			return inUse("function "+key.String(), users, passTriggers)
 		}
 	}
-	for _, t := range bound {
-		tx.dropTrigger(t)
-	}
+	tx.dropTriggers(bound)
 	for _, v := range f.Versions {
 		tx.dropAssignment(v.Key)
 	}

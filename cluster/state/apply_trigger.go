@@ -10,126 +10,52 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// putSource creates or updates a source. It takes ownership of the command's message.
-func (tx txn) putSource(op *clusterpb.PutSource, res *clusterpb.Result) *clusterpb.Refusal {
-	s := op.GetSource()
-	if err := validateSource(s); err != nil {
-		return invalid("%v", err)
+const (
+	maxTriggerBytes = 512 << 10
+	// passTriggers is the remedy for triggers that block a deletion.
+	passTriggers = "pass --triggers to delete them too"
+)
+
+func triggerTable() table[*clusterpb.Trigger] {
+	return table[*clusterpb.Trigger]{
+		max: 50_000, maxBytes: maxTriggerBytes,
+		details:  "function endpoint disabled source route.auth route.domains",
+		validate: (*problems).trigger,
+		admit:    txn.admitTrigger,
+		index:    txn.indexTrigger,
 	}
-	key := SourceKeyOf(s)
-	old := tx.Source(key)
-	if refusal := checkPut(key.String(), old != nil, old.GetRevision(), op); refusal != nil {
-		return refusal
-	}
-	if old != nil && (old.GetConnection() != s.GetConnection() || old.GetRemote() != s.GetRemote()) {
-		return invalid("%s cannot move to or from a connection, because its events would stay behind; create another source", key)
-	}
-	if refusal := tx.checkConnection(key.App, s.GetConnection(), s.GetKind()+"/"+s.GetName()); refusal != nil {
-		return refusal
-	}
-	s.CreatedUnixMs = old.GetCreatedUnixMs()
-	if old == nil {
-		if tx.sources.Len() >= maxSources {
-			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d sources", maxSources)
-		}
-		s.CreatedUnixMs = tx.timeMs
-	}
-	s.Revision, s.UpdatedUnixMs = uint64(tx.index), tx.timeMs
-	res.Revision = s.Revision
-	tx.setSource(s)
-	return nil
 }
 
-// checkPut checks a write's preconditions. A write with an expected revision does not
-// recreate an object that was deleted concurrently.
-func checkPut(name string, exists bool, revision uint64, op interface {
-	GetExpectedRevision() uint64
-	GetCreateOnly() bool
-},
-) *clusterpb.Refusal {
-	want := op.GetExpectedRevision()
-	switch {
-	case exists && op.GetCreateOnly():
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "%s already exists", name)
-	case !exists && want != 0:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "%s does not exist", name)
-	case want != 0 && want != revision:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "%s is at revision %d, not %d: read it again", name, revision, want)
+// trigger checks what the state itself relies on, which is names. The proposer
+// validates the settings with package events/trigger, whose rules may change between
+// releases without making replicas diverge.
+func (p *problems) trigger(t *clusterpb.Trigger) {
+	p.text("description", t.GetDescription())
+	static := t.GetRoute().GetResponse() != nil
+	if t.GetFunction() != "" {
+		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
+		p.check(!static, "a route with a static response cannot have a function")
+	} else {
+		p.check(static || t.GetRoute().GetFiles().GetBucket() != "" || t.GetEndpoint() != "", "function is missing")
 	}
-	return nil
+	p.check(t.GetQualifier() == "" || t.GetQualifier() == Latest || isWord(t.GetQualifier(), maxAlias),
+		"qualifier %q is neither a version nor an alias", clip(t.GetQualifier()))
+	p.check(t.GetFrom() != nil, "the event source is missing")
+	if s := t.GetSource(); s != nil {
+		p.check(slices.Contains(SourceKinds(), SourceKind(s.GetKind())), "source.kind %q is not a kind of source", clip(s.GetKind()))
+		p.add(CheckSourceName(s.GetName()))
+	}
 }
 
-// deleteSource removes the definition. The proposer then deletes the source's data from
-// the event system.
-func (tx txn) deleteSource(op *clusterpb.DeleteSource) *clusterpb.Refusal {
-	key := SourceKey{Kind: SourceKind(op.GetKind()), App: AppName(op.GetApp()), Name: op.GetName()}
-	if tx.Source(key) == nil {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no source %q", clip(key.String()))
-	}
-	bound := slices.Collect(tx.SourceTriggers(key))
-	if !op.GetWithTriggers() {
-		if refusal := tx.checkUnused(key.String(), bound, key.App, string(key.Kind), key.Name); refusal != nil {
-			return refusal
-		}
-	}
-	for _, t := range bound {
-		tx.dropTrigger(t)
-	}
-	tx.sources, _, _ = tx.sources.Delete(appendSourceKey(nil, key))
-	return nil
-}
-
-// checkUnused refuses to delete an object that triggers are bound to or use as a
-// destination. kind and name identify it as a destination.
-func (tx txn) checkUnused(what string, bound []*clusterpb.Trigger, app AppName, kind, name string) *clusterpb.Refusal {
-	var names []string
-	for _, t := range bound {
-		names = append(names, t.GetName())
-	}
-	for t := range all(tx.triggers, string(app)+"/") {
-		for _, to := range []*clusterpb.Destination{t.GetOnSuccess(), t.GetOnFailure()} {
-			target, _, _ := strings.Cut(to.GetName(), ":")
-			if to.GetKind() == kind && target == name && !slices.Contains(names, t.GetName()) {
-				names = append(names, t.GetName())
-			}
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "%s is used by triggers: %s; pass --triggers to delete them too", what, strings.Join(names, ", "))
-}
-
-// putTrigger creates or updates a trigger. Its function and source must exist.
-// Destinations need not, so that two functions can refer to each other.
-func (tx txn) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *clusterpb.Refusal {
-	t := op.GetTrigger()
-	if err := validateTrigger(t); err != nil {
-		return invalid("%v", err)
-	}
-	app := AppName(t.GetApp())
-	old := tx.Trigger(app, t.GetName())
-	if refusal := checkPut("trigger "+t.GetApp()+"/"+t.GetName(), old != nil, old.GetRevision(), op); refusal != nil {
-		return refusal
-	}
+// admitTrigger requires the trigger's function and source to exist. Destinations need not, so
+// that two functions can refer to each other.
+func (tx txn) admitTrigger(old, t *clusterpb.Trigger) *clusterpb.Refusal {
 	_, from := RemoteOf(t)
-	if refusal := cmp.Or(tx.checkBinding(t), tx.checkDomains(t), tx.checkConnection(app, from.GetConnection(), "trigger/"+t.GetName())); refusal != nil {
-		return refusal
+	t.BoundUnixMs = tx.timeMs
+	if _, was := RemoteOf(old); old != nil && proto.Equal(old.GetSource(), t.GetSource()) && proto.Equal(was, from) {
+		t.BoundUnixMs = old.GetBoundUnixMs()
 	}
-	t.CreatedUnixMs, t.BoundUnixMs = tx.timeMs, tx.timeMs
-	if old != nil {
-		t.CreatedUnixMs = old.GetCreatedUnixMs()
-		if _, was := RemoteOf(old); proto.Equal(old.GetSource(), t.GetSource()) && proto.Equal(was, from) {
-			t.BoundUnixMs = old.GetBoundUnixMs()
-		}
-		tx.dropTrigger(old)
-	} else if tx.triggers.Len() >= maxTriggers {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d triggers", maxTriggers)
-	}
-	t.Revision, t.UpdatedUnixMs = uint64(tx.index), tx.timeMs
-	res.Revision = t.Revision
-	tx.setTrigger(t)
-	return nil
+	return cmp.Or(tx.checkBinding(t), tx.checkDomains(t), tx.checkConnection(AppName(t.GetApp()), from.GetConnection(), "trigger/"+t.GetName()))
 }
 
 // checkBinding checks that a trigger's function and source exist, and that an exclusive
@@ -140,13 +66,13 @@ func (tx txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 		return noFunction(fn)
 	}
 	if name := t.GetEndpoint(); name != "" && tx.Endpoint(app, name) == nil {
-		return noEndpoint(t.GetApp() + "/" + name)
+		return endpointTable().missing(&clusterpb.Endpoint{App: t.GetApp(), Name: name})
 	}
 	var other *clusterpb.Trigger
 	if s := t.GetSource(); s != nil {
 		key := SourceKey{Kind: SourceKind(s.GetKind()), App: app, Name: s.GetName()}
 		if tx.Source(key) == nil {
-			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no source %q", key)
+			return sourceTable().missing(&clusterpb.Source{Kind: s.GetKind(), App: t.GetApp(), Name: s.GetName()})
 		}
 		if key.Kind == QueueSource {
 			other = tx.QueueTrigger(app, key.Name)
@@ -162,38 +88,32 @@ func (tx txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 	return nil
 }
 
-func (tx txn) deleteTrigger(op *clusterpb.DeleteTrigger) *clusterpb.Refusal {
-	t := tx.Trigger(AppName(op.GetApp()), op.GetName())
-	name := clip(op.GetApp() + "/" + op.GetName())
-	if t == nil {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no trigger %q", name)
+func (tx txn) indexTrigger(old, t *clusterpb.Trigger) {
+	for _, key := range bindings(old) {
+		tx.bound, _, _ = tx.bound.Delete(key)
 	}
-	if want := op.GetExpectedRevision(); want != 0 && want != t.GetRevision() {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
-			"trigger %q is at revision %d, not %d: read it again", name, t.GetRevision(), want)
-	}
-	tx.dropTrigger(t)
-	return nil
-}
-
-func (tx txn) setSource(s *clusterpb.Source) {
-	tx.sources, _, _ = tx.sources.Insert(appendSourceKey(nil, SourceKeyOf(s)), s)
-}
-
-func (tx txn) setTrigger(t *clusterpb.Trigger) {
-	tx.triggers, _, _ = tx.triggers.Insert(triggerKey(t), t)
 	for _, key := range bindings(t) {
 		tx.bound, _, _ = tx.bound.Insert(key, t)
 	}
 }
 
-func (tx txn) dropTrigger(t *clusterpb.Trigger) {
-	tx.triggers, _, _ = tx.triggers.Delete(triggerKey(t))
-	for _, key := range bindings(t) {
-		tx.bound, _, _ = tx.bound.Delete(key)
+func (tx txn) dropTriggers(triggers []*clusterpb.Trigger) {
+	for _, t := range triggers {
+		triggerTable().drop(tx, t)
 	}
 }
 
-func triggerKey(t *clusterpb.Trigger) []byte {
-	return appendFunctionKey(nil, AppName(t.GetApp()), FunctionName(t.GetName()))
+// triggersUsing returns, as trigger/NAME, the triggers that are bound to an object, and those
+// that have it as a destination of that kind and name.
+func (v *View) triggersUsing(bound []*clusterpb.Trigger, app AppName, kind, name string) (users []string) {
+	isDestination := func(to *clusterpb.Destination) bool {
+		target, _, _ := strings.Cut(to.GetName(), ":")
+		return to.GetKind() == kind && target == name
+	}
+	for _, t := range v.Triggers(app) {
+		if isDestination(t.GetOnSuccess()) || isDestination(t.GetOnFailure()) || slices.Contains(bound, t) {
+			users = append(users, "trigger/"+t.GetName())
+		}
+	}
+	return users
 }

@@ -27,12 +27,18 @@ func TestEveryCommandHasAnAuditDescription(t *testing.T) {
 		}
 		paths := strings.Fields(how.details)
 		expand(how.app+how.object, func(path string) string { paths = append(paths, path); return "" })
-		for _, path := range paths {
-			in := kind
-			for name := range strings.SplitSeq(path, ".") {
-				if in = in.Message().Fields().ByName(protoreflect.Name(name)); in == nil || in.Kind() == protoreflect.BytesKind {
-					t.Fatalf("%s has no printable field %s", kind.Name(), path)
-				}
+		checkPrintable(t, kind, paths)
+	}
+}
+
+// checkPrintable verifies the paths of an audit description within a kind of command.
+func checkPrintable(t *testing.T, kind protoreflect.FieldDescriptor, paths []string) {
+	t.Helper()
+	for _, path := range paths {
+		in := kind
+		for name := range strings.SplitSeq(path, ".") {
+			if in = in.Message().Fields().ByName(protoreflect.Name(name)); in == nil || in.Kind() == protoreflect.BytesKind {
+				t.Fatalf("%s has no printable field %s", kind.Name(), path)
 			}
 		}
 	}

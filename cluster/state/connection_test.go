@@ -9,11 +9,11 @@ import (
 
 func putConnection(name string) *clusterpb.Command {
 	c := &clusterpb.Connection{App: "shop", Name: name, Url: "nats://bus"}
-	return &clusterpb.Command{Op: &clusterpb.Command_PutConnection{PutConnection: &clusterpb.PutConnection{Connection: c}}}
+	return Put(c)
 }
 
 func deleteConnection(name string) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_DeleteConnection{DeleteConnection: &clusterpb.DeleteConnection{App: "shop", Name: name}}}
+	return Delete(&clusterpb.Connection{App: "shop", Name: name})
 }
 
 func backedBy(connection string) func(*clusterpb.Source) {
@@ -30,7 +30,7 @@ func TestConnectionsOutliveTheirUsers(t *testing.T) {
 	t.Parallel()
 	l := eventHarness(t)
 	other := putConnection("bus")
-	other.GetPutConnection().Connection.App = "shopping"
+	other.GetPut().GetResource().GetConnection().App = "shopping"
 	l.ok(other)
 	trigger, queue := putTrigger("a", "pack", "", "", fromJetStream("bus")), putSource(QueueSource, "backed", backedBy("bus"))
 	l.no(trigger, codeNotFound, "no connection")

@@ -40,36 +40,23 @@ var descriptions = map[protoreflect.Name]description{
 	"put_aws_sdk":         {"put", "", "aws-sdk", "digest"},
 	"put_advisories":      {"put", "", "advisories", "current.ecosystem current.records"},
 	"put_limits":          {"put", "${app}", "app/${app}", "limits"},
-	"put_secret":          {"put", "${app}", "secret/${name}", ""},
 	"use_sealing_key":     {"put", "", "sealing-key", ""},
-	"put_grant":           {"put", "${app}", "grant/${to}", "rules"},
 	"deploy": {
 		"deploy", "${app}", "function/${name}",
 		"config.runtime config.artifacts.digest config.artifacts.image.reference keep_live config.env_names config.secrets config.secret_files config.network config.permissions.rules",
 	},
-	"delete_function":   {"delete", "${app}", "function/${name}", "with_triggers"},
-	"delete_version":    {"delete", "${version.app}", "function/${version.function}:${version.version}", ""},
-	"put_alias":         {"put", "${app}", "function/${function}:${alias.name}", "rollback alias.other alias.other_weight"},
-	"delete_alias":      {"delete", "${app}", "function/${function}:${name}", ""},
-	"put_source":        {"put", "${source.app}", "${source.kind}/${source.name}", "source.retention_ms source.ttl_ms"},
-	"delete_source":     {"delete", "${app}", "${kind}/${name}", "with_triggers"},
-	"put_endpoint":      {"put", "${endpoint.app}", "endpoint/${endpoint.name}", "endpoint.allow_private"},
-	"put_connection":    {"put", "${connection.app}", "connection/${connection.name}", "connection.url connection.allow_private"},
-	"delete_connection": {"delete", "${app}", "connection/${name}", ""},
-	"delete_endpoint":   {"delete", "${app}", "endpoint/${name}", ""},
-	"put_trigger": {
-		"put", "${trigger.app}", "trigger/${trigger.name}",
-		"trigger.function trigger.endpoint trigger.disabled trigger.source trigger.route.auth trigger.route.domains",
-	},
-	"delete_trigger": {"delete", "${app}", "trigger/${name}", ""},
-	"put_domain":     {"put", "${domain.app}", "domain/${domain.name}", "domain.manual domain.certificate.issuer domain.failures"},
-	"delete_domain":  {"delete", "", "domain/${name}", ""},
+	"delete_function": {"delete", "${app}", "function/${name}", "with_triggers"},
+	"delete_version":  {"delete", "${version.app}", "function/${version.function}:${version.version}", ""},
+	"put_alias":       {"put", "${app}", "function/${function}:${alias.name}", "rollback alias.other alias.other_weight"},
+	"delete_alias":    {"delete", "${app}", "function/${function}:${name}", ""},
+	// The tables of resources describe these two, unless the resource is missing.
+	"put":    {action: "put"},
+	"delete": {action: "delete"},
 
 	"set_role":            bookkeeping,
 	"bootstrap_events":    bookkeeping,
 	"put_assignments":     bookkeeping,
 	"put_reservations":    bookkeeping,
-	"put_sealed":          bookkeeping, // the ACME client's storage
 	"reseal":              bookkeeping,
 	"retire_sealing_keys": bookkeeping,
 	"put_budget_status":   bookkeeping,
@@ -86,14 +73,18 @@ func describe(before *View, cmd *clusterpb.Command, res *clusterpb.Result) *clus
 	if !ok {
 		how.action = string(kind.Name())
 	}
+	op := m.Get(kind).Message()
+	field := func(path string) string { return strings.Join(fieldValues(op, path), ",") }
+	how.app, how.object = expand(how.app, field), expand(how.object, field)
+	if t, r := unwrap(cmp.Or(cmd.GetPut().GetResource(), cmd.GetDelete().GetResource())); t != nil {
+		how = t.describe(before, r, cmd.GetDelete() != nil)
+	}
 	if how == bookkeeping {
 		return nil
 	}
-	op := m.Get(kind).Message()
-	field := func(path string) string { return strings.Join(fieldValues(op, path), ",") }
 	r := &clusterpb.AuditRecord{
 		Actor:  cmp.Or(cmd.GetActor(), &clusterpb.Actor{Id: systemActor}),
-		Action: how.action, App: expand(how.app, field), Object: expand(how.object, field), Outcome: AuditOK,
+		Action: how.action, App: how.app, Object: how.object, Outcome: AuditOK,
 	}
 	var details []string
 	if res.GetVersion() != 0 {
@@ -142,12 +133,6 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 		if !op.SetDraining.GetDraining() {
 			r.Action = "undrain"
 		}
-	case *clusterpb.Command_PutSecret:
-		if len(op.PutSecret.GetSealed()) == 0 {
-			r.Action = "delete"
-		}
-	case *clusterpb.Command_DeleteDomain:
-		r.App = before.Domain(op.DeleteDomain.GetName()).GetApp()
 	case *clusterpb.Command_RevokeToken:
 		if token := before.Token(TokenID(op.RevokeToken.GetId())); token != nil {
 			r.App, r.Detail = string(token.App), "description="+token.Description

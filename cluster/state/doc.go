@@ -17,6 +17,11 @@
 // A View is an immutable state, obtained with one atomic load. Everything reachable
 // from it is shared and read-only.
 //
+// # Resources
+//
+// Triggers, sources, secrets and the other kinds in clusterpb.Resource share the commands Put
+// and Delete. Each kind is declared once, as a table; see table.go and docs/contributing.md.
+//
 // # Adding a command
 //
 // Add a message to command.proto and its oneof, a case to txn.run, a handler that

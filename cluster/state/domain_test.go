@@ -7,9 +7,7 @@ import (
 )
 
 func putDomain(name string) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_PutDomain{PutDomain: &clusterpb.PutDomain{
-		Domain: &clusterpb.Domain{Name: name, App: "shop", OrderUnixMs: epoch, Certificate: &clusterpb.Certificate{SealedKey: []byte("x")}},
-	}}}
+	return Put(&clusterpb.Domain{Name: name, App: "shop", OrderUnixMs: epoch, Certificate: &clusterpb.Certificate{SealedKey: []byte("x")}})
 }
 
 func TestDomainCannotTakeTheNameOfANode(t *testing.T) {

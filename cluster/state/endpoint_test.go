@@ -7,11 +7,11 @@ import (
 )
 
 func putEndpoint(name string) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_PutEndpoint{PutEndpoint: &clusterpb.PutEndpoint{Endpoint: &clusterpb.Endpoint{App: "shop", Name: name}}}}
+	return Put(&clusterpb.Endpoint{App: "shop", Name: name})
 }
 
 func deleteEndpoint(name string) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_DeleteEndpoint{DeleteEndpoint: &clusterpb.DeleteEndpoint{App: "shop", Name: name}}}
+	return Delete(&clusterpb.Endpoint{App: "shop", Name: name})
 }
 
 func TestEndpointExistsWhileATriggerUsesIt(t *testing.T) {
@@ -21,7 +21,7 @@ func TestEndpointExistsWhileATriggerUsesIt(t *testing.T) {
 	l.no(putTrigger("a", "", TopicSource, "sales", toChat), clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no endpoint")
 	l.ok(putEndpoint("chat"))
 	l.ok(putTrigger("a", "", TopicSource, "sales", toChat))
-	l.no(deleteEndpoint("chat"), clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "triggers: a")
+	l.no(deleteEndpoint("chat"), clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "trigger/a")
 	l.ok(deleteTrigger("a"))
 	l.ok(deleteEndpoint("chat"))
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -73,7 +74,7 @@ func (l *harness) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words s
 	a, b := *before, *after
 	if a.members != b.members || a.functions != b.functions || a.assignments != b.assignments || a.tokens != b.tokens ||
 		a.reservations != b.reservations || a.apps != b.apps || a.usage != b.usage || a.retired != b.retired ||
-		a.endpoints != b.endpoints || a.sources != b.sources || a.triggers != b.triggers || a.bound != b.bound || a.eventsBootstrapNode != b.eventsBootstrapNode || a.level != b.level {
+		!maps.Equal(a.resources, b.resources) || a.bound != b.bound || a.eventsBootstrapNode != b.eventsBootstrapNode || a.level != b.level {
 		l.t.Fatalf("a refused command changed the state: %v", cmd)
 	}
 }
@@ -178,13 +179,13 @@ func putSource(kind SourceKind, name string, change ...func(*clusterpb.Source)) 
 	for _, f := range change {
 		f(s)
 	}
-	return &clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{Source: s}}}
+	return Put(s)
 }
 
 func deleteSource(kind SourceKind, name string, withTriggers bool) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
-		Kind: string(kind), App: "shop", Name: name, WithTriggers: withTriggers,
-	}}}
+	cmd := Delete(&clusterpb.Source{Kind: string(kind), App: "shop", Name: name})
+	cmd.GetDelete().WithTriggers = withTriggers
+	return cmd
 }
 
 func bootstrapEvents(node string) *clusterpb.Command {
@@ -201,11 +202,11 @@ func putTrigger(name, fn string, kind SourceKind, source string, change ...func(
 	for _, f := range change {
 		f(t)
 	}
-	return &clusterpb.Command{Op: &clusterpb.Command_PutTrigger{PutTrigger: &clusterpb.PutTrigger{Trigger: t}}}
+	return Put(t)
 }
 
 func deleteTrigger(name string) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_DeleteTrigger{DeleteTrigger: &clusterpb.DeleteTrigger{App: "shop", Name: name}}}
+	return Delete(&clusterpb.Trigger{App: "shop", Name: name})
 }
 
 func everyMinute(t *clusterpb.Trigger) {

@@ -8,11 +8,22 @@ import (
 	"github.com/covey-dev/covey/internal/permission"
 )
 
-// maxGrants and maxAppGrants bound the grants in the cluster and those that one app gives.
-const (
-	maxGrants    = 5_000
-	maxAppGrants = 100
-)
+// grantTable holds the grants under the app that gives them. Narrowing a grant affects deployed
+// functions at once.
+func grantTable() table[*clusterpb.Grant] {
+	return table[*clusterpb.Grant]{
+		max: 5_000, maxPerApp: 100,
+		details:   "rules",
+		checkName: checkApp,
+		validate: func(p *problems, g *clusterpb.Grant) {
+			list := permission.List(g.GetRules())
+			p.add(list.Validate())
+			p.check(g.GetApp() != g.GetTo(), "an app needs no grant for its own resources")
+			p.check(!slices.ContainsFunc(list.Rules(), func(r permission.Rule) bool { return r.App != "" }), "an app can grant only its own resources; leave out @APP")
+		},
+		sharedWith: (*clusterpb.Grant).GetTo,
+	}
+}
 
 // PermissionsOf returns a version's list, or nil if it has none.
 func PermissionsOf(cfg *clusterpb.VersionConfig) *permission.List {
@@ -52,7 +63,7 @@ func (v *View) checkGrant(app AppName, q permission.Request) error {
 		return nil
 	}
 	q.App = ""
-	grant, _ := v.grants.Get([]byte(owner + "/" + string(app)))
+	grant := Get[*clusterpb.Grant](v, AppName(owner), string(app))
 	if _, ok := permission.List(grant.GetRules()).Match(q); !ok {
 		return fmt.Errorf("app %s has not granted it; a deployer of that app can run: covey permissions grant %[1]s --to-app %s '%.300s'", clip(owner), app, q.Rule())
 	}
@@ -61,7 +72,7 @@ func (v *View) checkGrant(app AppName, q permission.Request) error {
 
 // Grants returns the grants that an app has given or received.
 func (v *View) Grants(app AppName) []*clusterpb.Grant {
-	return slices.DeleteFunc(slices.Collect(all(v.grants, "")), func(g *clusterpb.Grant) bool {
+	return slices.DeleteFunc(List[*clusterpb.Grant](v, ""), func(g *clusterpb.Grant) bool {
 		return g.GetApp() != string(app) && g.GetTo() != string(app)
 	})
 }
@@ -82,30 +93,4 @@ func (tx txn) checkPermissions(app AppName, cfg *clusterpb.VersionConfig) *clust
 		}
 	}
 	return nil
-}
-
-// putGrant takes ownership of g. Narrowing a grant affects deployed functions at once.
-func (tx txn) putGrant(g *clusterpb.Grant) *clusterpb.Refusal {
-	p, list, key := new(problems), permission.List(g.GetRules()), []byte(g.GetApp()+"/"+g.GetTo())
-	p.add(checkApp(g.GetApp()))
-	p.add(checkApp(g.GetTo()))
-	p.add(list.Validate())
-	p.check(g.GetApp() != g.GetTo(), "an app needs no grant for its own resources")
-	p.check(!slices.ContainsFunc(list.Rules(), func(r permission.Rule) bool { return r.App != "" }), "an app can grant only its own resources; leave out @APP")
-	if err := p.err(); err != nil {
-		return invalid("%v", err)
-	}
-	if len(list) == 0 {
-		tx.grants, _, _ = tx.grants.Delete(key)
-		return nil
-	}
-	if _, exists := tx.grants.Get(key); !exists && (tx.grants.Len() >= maxGrants || len(slices.Collect(all(tx.grants, g.GetApp()+"/"))) >= maxAppGrants) {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d grants per app and %d per cluster", maxAppGrants, maxGrants)
-	}
-	tx.setGrant(g)
-	return nil
-}
-
-func (tx txn) setGrant(g *clusterpb.Grant) {
-	tx.grants, _, _ = tx.grants.Insert([]byte(g.GetApp()+"/"+g.GetTo()), g)
 }

@@ -21,13 +21,14 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 	var cmd *clusterpb.Command
 	switch rapid.IntRange(0, 32).Draw(t, "op") {
 	case 29, 30:
-		cmd = &clusterpb.Command{Op: &clusterpb.Command_PutDomain{PutDomain: &clusterpb.PutDomain{
-			Domain: &clusterpb.Domain{Name: fn + ".example", App: node, Failures: small}, CreateOnly: number > 2,
-		}}}
+		cmd = Put(&clusterpb.Domain{Name: fn + ".example", App: node, Failures: small})
+		cmd.GetPut().CreateOnly = number > 2
 	case 31:
-		cmd = &clusterpb.Command{Op: &clusterpb.Command_DeleteDomain{DeleteDomain: &clusterpb.DeleteDomain{Name: fn + ".example"}}}
+		cmd = Delete(&clusterpb.Domain{Name: fn + ".example"})
 	case 32:
-		cmd = &clusterpb.Command{Op: &clusterpb.Command_PutSealed{PutSealed: &clusterpb.Sealed{Name: fn, Value: make([]byte, small)}}}
+		if cmd = Put(&clusterpb.Sealed{Name: fn, Value: make([]byte, small)}); small == 0 {
+			cmd = DeleteIfExists(&clusterpb.Sealed{Name: fn})
+		}
 	case 20, 21, 22, 23, 24, 25, 26, 27:
 		cmd = drawEventCommand(t, fn, number)
 	case 28:
@@ -113,14 +114,17 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 	case 12:
 		key := fmt.Appendf(nil, "key-%04d", number)
 		return rapid.SampledFrom([]*clusterpb.Command{
-			{Op: &clusterpb.Command_PutSecret{PutSecret: &clusterpb.Secret{App: "shop", Name: source, Sealed: append([]byte{1}, key...)}}},
-			{Op: &clusterpb.Command_PutSecret{PutSecret: &clusterpb.Secret{App: "shop", Name: source}}},
+			Put(&clusterpb.Secret{App: "shop", Name: source, Sealed: append([]byte{1}, key...)}),
+			Delete(&clusterpb.Secret{App: "shop", Name: source}),
 			{Op: &clusterpb.Command_UseSealingKey{UseSealingKey: &clusterpb.UseSealingKey{Fingerprint: key}}},
 			{Op: &clusterpb.Command_RetireSealingKeys{RetireSealingKeys: &clusterpb.RetireSealingKeys{Fingerprints: [][]byte{key}}}},
 		}).Draw(t, "sealed")
 	case 11:
 		grant := &clusterpb.Grant{App: "shop", To: source, Rules: []string{"queue/s: send", "table/*: get", "bad"}[:number%4]}
-		return &clusterpb.Command{Op: &clusterpb.Command_PutGrant{PutGrant: grant}}
+		if len(grant.Rules) == 0 {
+			return DeleteIfExists(grant)
+		}
+		return Put(grant)
 	case 10:
 		if rapid.Bool().Draw(t, "collection") {
 			return &clusterpb.Command{Op: &clusterpb.Command_RecordCollection{RecordCollection: &clusterpb.RecordCollection{Name: source}}}
@@ -217,6 +221,20 @@ func TestSameLogGivesSameHashAndOldViewsStay(t *testing.T) {
 		for i, v := range views {
 			if v.Hash() != hashes[i] {
 				t.Fatalf("a later command changed the view at index %d", v.Index())
+			}
+		}
+	})
+}
+
+func TestDeletingAnAppLeavesNothingOfIt(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		s := New()
+		replay(t, s, 0, drawLog(t))
+		replay(t, s, s.View().Index(), s.View().AppDeletions("shop"))
+		for _, a := range s.View().AllApps() {
+			if a.Name == "shop" {
+				t.Fatalf("the app remains, and needs %v", s.View().AppDeletions("shop"))
 			}
 		}
 	})

@@ -41,19 +41,17 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 }
 
 // ForNewCluster turns a backup into the initial state of a new cluster, at index 0. It
-// keeps apps, functions, sources, triggers, domains, limits, API tokens, usage and the audit log, and drops
-// everything tied to the old nodes. It also drops secrets, access keys and certificates;
-// see WithSealed.
+// keeps apps, functions, resources, limits, API tokens, usage and the audit log, and drops
+// everything tied to the old nodes. It also drops sealed values, such as secrets, access keys
+// and certificates; see WithSealed.
 func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
 	next.audit = v.audit
 	next.timeMs, next.clusterID, next.level, next.network = v.timeMs, id, v.level, v.network
-	next.endpoints = v.endpoints // their templates survive, but their credentials must be set again
-	next.apps, next.functions, next.retired, next.usage, next.grants = v.apps, v.functions, v.retired, v.usage, v.grants
-	next.sources, next.triggers, next.bound, next.awsSDK = v.sources, v.triggers, v.bound, v.awsSDK
-	next.advisories, next.connections = v.advisories, v.connections
-	for d := range v.Domains() {
-		txn{next}.setDomain(&clusterpb.Domain{Name: d.GetName(), App: d.GetApp(), Manual: d.GetManual(), Revision: d.GetRevision()})
+	next.apps, next.functions, next.retired, next.usage = v.apps, v.functions, v.retired, v.usage
+	next.awsSDK, next.advisories = v.awsSDK, v.advisories
+	for _, t := range tables() {
+		t.restore(txn{next}, v, false)
 	}
 	for k := range all(v.tokens, "") {
 		if k.Kind == clusterpb.TokenKind_TOKEN_KIND_API {
@@ -75,14 +73,11 @@ func (v *View) WithBlobStore(store *clusterpb.BlobStore) *View {
 // old view can open.
 func (v *View) WithSealed(old *View) *View {
 	next := *v
-	next.domains, next.sealed = old.domains, old.sealed
 	if next.sealingKey = proto.CloneOf(old.sealingKey); next.sealingKey != nil {
 		next.sealingKey.Revision = 0 // log indexes start again
 	}
-	for s := range all(old.secrets, "") {
-		s = proto.CloneOf(s)
-		s.Revision = 0
-		txn{&next}.setSecret(s)
+	for _, t := range tables() {
+		t.restore(txn{&next}, old, true)
 	}
 	for k := range all(old.tokens, "") {
 		if k.Kind == clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY {
@@ -218,22 +213,12 @@ func (tx txn) load(rec *clusterpb.SnapshotRecord) error {
 		tx.setAssignment(assignmentFromPB(r.Assignment))
 	case *clusterpb.SnapshotRecord_Reservation:
 		tx.setReservation(reservationFromPB(r.Reservation))
-	case *clusterpb.SnapshotRecord_Connection:
-		tx.setConnection(r.Connection)
-	case *clusterpb.SnapshotRecord_Endpoint:
-		tx.setEndpoint(r.Endpoint)
-	case *clusterpb.SnapshotRecord_Source:
-		tx.setSource(r.Source)
-	case *clusterpb.SnapshotRecord_Trigger:
-		tx.setTrigger(r.Trigger)
-	case *clusterpb.SnapshotRecord_Secret:
-		tx.setSecret(r.Secret)
-	case *clusterpb.SnapshotRecord_Grant:
-		tx.setGrant(r.Grant)
-	case *clusterpb.SnapshotRecord_Domain:
-		tx.setDomain(r.Domain)
-	case *clusterpb.SnapshotRecord_Sealed:
-		tx.sealed, _, _ = tx.sealed.Insert([]byte(r.Sealed.GetName()), r.Sealed)
+	case *clusterpb.SnapshotRecord_Resource:
+		t, row := unwrap(r.Resource)
+		if t == nil {
+			return &HaltError{Err: fmt.Errorf("%w: an empty resource", ErrUndecodable)}
+		}
+		t.set(tx, row)
 	case *clusterpb.SnapshotRecord_Token:
 		tx.setToken(tokenFromPB(r.Token))
 	case *clusterpb.SnapshotRecord_Usage:

@@ -31,6 +31,17 @@ const (
 	maxRetired = 256
 )
 
+// sealedTable holds the ACME client's accounts, and at most one challenge per domain.
+func sealedTable() table[*clusterpb.Sealed] {
+	return table[*clusterpb.Sealed]{
+		max: 2 * maxDomains, maxBytes: 16 << 10, internal: true, maintained: true,
+		sealed: func(s *clusterpb.Sealed) (string, *[]byte) { return s.GetName(), &s.Value },
+	}
+}
+
+// Sealed returns an encrypted value, or nil.
+func (v *View) Sealed(name string) []byte { return Get[*clusterpb.Sealed](v, "", name).GetValue() }
+
 // SealedBy returns the fingerprint of the key that sealed a value.
 func SealedBy(sealed []byte) []byte {
 	return sealed[min(1, len(sealed)):min(1+FingerprintSize, len(sealed))]
@@ -63,8 +74,10 @@ func (v *View) DescribeSealed() (all []string) {
 			all = append(all, fmt.Sprintf("access key %s (%s)", id, cmp.Or(v.Token(TokenID(id)).Description, "no description")))
 		case SealedEnv:
 			all = append(all, "the environment of "+id)
-		case SealedSecret, SealedEndpoint, SealedCertificate:
-			all = append(all, kind+" "+id)
+		default:
+			if v.Sealed(s.GetName()) == nil { // the ACME client replaces its own values
+				all = append(all, kind+" "+id)
+			}
 		}
 	}
 	return slices.Compact(all)
@@ -91,26 +104,15 @@ func (tx txn) mapSealed(replace func(name string, sealed []byte) []byte) {
 			})
 		}
 	}
-	for s := range all(tx.secrets, "") {
-		visit(SealedSecret+s.GetApp()+"/"+s.GetName(), s.GetSealed(), func(sealed []byte) {
-			s = proto.CloneOf(s)
-			s.Sealed = sealed
-			tx.setSecret(s)
-		})
-	}
-	for e := range all(tx.endpoints, "") {
-		visit(SealedEndpoint+e.GetApp()+"/"+e.GetName(), e.GetSealed(), func(sealed []byte) {
-			e = proto.CloneOf(e)
-			e.Sealed = sealed
-			tx.setEndpoint(e)
-		})
-	}
-	for domain := range all(tx.domains, "") {
-		visit(SealedCertificate+domain.GetName(), domain.GetCertificate().GetSealedKey(), func(sealed []byte) {
-			domain = proto.CloneOf(domain)
-			domain.Certificate.SealedKey = sealed
-			tx.setDomain(domain)
-		})
+	for t, r := range tx.allResources {
+		if name, value := t.sealedValue(r); value != nil {
+			visit(name, *value, func(sealed []byte) {
+				r = proto.CloneOf(r)
+				_, value = t.sealedValue(r)
+				*value = sealed
+				t.set(tx, r)
+			})
+		}
 	}
 	for k := range all(tx.tokens, "") {
 		visit(SealedAccessKey+string(k.ID), k.Sealed, func(sealed []byte) {
@@ -119,19 +121,17 @@ func (tx txn) mapSealed(replace func(name string, sealed []byte) []byte) {
 			tx.setToken(&changed)
 		})
 	}
-	for s := range all(tx.sealed, "") {
-		visit(s.GetName(), s.GetValue(), func(sealed []byte) {
-			tx.sealed, _, _ = tx.sealed.Insert([]byte(s.GetName()), &clusterpb.Sealed{Name: s.GetName(), Value: sealed})
-		})
-	}
 }
 
 // checkSealed refuses a command with a value that the voters could no longer open.
 func (tx txn) checkSealed(cmd *clusterpb.Command) *clusterpb.Refusal {
-	for _, sealed := range append([][]byte{
-		cmd.GetDeploy().GetConfig().GetSealedEnv(), cmd.GetPutSecret().GetSealed(), cmd.GetPutEndpoint().GetEndpoint().GetSealed(),
-		cmd.GetPutDomain().GetDomain().GetCertificate().GetSealedKey(), cmd.GetPutToken().GetToken().GetSealed(), cmd.GetPutSealed().GetValue(),
-	}, cmd.GetReseal().GetNew()...) {
+	values := append([][]byte{cmd.GetDeploy().GetConfig().GetSealedEnv(), cmd.GetPutToken().GetToken().GetSealed()}, cmd.GetReseal().GetNew()...)
+	if t, r := unwrap(cmd.GetPut().GetResource()); t != nil {
+		if _, value := t.sealedValue(r); value != nil {
+			values = append(values, *value)
+		}
+	}
+	for _, sealed := range values {
 		if tx.Retired(SealedBy(sealed)) {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "the sealing key was rotated during the request; try again")
 		}

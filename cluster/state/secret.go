@@ -13,11 +13,41 @@ import (
 const (
 	// MaxSecretBytes limits a secret's value.
 	MaxSecretBytes = 32 << 10
-	// These limit the secrets of the cluster, of an app and of a version.
-	maxSecrets, maxAppSecrets, maxVersionSecrets = 5_000, 500, 64
+	// maxVersionSecrets limits the secrets that one version names.
+	maxVersionSecrets = 64
 	// sealOverhead is more than sealing adds to a value.
 	sealOverhead = 128
 )
+
+func secretTable() table[*clusterpb.Secret] {
+	return table[*clusterpb.Secret]{
+		max: 5_000, maxPerApp: 500,
+		checkName: CheckSecretName,
+		validate: func(p *problems, s *clusterpb.Secret) {
+			p.check(len(s.GetSealed()) > 0 && len(s.GetSealed()) <= MaxSecretBytes+sealOverhead, "a secret must have 1 to %d bytes", MaxSecretBytes)
+		},
+		admit: func(_ txn, old, s *clusterpb.Secret) *clusterpb.Refusal {
+			if slices.Equal(old.GetSealed(), s.GetSealed()) { // the same value replaces no instances
+				s.Revision, s.UpdatedUnixMs = old.GetRevision(), old.GetUpdatedUnixMs()
+			}
+			return nil
+		},
+		users: func(v *View, s *clusterpb.Secret) (users []string) {
+			for _, name := range v.SecretUsers(AppName(s.GetApp()))[s.GetName()] {
+				users = append(users, "function/"+name)
+			}
+			for _, c := range v.Connections(AppName(s.GetApp())) {
+				if c.GetPasswordSecret() == s.GetName() || c.GetKeySecret() == s.GetName() {
+					users = append(users, "connection/"+c.GetName())
+				}
+			}
+			return users
+		},
+		sealed: func(s *clusterpb.Secret) (string, *[]byte) {
+			return SealedSecret + s.GetApp() + "/" + s.GetName(), &s.Sealed
+		},
+	}
+}
 
 // secretName also accepts most names of AWS's Secrets Manager and Parameter Store.
 var secretName = sync.OnceValue(func() *regexp.Regexp { // slow to compile, and every sandbox starts this binary
@@ -91,14 +121,11 @@ func (p *problems) variables(cfg *clusterpb.VersionConfig) {
 
 // Secret returns a secret, or nil. The caller must not modify it.
 func (v *View) Secret(app AppName, name string) *clusterpb.Secret {
-	s, _ := v.secrets.Get([]byte(string(app) + "/" + name))
-	return s
+	return Get[*clusterpb.Secret](v, app, name)
 }
 
-// Secrets returns an app's secrets, sorted by name.
-func (v *View) Secrets(app AppName) []*clusterpb.Secret {
-	return slices.Collect(all(v.secrets, string(app)+"/"))
-}
+// Secrets returns an app's secrets, sorted by name. An empty app matches all apps.
+func (v *View) Secrets(app AppName) []*clusterpb.Secret { return List[*clusterpb.Secret](v, app) }
 
 // SecretUsers returns, by secret, the functions with an alias whose version names it.
 func (v *View) SecretUsers(app AppName) map[string][]string {
@@ -133,39 +160,4 @@ func (tx txn) checkSecrets(app AppName, cfg *clusterpb.VersionConfig) *clusterpb
 		}
 	}
 	return nil
-}
-
-// putSecret takes ownership of s.
-func (tx txn) putSecret(s *clusterpb.Secret) *clusterpb.Refusal {
-	p, app, key := new(problems), AppName(s.GetApp()), s.GetApp()+"/"+s.GetName()
-	p.add(checkApp(s.GetApp()))
-	p.add(CheckSecretName(s.GetName()))
-	p.check(len(s.GetSealed()) <= MaxSecretBytes+sealOverhead, "a secret has at most %d bytes", MaxSecretBytes)
-	if err := p.err(); err != nil {
-		return invalid("%v", err)
-	}
-	switch old := tx.Secret(app, s.GetName()); {
-	case len(s.GetSealed()) == 0 && old == nil:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no secret %q; see covey secret list", key)
-	case len(s.GetSealed()) == 0:
-		if users := tx.SecretUsers(app)[s.GetName()]; len(users) > 0 {
-			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "secret %s is used by functions; deploy them without it first: %.500s", key, strings.Join(users, ", "))
-		}
-		for _, c := range tx.Connections(app) {
-			if c.GetPasswordSecret() == s.GetName() || c.GetKeySecret() == s.GetName() {
-				return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "secret %s is used by connection %s", key, c.GetName())
-			}
-		}
-		tx.secrets, _, _ = tx.secrets.Delete([]byte(key))
-	case old == nil && (tx.secrets.Len() >= maxSecrets || len(tx.Secrets(app)) >= maxAppSecrets):
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d secrets per app and %d per cluster", maxAppSecrets, maxSecrets)
-	case !slices.Equal(old.GetSealed(), s.GetSealed()): // the same value replaces no instances
-		s.Revision, s.UpdatedUnixMs = uint64(tx.index), tx.timeMs
-		tx.setSecret(s)
-	}
-	return nil
-}
-
-func (tx txn) setSecret(s *clusterpb.Secret) {
-	tx.secrets, _, _ = tx.secrets.Insert([]byte(s.GetApp()+"/"+s.GetName()), s)
 }

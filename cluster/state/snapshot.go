@@ -118,43 +118,8 @@ func (v *View) smallRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 			return
 		}
 	}
-	for e := range all(v.endpoints, "") {
-		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Endpoint{Endpoint: e}}) {
-			return
-		}
-	}
-	for c := range all(v.connections, "") {
-		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Connection{Connection: c}}) {
-			return
-		}
-	}
-	for s := range all(v.sources, "") {
-		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Source{Source: s}}) {
-			return
-		}
-	}
-	for t := range all(v.triggers, "") {
-		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Trigger{Trigger: t}}) {
-			return
-		}
-	}
-	for s := range all(v.secrets, "") {
-		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Secret{Secret: s}}) {
-			return
-		}
-	}
-	for g := range all(v.grants, "") {
-		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Grant{Grant: g}}) {
-			return
-		}
-	}
-	for d := range all(v.domains, "") {
-		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Domain{Domain: d}}) {
-			return
-		}
-	}
-	for s := range all(v.sealed, "") {
-		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Sealed{Sealed: s}}) {
+	for _, r := range v.allResources {
+		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Resource{Resource: wrap(r)}}) {
 			return
 		}
 	}

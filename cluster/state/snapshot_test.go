@@ -57,6 +57,13 @@ func goldenHarness(t testing.TB) *harness {
 	l.ok(putTrigger("nightly", "cart", "", "", everyMinute))
 	l.ok(putTrigger("page", "till", "", "", routeTo("/till/{id}")))
 	l.ok(putTrigger("calls", "till", "", "", asyncCalls))
+	l.ok(putConnection("bus"))
+	l.ok(putDomain("shop.example"))
+	l.ok(Put(&clusterpb.Secret{App: "shop", Name: "DB", Sealed: []byte("sealed")}))
+	l.ok(Put(&clusterpb.Grant{App: "shop", To: "blog", Rules: []string{"queue/orders: send"}}))
+	l.ok(Put(&clusterpb.Sealed{Name: "acme:account", Value: []byte("sealed")}))
+	l.ok(putSource(TopicSource, "gone"))
+	l.ok(deleteSource(TopicSource, "gone", false))
 	l.ok(bootstrapEvents("n1"))
 	return l
 }

@@ -44,9 +44,28 @@ func SourceKeyOf(s *clusterpb.Source) SourceKey {
 	return SourceKey{Kind: SourceKind(s.GetKind()), App: AppName(s.GetApp()), Name: s.GetName()}
 }
 
-const maxSources = 50_000
+// sourceTable holds only definitions. After a deletion, the proposer deletes the source's data
+// from the event system.
+func sourceTable() table[*clusterpb.Source] {
+	bound := func(v *View, s *clusterpb.Source) []*clusterpb.Trigger {
+		return slices.Collect(v.SourceTriggers(SourceKeyOf(s)))
+	}
+	return table[*clusterpb.Source]{
+		max:      50_000,
+		key:      func(s *clusterpb.Source) string { return string(appendSourceKey(nil, SourceKeyOf(s))) },
+		noun:     (*clusterpb.Source).GetKind,
+		details:  "retention_ms ttl_ms",
+		validate: (*problems).source,
+		admit:    txn.admitSource,
+		users: func(v *View, s *clusterpb.Source) []string {
+			return v.triggersUsing(bound(v, s), AppName(s.GetApp()), s.GetKind(), s.GetName())
+		},
+		remedy:   passTriggers,
+		triggers: bound,
+	}
+}
 
-// CheckSourceName validates a source or trigger name. Dots are allowed, as in S3 bucket
+// CheckSourceName validates the name of a source, a trigger or most other resources. Dots are allowed, as in S3 bucket
 // names and SQS FIFO queue names.
 func CheckSourceName(name string) error {
 	if !isName(name, func(c byte) bool { return c == '.' || isWordByte(c) }) {
@@ -56,16 +75,18 @@ func CheckSourceName(name string) error {
 	return nil
 }
 
-// validateSource checks the names. Package events/trigger validates the settings.
-func validateSource(s *clusterpb.Source) error {
-	p := new(problems)
-	kind := SourceKind(s.GetKind())
-	p.check(slices.Contains(SourceKinds(), kind), "kind %q is not a kind of source", clip(s.GetKind()))
-	p.add(checkApp(s.GetApp()))
-	p.add(CheckSourceName(s.GetName()))
+// source checks what the state relies on. Package events/trigger validates the settings.
+func (p *problems) source(s *clusterpb.Source) {
+	p.check(slices.Contains(SourceKinds(), SourceKind(s.GetKind())), "kind %q is not a kind of source", clip(s.GetKind()))
 	p.check(s.GetConnection() == "" || s.GetDelayMs() == 0, "delay is not supported for a queue with a connection")
 	p.text("description", s.GetDescription())
-	return p.err()
+}
+
+func (tx txn) admitSource(old, s *clusterpb.Source) *clusterpb.Refusal {
+	if old != nil && (old.GetConnection() != s.GetConnection() || old.GetRemote() != s.GetRemote()) {
+		return invalid("%s cannot move to or from a connection, because its events would stay behind; create another source", SourceKeyOf(s))
+	}
+	return tx.checkConnection(AppName(s.GetApp()), s.GetConnection(), s.GetKind()+"/"+s.GetName())
 }
 
 // Source returns a source, or nil. It does not allocate.
@@ -74,8 +95,7 @@ func (v *View) Source(key SourceKey) *clusterpb.Source {
 		return nil
 	}
 	var buf [keyBuffer]byte
-	s, _ := v.sources.Get(appendSourceKey(buf[:0], key))
-	return s
+	return lookup[*clusterpb.Source](v, appendSourceKey(buf[:0], key))
 }
 
 // Sources returns an app's sources, sorted by kind and name. An empty kind matches all
@@ -88,7 +108,7 @@ func (v *View) Sources(app AppName, kind SourceKind) []*clusterpb.Source {
 			prefix += string(kind) + "/"
 		}
 	}
-	return slices.Collect(all(v.sources, prefix))
+	return slices.Collect(rows[*clusterpb.Source](v, prefix))
 }
 
 // maxKind is the length of the longest kind used in a key.

@@ -2,30 +2,17 @@ package state
 
 import (
 	"iter"
-	"slices"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
 // Trigger returns a trigger, or nil. It does not allocate.
 func (v *View) Trigger(app AppName, name string) *clusterpb.Trigger {
-	if len(app) > maxName || len(name) > maxName {
-		return nil
-	}
-	var buf [keyBuffer]byte
-	t, _ := v.triggers.Get(appendFunctionKey(buf[:0], app, FunctionName(name)))
-	return t
+	return Get[*clusterpb.Trigger](v, app, name)
 }
 
 // Triggers returns an app's triggers, sorted by name. An empty app matches all apps.
-func (v *View) Triggers(app AppName) []*clusterpb.Trigger {
-	if app == "" {
-		return slices.Collect(all(v.triggers, ""))
-	}
-	return slices.Collect(all(v.triggers, string(app)+"/"))
-}
+func (v *View) Triggers(app AppName) []*clusterpb.Trigger { return List[*clusterpb.Trigger](v, app) }
 
 // QueueTrigger returns the trigger that consumes a queue, or nil. It does not allocate.
 func (v *View) QueueTrigger(app AppName, queue string) *clusterpb.Trigger {
@@ -71,7 +58,7 @@ func (v *View) Routes(app AppName) iter.Seq[*clusterpb.Trigger] {
 // triggers, so that derived data such as route tables can be reused. It only compares
 // pointers.
 func (v *View) SameTriggers(other *View) bool {
-	return other != nil && v.sources == other.sources && v.triggers == other.triggers
+	return sameRows[*clusterpb.Source](v, other) && sameRows[*clusterpb.Trigger](v, other)
 }
 
 // Key prefixes in View.bound, in addition to the source kinds.
@@ -97,6 +84,9 @@ func (v *View) boundTo(kind string, app AppName, name string) *clusterpb.Trigger
 // bindings returns a trigger's index keys, for its source and its function. Queues and
 // asynchronous calls have only one trigger, so their keys omit its name.
 func bindings(t *clusterpb.Trigger) [][]byte {
+	if t == nil {
+		return nil
+	}
 	app, name := t.GetApp(), t.GetName()
 	var from string
 	switch s := t.GetFrom().(type) {
@@ -119,36 +109,4 @@ func bindings(t *clusterpb.Trigger) [][]byte {
 		keys = append(keys, []byte(boundFunction+"/"+app+"/"+t.GetFunction()+"/"+name))
 	}
 	return keys
-}
-
-const (
-	maxTriggers = 50_000
-	// maxTriggerBytes bounds one trigger, because every node keeps all of them in memory.
-	maxTriggerBytes = 512 << 10
-)
-
-// validateTrigger checks what the state itself relies on: names and size. The proposer
-// validates the settings with package events/trigger, whose rules may change between
-// releases without making replicas diverge.
-func validateTrigger(t *clusterpb.Trigger) error {
-	p := new(problems)
-	p.add(checkApp(t.GetApp()))
-	p.add(CheckSourceName(t.GetName()))
-	p.text("description", t.GetDescription())
-	static := t.GetRoute().GetResponse() != nil
-	if t.GetFunction() != "" {
-		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
-		p.check(!static, "a route with a static response cannot have a function")
-	} else {
-		p.check(static || t.GetRoute().GetFiles().GetBucket() != "" || t.GetEndpoint() != "", "function is missing")
-	}
-	p.check(t.GetQualifier() == "" || t.GetQualifier() == Latest || isWord(t.GetQualifier(), maxAlias),
-		"qualifier %q is neither a version nor an alias", clip(t.GetQualifier()))
-	p.check(t.GetFrom() != nil, "the event source is missing")
-	if s := t.GetSource(); s != nil {
-		p.check(slices.Contains(SourceKinds(), SourceKind(s.GetKind())), "source.kind %q is not a kind of source", clip(s.GetKind()))
-		p.add(CheckSourceName(s.GetName()))
-	}
-	p.check(proto.Size(t) <= maxTriggerBytes, "the trigger is larger than %d bytes", maxTriggerBytes)
-	return p.err()
 }

@@ -97,7 +97,7 @@ func TestTriggersThatLeadNowhereAreRefused(t *testing.T) {
 	t.Parallel()
 	l := eventHarness(t)
 	l.no(putTrigger("a", "none", QueueSource, "orders"), codeNotFound, "no function")
-	l.no(putTrigger("a", "pack", QueueSource, "none"), codeNotFound, "no source")
+	l.no(putTrigger("a", "pack", QueueSource, "none"), codeNotFound, "no queue shop/none")
 	for words, change := range map[string]func(*clusterpb.Trigger){
 		"function is missing":     func(t *clusterpb.Trigger) { t.Function = "" },
 		"event source is missing": func(t *clusterpb.Trigger) { t.From = nil },
@@ -120,9 +120,9 @@ func TestRevisionsGuardSourcesAndTriggers(t *testing.T) {
 	first := l.ok(put).GetRevision()
 	created := l.view().Trigger("shop", "a").GetCreatedUnixMs()
 	bound := l.view().Trigger("shop", "a").GetBoundUnixMs()
-	put.GetPutTrigger().CreateOnly = true
+	put.GetPut().CreateOnly = true
 	l.no(put, codeExists, "already exists")
-	put.GetPutTrigger().CreateOnly, put.GetPutTrigger().ExpectedRevision = false, first
+	put.GetPut().CreateOnly, put.GetPut().ExpectedRevision = false, first
 	if l.ok(put).GetRevision() <= first || l.view().Trigger("shop", "a").GetCreatedUnixMs() != created {
 		t.Fatal("the change has no revision of its own, or lost when the trigger was made")
 	}
@@ -135,9 +135,9 @@ func TestRevisionsGuardSourcesAndTriggers(t *testing.T) {
 		t.Fatal("a new source does not count as one")
 	}
 	l.ok(deleteTrigger("a"))
-	l.no(put, codeNotFound, "does not exist")
+	l.no(put, codeNotFound, "no trigger shop/a")
 	source := putSource(QueueSource, "orders")
-	source.GetPutSource().ExpectedRevision = 1
+	source.GetPut().ExpectedRevision = 1
 	l.no(source, codeConflict, "read it again")
 }
 

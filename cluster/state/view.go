@@ -39,22 +39,9 @@ type View struct {
 	assignments *iradix.Tree[*Assignment]
 	// reservations has an entry for each function with reserved concurrency.
 	reservations *iradix.Tree[*Reservation]
-	// endpoints is keyed by app and name.
-	endpoints *iradix.Tree[*clusterpb.Endpoint]
-	// connections is keyed by app and name.
-	connections *iradix.Tree[*clusterpb.Connection]
-	// sources is keyed by app, kind and name. bound indexes triggers by source and by
-	// function; see bindings.
-	sources  *iradix.Tree[*clusterpb.Source]
-	triggers *iradix.Tree[*clusterpb.Trigger]
-	bound    *iradix.Tree[*clusterpb.Trigger]
-	// secrets is keyed by app and name.
-	secrets *iradix.Tree[*clusterpb.Secret]
-	// grants is keyed by the owning app and the grantee.
-	grants *iradix.Tree[*clusterpb.Grant]
-	// domains and sealed are keyed by name.
-	domains *iradix.Tree[*clusterpb.Domain]
-	sealed  *iradix.Tree[*clusterpb.Sealed]
+	resources    resourceTrees
+	// bound indexes triggers by source and by function; see bindings.
+	bound *iradix.Tree[*clusterpb.Trigger]
 	// tokens is keyed by ID. tokenHashes indexes the same tokens by hash.
 	tokens      *iradix.Tree[*Token]
 	tokenHashes *iradix.Tree[*Token]
@@ -75,7 +62,12 @@ type deletedFunction struct {
 
 // newView returns the empty state.
 func newView() *View {
+	resources := resourceTrees{}
+	for _, t := range tables() {
+		resources[t.kind()] = iradix.New[Resource]()
+	}
 	return &View{
+		resources:    resources,
 		members:      iradix.New[*Member](),
 		removed:      iradix.New[*Tombstone](),
 		apps:         iradix.New[*App](),
@@ -83,15 +75,7 @@ func newView() *View {
 		retired:      iradix.New[*deletedFunction](),
 		assignments:  iradix.New[*Assignment](),
 		reservations: iradix.New[*Reservation](),
-		connections:  iradix.New[*clusterpb.Connection](),
-		endpoints:    iradix.New[*clusterpb.Endpoint](),
-		sources:      iradix.New[*clusterpb.Source](),
-		triggers:     iradix.New[*clusterpb.Trigger](),
 		bound:        iradix.New[*clusterpb.Trigger](),
-		secrets:      iradix.New[*clusterpb.Secret](),
-		grants:       iradix.New[*clusterpb.Grant](),
-		domains:      iradix.New[*clusterpb.Domain](),
-		sealed:       iradix.New[*clusterpb.Sealed](),
 		tokens:       iradix.New[*Token](),
 		tokenHashes:  iradix.New[*Token](),
 		usage:        iradix.New[*UsageSpan](),
@@ -159,7 +143,7 @@ func (v *View) App(name AppName) *App {
 	return a
 }
 
-// Apps returns all apps, sorted by name.
+// Apps returns the apps that have functions or limits, sorted by name. See also AllApps.
 func (v *View) Apps() []*App { return slices.Collect(all(v.apps, "")) }
 
 // Assignment returns the assignment of a version, or nil. It does not allocate.

@@ -85,7 +85,7 @@ func TestSubscriptionsFollowTriggers(t *testing.T) {
 		}
 	}
 	c.trigger("a", state.StreamSource, "clicks")
-	c.store.Do(&clusterpb.Command{Op: &clusterpb.Command_DeleteTrigger{DeleteTrigger: &clusterpb.DeleteTrigger{App: "shop", Name: "b"}}})
+	c.store.Do(state.Delete(&clusterpb.Trigger{App: "shop", Name: "b"}))
 	c.sync()
 	if got := c.subscriptions(); !slices.Equal(got, []string{"stream/shop/clicks trigger/shop/a"}) {
 		t.Fatalf("after a move and a deletion they are %q", got)

@@ -171,9 +171,7 @@ func (a *ACME) renew(ctx context.Context, d *clusterpb.Domain) {
 		if d == nil || d.GetManual() {
 			return // deleted or imported in the meantime
 		}
-		err := propose(ctx, a.store.Cluster, &clusterpb.Command{Op: &clusterpb.Command_PutDomain{PutDomain: &clusterpb.PutDomain{
-			Domain: afterOrder(d, cert, failure, a.store.Clock.Now()), ExpectedRevision: d.GetRevision(),
-		}}})
+		err := propose(ctx, a.store.Cluster, state.PutAt(afterOrder(d, cert, failure, a.store.Clock.Now()), d.GetRevision()))
 		if refusal, ok := errors.AsType[*state.RefusalError](err); ok && refusal.Code == clusterpb.RefusalCode_REFUSAL_CODE_INVALID {
 			failure = err // the chain is too large
 		}
@@ -254,13 +252,11 @@ func (s storage) Store(ctx context.Context, key string, value []byte) error {
 	if err != nil {
 		return err
 	}
-	return s.put(ctx, key, sealed)
+	return propose(ctx, s.cluster, state.Put(&clusterpb.Sealed{Name: storagePrefix + key, Value: sealed}))
 }
 
-func (s storage) Delete(ctx context.Context, key string) error { return s.put(ctx, key, nil) }
-
-func (s storage) put(ctx context.Context, key string, sealed []byte) error {
-	return propose(ctx, s.cluster, &clusterpb.Command{Op: &clusterpb.Command_PutSealed{PutSealed: &clusterpb.Sealed{Name: storagePrefix + key, Value: sealed}}})
+func (s storage) Delete(ctx context.Context, key string) error {
+	return propose(ctx, s.cluster, state.DeleteIfExists(&clusterpb.Sealed{Name: storagePrefix + key}))
 }
 
 // Load reads consistently, because the CA may ask before this node has applied a challenge.

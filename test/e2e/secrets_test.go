@@ -83,7 +83,7 @@ func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
 	o.do("secret set default/prod/db --from-file %s/v", folder(t, "v", first))
 	shown := o.do("deploy %s --env PLAIN=%s --min 2 -o json", dir, plain)
 	shown += o.do("function update f --env OTHER=%s -o json", plain)
-	o.expect(false, "is used by functions", "secret delete default/prod/db --yes")
+	o.expect(false, "is used by function/", "secret delete default/prod/db --yes")
 
 	ctx, stop := context.WithCancel(t.Context())
 	var callers sync.WaitGroup

@@ -81,13 +81,13 @@ func (c *Cluster) Deploy(app, name string, config *clusterpb.VersionConfig) {
 // Source creates or updates a source. It applies no defaults.
 func (c *Cluster) Source(s *clusterpb.Source) {
 	c.t.Helper()
-	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{Source: proto.CloneOf(s)}}})
+	c.Do(state.Put(proto.CloneOf(s)))
 }
 
 // Trigger creates or updates a trigger. It applies no defaults.
 func (c *Cluster) Trigger(t *clusterpb.Trigger) {
 	c.t.Helper()
-	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutTrigger{PutTrigger: &clusterpb.PutTrigger{Trigger: proto.CloneOf(t)}}})
+	c.Do(state.Put(proto.CloneOf(t)))
 }
 
 // On returns a trigger's reference to the named source.

@@ -3,9 +3,7 @@ package management
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -60,23 +58,13 @@ func (s *Apps) list(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	apps := map[state.AppName]*state.App{}
-	for _, source := range view.Sources("", "") { // an app may have nothing else
-		name, created := state.AppName(source.GetApp()), time.UnixMilli(source.GetCreatedUnixMs()).UTC()
-		if apps[name] == nil || created.Before(apps[name].Created) {
-			apps[name] = &state.App{Name: name, Created: created}
-		}
-	}
-	for _, a := range view.Apps() {
-		apps[a.Name] = a
-	}
 	ctx, cancel := context.WithTimeout(c.R.Context(), usageTimeout)
 	defer cancel()
 	out := wire.List[wire.App]{Items: []wire.App{}}
-	for _, name := range slices.Sorted(maps.Keys(apps)) {
-		if c.Caller.Sees(name) {
-			app := appView(apps[name])
-			app.BudgetReached = apps[name].BudgetReached(time.Now())
+	for _, a := range view.AllApps() {
+		if c.Caller.Sees(a.Name) {
+			app := appView(a)
+			app.BudgetReached = a.BudgetReached(time.Now())
 			app.Storage, _ = s.Storage.Usage(ctx, app.Name) // omitted if unknown
 			out.Items = append(out.Items, app)
 		}
@@ -146,7 +134,7 @@ func (s *Apps) remove(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := releasing(c, s.Connector, view, "", func() error { return s.removeAll(c, app, deletions(view, app)) }); err != nil {
+	if err := releasing(c, s.Connector, view, "", func() error { return s.removeAll(c, app, view.AppDeletions(app)) }); err != nil {
 		return err
 	}
 	return c.NoContent()
@@ -167,47 +155,4 @@ func (s *Apps) removeAll(c *rest.Request, app state.AppName, commands []*cluster
 		return rest.NotFound("there is no app " + string(app))
 	}
 	return nil
-}
-
-// deletions returns the commands that delete an app. Tokens go first, so that their
-// holders can neither interfere nor reach a later app of the same name.
-func deletions(view *state.View, name state.AppName) (all []*clusterpb.Command) {
-	app := string(name)
-	for _, t := range view.Tokens() {
-		if t.App == name {
-			all = append(all, &clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: string(t.ID)}}})
-		}
-	}
-	for _, g := range view.Grants(name) {
-		all = append(all, putGrant(g.GetApp(), g.GetTo(), nil))
-	}
-	for _, t := range view.Triggers(name) {
-		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteTrigger{DeleteTrigger: &clusterpb.DeleteTrigger{App: app, Name: t.GetName()}}})
-	}
-	for d := range view.Domains() {
-		if d.GetApp() == app {
-			all = append(all, deleteDomain(d.GetName()))
-		}
-	}
-	for _, f := range view.Functions(name) {
-		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{App: app, Name: string(f.Name)}}})
-	}
-	for _, e := range view.Endpoints(name) {
-		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteEndpoint{DeleteEndpoint: &clusterpb.DeleteEndpoint{App: app, Name: e.GetName()}}})
-	}
-	for _, s := range view.Sources(name, "") {
-		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
-			Kind: s.GetKind(), App: app, Name: s.GetName(),
-		}}})
-	}
-	for _, c := range view.Connections(name) {
-		all = append(all, deleteConnection(app, c.GetName()))
-	}
-	for _, s := range view.Secrets(name) {
-		all = append(all, putSecret(&clusterpb.Secret{App: app, Name: s.GetName()}))
-	}
-	if view.App(name) != nil {
-		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: app}}})
-	}
-	return all
 }

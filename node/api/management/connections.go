@@ -88,21 +88,17 @@ func (s Connections) put(c *rest.Request) error {
 	if err := s.Connector.Check(c.R.Context(), p); err != nil {
 		return rest.BadRequest(err.Error())
 	}
-	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutConnection{PutConnection: &clusterpb.PutConnection{Connection: p}}}); err != nil {
+	if _, err := c.Propose(state.Put(p)); err != nil {
 		return err
 	}
 	return c.NoContent()
 }
 
 func (s Connections) delete(c *rest.Request) error {
-	if _, err := c.Propose(deleteConnection(string(rest.AppOf(c.R)), c.R.PathValue("connection"))); err != nil {
+	if _, err := c.Propose(state.Delete(&clusterpb.Connection{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("connection")})); err != nil {
 		return err
 	}
 	return c.NoContent()
-}
-
-func deleteConnection(app, name string) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_DeleteConnection{DeleteConnection: &clusterpb.DeleteConnection{App: app, Name: name}}}
 }
 
 // checkFeed tests the server of a trigger or a source, if it has one.

@@ -181,9 +181,7 @@ func (s *Domains) assign(c *rest.Request, name, app string) error {
 		return rest.Error(http.StatusConflict, wire.CodeConflict,
 			"this request reached the API at "+name+", and a domain would hide the API there; set --addr to another name or an IP address")
 	}
-	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutDomain{PutDomain: &clusterpb.PutDomain{
-		Domain: &clusterpb.Domain{Name: name, App: app}, CreateOnly: true,
-	}}})
+	_, err := c.Propose(state.Create(&clusterpb.Domain{Name: name, App: app}))
 	if refusal, ok := errors.AsType[*state.RefusalError](err); ok && refusal.Code == clusterpb.RefusalCode_REFUSAL_CODE_EXISTS {
 		return nil
 	}
@@ -192,14 +190,10 @@ func (s *Domains) assign(c *rest.Request, name, app string) error {
 
 // remove serves DELETE on a domain, which also deletes its certificate.
 func (s *Domains) remove(c *rest.Request) error {
-	if _, err := c.Propose(deleteDomain(c.R.PathValue("domain"))); err != nil {
+	if _, err := c.Propose(state.Delete(&clusterpb.Domain{Name: c.R.PathValue("domain")})); err != nil {
 		return err
 	}
 	return c.NoContent()
-}
-
-func deleteDomain(name string) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_DeleteDomain{DeleteDomain: &clusterpb.DeleteDomain{Name: name}}}
 }
 
 // renew serves POST …/renew, which makes an ACME order due now.
@@ -241,7 +235,7 @@ func (s *Domains) update(c *rest.Request, change func(*clusterpb.Domain) error) 
 	if err := change(d); err != nil {
 		return err
 	}
-	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutDomain{PutDomain: &clusterpb.PutDomain{Domain: d, ExpectedRevision: d.GetRevision()}}})
+	_, err = c.Propose(state.PutAt(d, d.GetRevision()))
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/setting"
@@ -100,15 +101,15 @@ func (s *Endpoints) put(c *rest.Request) error {
 	if e.Sealed, err = s.Notifier.Seal(c.R.Context(), notify.SealName(e), secret); err != nil {
 		return err
 	}
-	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutEndpoint{PutEndpoint: &clusterpb.PutEndpoint{Endpoint: e}}}); err != nil {
+	if _, err := c.Propose(state.Put(e)); err != nil {
 		return err
 	}
 	return c.Reply(http.StatusOK, endpointView(e))
 }
 
 func (s *Endpoints) delete(c *rest.Request) error {
-	op := &clusterpb.DeleteEndpoint{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("endpoint")}
-	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteEndpoint{DeleteEndpoint: op}}); err != nil {
+	e := &clusterpb.Endpoint{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("endpoint")}
+	if _, err := c.Propose(state.Delete(e)); err != nil {
 		return err
 	}
 	return c.NoContent()

@@ -124,12 +124,12 @@ func (s *Functions) putGrant(c *rest.Request) error {
 	if err := c.Decode(&in); err != nil {
 		return err
 	}
-	if _, err := c.Propose(putGrant(string(rest.AppOf(c.R)), c.R.PathValue("to"), in.Permissions)); err != nil {
+	change := state.Put
+	if len(in.Permissions) == 0 {
+		change = state.DeleteIfExists
+	}
+	if _, err := c.Propose(change(&clusterpb.Grant{App: string(rest.AppOf(c.R)), To: c.R.PathValue("to"), Rules: in.Permissions})); err != nil {
 		return err
 	}
 	return c.NoContent()
-}
-
-func putGrant(app, to string, rules []string) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_PutGrant{PutGrant: &clusterpb.Grant{App: app, To: to, Rules: rules}}}
 }

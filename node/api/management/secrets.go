@@ -67,21 +67,17 @@ func (s *Secrets) put(c *rest.Request) error {
 	if err := s.Store.SealSecret(c.R.Context(), secret, in.Value); err != nil {
 		return err
 	}
-	if _, err := c.Propose(putSecret(secret)); err != nil {
+	if _, err := c.Propose(state.Put(secret)); err != nil {
 		return err
 	}
 	return c.NoContent()
 }
 
 func (s *Secrets) remove(c *rest.Request) error {
-	if _, err := c.Propose(putSecret(&clusterpb.Secret{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("name")})); err != nil {
+	if _, err := c.Propose(state.Delete(&clusterpb.Secret{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("name")})); err != nil {
 		return err
 	}
 	return c.NoContent()
-}
-
-func putSecret(s *clusterpb.Secret) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_PutSecret{PutSecret: s}}
 }
 
 func (s *Secrets) rotate(c *rest.Request) error {

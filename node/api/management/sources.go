@@ -83,9 +83,7 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	if old := s.Control.View().Source(key); old != nil { // only AWS's APIs set these
 		source.Tags, source.SqsAttributes, source.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml()
 	}
-	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{
-		Source: source, ExpectedRevision: expected,
-	}}})
+	result, err := c.Propose(state.PutAt(source, expected))
 	if err != nil {
 		return err
 	}
@@ -123,10 +121,9 @@ func (s *Triggers) deleteSource(c *rest.Request) error {
 
 func (s *Triggers) removeSource(c *rest.Request, key state.SourceKey) error {
 	triggers := slices.Collect(s.Control.View().SourceTriggers(key))
-	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
-		Kind: string(key.Kind), App: string(key.App), Name: key.Name, WithTriggers: withTriggers(c),
-	}}})
-	if err != nil {
+	cmd := state.Delete(&clusterpb.Source{Kind: string(key.Kind), App: string(key.App), Name: key.Name})
+	cmd.GetDelete().WithTriggers = withTriggers(c)
+	if _, err := c.Propose(cmd); err != nil {
 		return err
 	}
 	updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteSourceTxn(key, triggers...))

@@ -176,9 +176,7 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 	if err := s.Domains.assignFor(c, t); err != nil {
 		return err
 	}
-	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutTrigger{PutTrigger: &clusterpb.PutTrigger{
-		Trigger: t, ExpectedRevision: expected,
-	}}})
+	result, err := c.Propose(state.PutAt(t, expected))
 	if err != nil {
 		return err
 	}
@@ -250,10 +248,9 @@ func (s *Triggers) deleteTrigger(c *rest.Request) error {
 	}
 	app, name := string(rest.AppOf(c.R)), c.R.PathValue("trigger")
 	old := s.Control.View().Trigger(rest.AppOf(c.R), name)
-	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteTrigger{DeleteTrigger: &clusterpb.DeleteTrigger{
-		App: app, Name: name, ExpectedRevision: expected,
-	}}})
-	if err != nil {
+	cmd := state.Delete(&clusterpb.Trigger{App: app, Name: name})
+	cmd.GetDelete().ExpectedRevision = expected
+	if _, err := c.Propose(cmd); err != nil {
 		return err
 	}
 	if old != nil {

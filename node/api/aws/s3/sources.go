@@ -62,14 +62,12 @@ func (s Sources) Create(ctx context.Context, app, name string) error {
 		return ErrBucketName
 	}
 	source := trigger.SourceWithDefaults(&clusterpb.Source{Kind: string(state.BucketSource), App: app, Name: name})
-	return s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{Source: source, CreateOnly: true}}})
+	return s.propose(ctx, state.Create(source))
 }
 
 // Delete implements [Buckets].
 func (s Sources) Delete(ctx context.Context, app, name string) error {
-	return s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
-		Kind: string(state.BucketSource), App: app, Name: name,
-	}}})
+	return s.propose(ctx, state.Delete(&clusterpb.Source{Kind: string(state.BucketSource), App: app, Name: name}))
 }
 
 // CORS implements [Buckets].
@@ -88,8 +86,7 @@ func (s Sources) SetCORS(ctx context.Context, app, name, document string) error 
 		return errNoBucket
 	}
 	source.CorsXml = document
-	put := &clusterpb.PutSource{Source: source, ExpectedRevision: source.GetRevision()}
-	return s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: put}})
+	return s.propose(ctx, state.PutAt(source, source.GetRevision()))
 }
 
 // propose commits a command.

@@ -196,9 +196,10 @@ func (s service) create(ctx context.Context, r *aws.Request, key state.SourceKey
 
 // put saves a queue unless another request has changed or created it meanwhile.
 func (s service) put(ctx context.Context, q queue) error {
-	return s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{
-		Source: q.Source, ExpectedRevision: q.GetRevision(), CreateOnly: q.GetRevision() == 0,
-	}}})
+	if q.GetRevision() == 0 {
+		return s.propose(ctx, state.Create(q.Source))
+	}
+	return s.propose(ctx, state.PutAt(q.Source, q.GetRevision()))
 }
 
 func (s service) propose(ctx context.Context, cmd *clusterpb.Command) error {
@@ -253,9 +254,7 @@ func (s service) deleteQueue(ctx context.Context, r *aws.Request, in *deleteQueu
 	if err != nil {
 		return err
 	}
-	err = s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
-		Kind: q.GetKind(), App: q.GetApp(), Name: q.GetName(),
-	}}})
+	err = s.propose(ctx, state.Delete(&clusterpb.Source{Kind: q.GetKind(), App: q.GetApp(), Name: q.GetName()}))
 	if err != nil {
 		return err
 	}

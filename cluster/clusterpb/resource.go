@@ -1,0 +1,7 @@
+package clusterpb
+
+// GetName returns the receiving app, which names a grant among those of its owner.
+func (x *Grant) GetName() string { return x.GetTo() }
+
+// GetApp returns "", because sealed values belong to the cluster.
+func (*Sealed) GetApp() string { return "" }

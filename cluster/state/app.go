@@ -1,0 +1,66 @@
+package state
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+)
+
+// AllApps returns the apps that have functions, limits or any resource, sorted by name.
+func (v *View) AllApps() []*App {
+	apps := map[AppName]*App{}
+	for _, r := range v.allResources {
+		name, since := AppName(r.GetApp()), createdOf(r)
+		if r, ok := r.(interface{ GetUpdatedUnixMs() int64 }); ok && since == 0 {
+			since = r.GetUpdatedUnixMs()
+		}
+		if a := apps[name]; a == nil || since != 0 && (a.Created.IsZero() || since < millis(a.Created)) {
+			apps[name] = &App{Name: name, Created: fromMillis(since)}
+		}
+	}
+	delete(apps, "") // the cluster's own resources
+	for a := range all(v.apps, "") {
+		apps[a.Name] = a
+	}
+	return slices.SortedFunc(maps.Values(apps), func(a, b *App) int { return strings.Compare(string(a.Name), string(b.Name)) })
+}
+
+// AppDeletions returns the commands that delete an app, in order. Tokens go first, so that their
+// holders can neither interfere nor reach a later app of the same name.
+func (v *View) AppDeletions(app AppName) (commands []*clusterpb.Command) {
+	for k := range all(v.tokens, "") {
+		if k.App == app {
+			commands = append(commands, &clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: string(k.ID)}}})
+		}
+	}
+	for f := range all(v.functions, string(app)+"/") {
+		op := &clusterpb.DeleteFunction{App: string(app), Name: string(f.Name), WithTriggers: true}
+		commands = append(commands, &clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: op}})
+	}
+	for t, r := range v.allResources {
+		if t.belongsTo(r, app) {
+			commands = append(commands, DeleteIfExists(identity(r)))
+		}
+	}
+	if v.App(app) != nil {
+		commands = append(commands, &clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: string(app)}}})
+	}
+	return commands
+}
+
+// identity returns a copy of r with only its short texts, which include its key. A deletion
+// thus writes no sealed value or large document to the log.
+func identity(r Resource) Resource {
+	m := r.ProtoReflect().New()
+	r.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		if text, ok := value.Interface().(string); ok && len(text) <= maxText {
+			m.Set(field, value)
+		}
+		return true
+	})
+	return m.Interface().(Resource)
+}

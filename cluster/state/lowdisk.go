@@ -1,0 +1,30 @@
+package state
+
+import "github.com/covey-dev/covey/cluster/clusterpb"
+
+// IsSystemWrite reports whether a command deletes something or keeps the cluster running. Only
+// such commands are accepted while the leader's disk is nearly full.
+func IsSystemWrite(cmd *clusterpb.Command) bool {
+	switch op := cmd.GetOp().(type) {
+	case *clusterpb.Command_Delete, *clusterpb.Command_DeleteFunction, *clusterpb.Command_DeleteVersion,
+		*clusterpb.Command_DeleteAlias, *clusterpb.Command_RevokeToken,
+		*clusterpb.Command_BootstrapCluster, *clusterpb.Command_BootstrapEvents, *clusterpb.Command_RaiseFeatureLevel,
+		*clusterpb.Command_PutMember, *clusterpb.Command_RemoveMember, *clusterpb.Command_SetRole,
+		*clusterpb.Command_SetDraining, *clusterpb.Command_UseJoinToken,
+		*clusterpb.Command_PutAssignments, *clusterpb.Command_PutReservations, *clusterpb.Command_PutBudgetStatus,
+		*clusterpb.Command_TouchTokens, *clusterpb.Command_RecordUsage,
+		*clusterpb.Command_UseBlobStore, *clusterpb.Command_RecordCollection,
+		*clusterpb.Command_UseSealingKey, *clusterpb.Command_Reseal, *clusterpb.Command_RetireSealingKeys:
+		return true
+	case *clusterpb.Command_PutLimits: // the last step of deleting an app
+		return op.PutLimits.GetLimits() == nil
+	case *clusterpb.Command_PutAwsSdk: // their removal
+		return op.PutAwsSdk.GetDigest() == ""
+	case *clusterpb.Command_PutAdvisories: // the end of a rescan
+		return len(op.PutAdvisories.GetCurrent()) == 0
+	case *clusterpb.Command_Put:
+		t, _ := unwrap(op.Put.GetResource())
+		return t != nil && t.isMaintained() && cmd.GetActor() == nil
+	}
+	return false
+}
