@@ -76,6 +76,15 @@ func DeleteIfExists(r Resource) *clusterpb.Command {
 	return cmd
 }
 
+// Named returns a resource that has only its app and its name.
+func Named[T Resource](app AppName, name string) T {
+	var kind T
+	r := kind.ProtoReflect().New().Interface().(T)
+	setField(r, "app", protoreflect.ValueOfString(string(app)))
+	setField(r, "name", protoreflect.ValueOfString(name))
+	return r
+}
+
 // KindOf returns the name of r's field in clusterpb.Resource, such as "secret". r may be a nil pointer.
 func KindOf(r Resource) string { return string(fieldOf(r).Name()) }
 

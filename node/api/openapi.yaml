@@ -1391,11 +1391,13 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Lists an app's secrets, without their values
       tags: [secrets]
-  /v1/apps/{app}/secrets/{name}:
+  /v1/apps/{app}/secrets/{secret}:
     delete:
       description: It fails while a version with an alias names it.
       operationId: deleteSecret
-      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.name'}]
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: secret, required: true, schema: {type: string}}
       responses:
         "204": {description: Done.}
         "400": {$ref: '#/components/responses/BadRequest'}
@@ -1409,7 +1411,9 @@ paths:
       tags: [secrets]
     put:
       operationId: putSecret
-      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.name'}]
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: secret, required: true, schema: {type: string}}
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/SecretValue'}}}}
       responses:
         "204": {description: Done.}

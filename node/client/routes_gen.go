@@ -283,8 +283,8 @@ func (c *Client) Secrets(ctx context.Context, app string) ([]wire.Secret, error)
 }
 
 // DeleteSecret deletes a secret. It fails while a version with an alias names it.
-func (c *Client) DeleteSecret(ctx context.Context, app, name string) error {
-	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/secrets/"+url.PathEscape(name), nil, nil, false)
+func (c *Client) DeleteSecret(ctx context.Context, app, secret string) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/secrets/"+url.PathEscape(secret), nil, nil, false)
 }
 
 // RotateKey replaces the key that seals secrets, and returns when no value uses the old one. Every voter must be

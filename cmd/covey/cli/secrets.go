@@ -16,6 +16,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // secretCommands manage secrets and the key that seals them.
@@ -51,7 +52,7 @@ loses one trailing newline; a file is taken as it is. No command shows the value
 A function gets the secrets that its covey.yaml lists under secrets or secretFiles. A new value
 replaces its instances gradually, without a deploy. A NAME with a slash needs the APP.`,
 		Example: "  covey secret set shop/DB_URL\n  pass show stripe | covey secret set shop/STRIPE_KEY\n  covey secret set shop/TLS_KEY --from-file key.pem",
-		Args:    exactly(1, "NAME, without the value"), ValidArgsFunction: g.names(),
+		Args:    exactly(1, "NAME, without the value"), ValidArgsFunction: g.resource().names(),
 		RunE: g.withSecret(func(ctx context.Context, c *client.Client, app, name string) error {
 			value, err := g.readValue(ctx, file, name)
 			if err != nil {
@@ -149,28 +150,16 @@ func drainTerminal(in *os.File) (rest []byte, err error) {
 }
 
 func (g secretCommands) listCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "list [APP]", Short: "List an app's secrets, without their values",
-		Example: "  covey secret list shop", Args: between(0, 1, "at most one APP"),
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			all, err := c.Secrets(cmd.Context(), append(args, g.appName)[0])
-			if err != nil {
-				return fmt.Errorf("list secrets: %w", err)
-			}
-			t := newTable("APP", "NAME", "UPDATED", "USED BY")
-			for _, s := range all {
-				t.row(s.App, s.Name, s.Updated, cmp.Or(strings.Join(s.UsedBy, ", "), "-"))
-			}
-			return g.printTable(t, all)
-		}),
-	}
+	return g.resource().listCommand("List an app's secrets, without their values", []string{"APP", "NAME", "UPDATED", "USED BY"}, func(t *table, s wire.Secret) {
+		t.row(s.App, s.Name, s.Updated, cmp.Or(strings.Join(s.UsedBy, ", "), "-"))
+	})
 }
 
 func (g secretCommands) deleteCommand() *cobra.Command {
 	return g.destructive(&cobra.Command{
 		Use: "delete [APP/]NAME", Short: "Delete a secret that no function uses",
 		Example: "  covey secret delete shop/DB_URL",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: g.names(),
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.resource().names(),
 		RunE: g.withSecret(func(ctx context.Context, c *client.Client, app, name string) error {
 			if err := c.DeleteSecret(ctx, app, name); err != nil {
 				return fmt.Errorf("delete secret %s: %w", name, err)
@@ -204,12 +193,8 @@ URLs that functions have presigned stop working. Earlier backups remain restorab
 	}
 }
 
-func (g secretCommands) names() cobra.CompletionFunc {
-	return g.completer(func(ctx context.Context, c *client.Client) (names []string, err error) {
-		all, err := c.Secrets(ctx, g.appName)
-		for _, s := range all {
-			names = append(names, s.App+"/"+s.Name)
-		}
-		return names, err
-	})
+func (g secretCommands) resource() resourceCommands[wire.Secret] {
+	return resourceCommands[wire.Secret]{
+		session: g.session, kind: "secret", list: (*client.Client).Secrets, name: func(s wire.Secret) string { return s.App + "/" + s.Name },
+	}
 }

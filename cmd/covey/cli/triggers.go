@@ -198,21 +198,8 @@ func (g triggerCommands) listCommand(word string) *cobra.Command {
 	return cmd
 }
 
-// showCommand prints a trigger's full definition as JSON, which is the most useful form
-// for editing it.
 func (g triggerCommands) showCommand(word string) *cobra.Command {
-	return &cobra.Command{
-		Use: "show [APP/]NAME", Short: "Show all settings of a " + word,
-		Example: "  covey " + word + " show nightly",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: g.triggerNames(),
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-			t, err := c.Trigger(cmd.Context(), app, name)
-			if err != nil {
-				return fmt.Errorf("show %s: %w", args[0], err)
-			}
-			return g.printJSON(t)
-		}),
-	}
+	return g.resource(word).showCommand("Show all settings of a "+word, (*client.Client).Trigger)
 }
 
 func (g triggerCommands) switchCommand(on bool) *cobra.Command {
@@ -220,18 +207,13 @@ func (g triggerCommands) switchCommand(on bool) *cobra.Command {
 	if on {
 		word, short = "enable", "Enable a trigger"
 	}
-	return &cobra.Command{
-		Use: word + " [APP/]NAME", Short: short,
-		Example: "  covey trigger " + word + " nightly",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: g.triggerNames(),
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-			if _, err := c.SwitchTrigger(cmd.Context(), app, name, on); err != nil {
-				return fmt.Errorf("%s %s: %w", word, args[0], err)
-			}
-			g.say("%sd %s", word, args[0])
-			return nil
-		}),
-	}
+	return g.resource("trigger").namedCommand(word, short, func(ctx context.Context, c *client.Client, app, name string) error {
+		_, err := c.SwitchTrigger(ctx, app, name, on)
+		if err == nil {
+			g.say("%sd %s/%s", word, app, name)
+		}
+		return err
+	})
 }
 
 func (g triggerCommands) replayCommand() *cobra.Command {
@@ -239,7 +221,7 @@ func (g triggerCommands) replayCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "replay [APP/]NAME", Short: "Replay retained events to a trigger",
 		Example: "  covey trigger replay bill --since 2h\n  covey trigger replay bill",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: g.triggerNames(),
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.resource("trigger").names(),
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			if err := c.Replay(cmd.Context(), app, name, from); err != nil {
 				return fmt.Errorf("replay events to %s: %w", args[0], err)
@@ -253,29 +235,17 @@ func (g triggerCommands) replayCommand() *cobra.Command {
 }
 
 func (g triggerCommands) deleteCommand(word string) *cobra.Command {
-	return g.destructive(&cobra.Command{
-		Use: "delete [APP/]NAME", Short: "Delete a " + word + " and any pending events",
-		Example: "  covey " + word + " delete nightly",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: g.triggerNames(),
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-			if err := c.DeleteTrigger(cmd.Context(), app, name); err != nil {
-				return fmt.Errorf("delete %s: %w", args[0], err)
-			}
-			g.say("deleted %s %s", word, args[0])
-			return nil
-		}),
-	}, "delete "+word+" %s and its pending events")
+	return g.resource(word).deleteCommand("Delete a "+word+" and any pending events", " and its pending events", (*client.Client).DeleteTrigger)
 }
 
-func (g triggerCommands) triggerNames() cobra.CompletionFunc {
-	return g.completer(func(ctx context.Context, c *client.Client) ([]string, error) {
-		triggers, err := c.Triggers(ctx, g.appName, "")
-		names := make([]string, len(triggers))
-		for i, t := range triggers {
-			names[i] = t.Name
-		}
-		return names, err
-	})
+// resource takes the word that the command uses for a trigger.
+func (g triggerCommands) resource(word string) resourceCommands[wire.Trigger] {
+	return resourceCommands[wire.Trigger]{
+		session: g.session, kind: word, example: "nightly", name: func(t wire.Trigger) string { return t.Name },
+		list: func(c *client.Client, ctx context.Context, app string) ([]wire.Trigger, error) {
+			return c.Triggers(ctx, app, "")
+		},
+	}
 }
 
 // eventSource returns a trigger's kind and the value that selects it, such as a queue's name.

@@ -69,7 +69,7 @@ func (s *Domains) Routes() []rest.Route {
 		// CreateDomain assigns a domain to an app. It fails if another app has it.
 		{Method: "PUT", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: s.create, In: DomainRequest{}, Out: Domain{}},
 		// DeleteDomain deletes a domain and its certificate. It fails while a route uses it.
-		{Method: "DELETE", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: s.remove},
+		{Method: "DELETE", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: deleteResource[*clusterpb.Domain]},
 		// RenewCertificate has the leader order a certificate with ACME. It does not wait for it.
 		{Method: "POST", Path: domain + "/renew", Action: auth.Admin, On: rest.OnCluster, Handle: s.renew, Out: Domain{}},
 		// ImportCertificate replaces a domain's certificate and ends its ACME renewals.
@@ -106,19 +106,7 @@ func (s *Domains) view(view *state.View, d *clusterpb.Domain) Domain {
 }
 
 // list serves GET /v1/domains with the domains that the caller may see.
-func (s *Domains) list(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
-	out := wire.List[Domain]{Items: []Domain{}}
-	for d := range view.Domains() {
-		if c.Caller.Sees(state.AppName(d.GetApp())) {
-			out.Items = append(out.Items, s.view(view, d))
-		}
-	}
-	return c.Reply(http.StatusOK, out)
-}
+func (s *Domains) list(c *rest.Request) error { return listResources(c, s.view) }
 
 // create serves PUT on a domain, which assigns it to an app.
 func (s *Domains) create(c *rest.Request) error {
@@ -186,14 +174,6 @@ func (s *Domains) assign(c *rest.Request, name, app string) error {
 		return nil
 	}
 	return err
-}
-
-// remove serves DELETE on a domain, which also deletes its certificate.
-func (s *Domains) remove(c *rest.Request) error {
-	if _, err := c.Propose(state.Delete(&clusterpb.Domain{Name: c.R.PathValue("domain")})); err != nil {
-		return err
-	}
-	return c.NoContent()
 }
 
 // renew serves POST …/renew, which makes an ACME order due now.

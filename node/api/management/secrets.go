@@ -28,9 +28,9 @@ func (s *Secrets) Routes() []rest.Route {
 		// Secrets lists an app's secrets, without their values.
 		{Method: "GET", Path: all, Action: auth.Read, Handle: s.list, Out: wire.List[wire.Secret]{}},
 		// PutSecret sets a secret, and replaces the instances that use it.
-		{Method: "PUT", Path: all + "/{name}", Action: auth.Deploy, Handle: s.put, In: wire.SecretValue{}},
+		{Method: "PUT", Path: all + "/{secret}", Action: auth.Deploy, Handle: s.put, In: wire.SecretValue{}},
 		// DeleteSecret deletes a secret. It fails while a version with an alias names it.
-		{Method: "DELETE", Path: all + "/{name}", Action: auth.Deploy, Handle: s.remove, Once: true},
+		{Method: "DELETE", Path: all + "/{secret}", Action: auth.Deploy, Handle: deleteResource[*clusterpb.Secret], Once: true},
 		// RotateKey replaces the key that seals secrets, and returns when no value uses the old one. Every voter must be
 		// reachable. It is safe to repeat after an error.
 		{Method: "POST", Path: "/v1/sealing-key/rotate", Action: auth.Admin, On: rest.OnCluster, Handle: s.rotate, Out: wire.Rotation{}},
@@ -38,46 +38,27 @@ func (s *Secrets) Routes() []rest.Route {
 }
 
 func (s *Secrets) list(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
-	app, out := rest.AppOf(c.R), wire.List[wire.Secret]{Items: []wire.Secret{}}
-	users := view.SecretUsers(app)
-	for _, secret := range view.Secrets(app) {
-		out.Items = append(out.Items, wire.Secret{
-			App: string(app), Name: secret.GetName(), Updated: time.UnixMilli(secret.GetUpdatedUnixMs()).UTC(), UsedBy: users[secret.GetName()],
-		})
-	}
-	return c.Reply(http.StatusOK, out)
+	var users map[string][]string
+	return listResources(c, func(view *state.View, secret *clusterpb.Secret) wire.Secret {
+		if users == nil {
+			users = view.SecretUsers(rest.AppOf(c.R))
+		}
+		return wire.Secret{
+			App: secret.GetApp(), Name: secret.GetName(), Updated: time.UnixMilli(secret.GetUpdatedUnixMs()).UTC(), UsedBy: users[secret.GetName()],
+		}
+	})
 }
 
 func (s *Secrets) put(c *rest.Request) error {
-	var in wire.SecretValue
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
-	secret := &clusterpb.Secret{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("name")}
-	if err := state.CheckSecretName(secret.GetName()); err != nil {
-		return rest.BadRequest(err.Error())
-	}
-	if len(in.Value) == 0 || len(in.Value) > state.MaxSecretBytes {
-		return rest.BadRequest(fmt.Sprintf("a secret must have 1 to %d bytes", state.MaxSecretBytes))
-	}
-	if err := s.Store.SealSecret(c.R.Context(), secret, in.Value); err != nil {
-		return err
-	}
-	if _, err := c.Propose(state.Put(secret)); err != nil {
-		return err
-	}
-	return c.NoContent()
-}
-
-func (s *Secrets) remove(c *rest.Request) error {
-	if _, err := c.Propose(state.Delete(&clusterpb.Secret{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("name")})); err != nil {
-		return err
-	}
-	return c.NoContent()
+	return putResource(c, func(secret *clusterpb.Secret, in *wire.SecretValue) error {
+		if err := state.CheckSecretName(secret.GetName()); err != nil {
+			return rest.BadRequest(err.Error())
+		}
+		if len(in.Value) == 0 || len(in.Value) > state.MaxSecretBytes {
+			return rest.BadRequest(fmt.Sprintf("a secret must have 1 to %d bytes", state.MaxSecretBytes))
+		}
+		return s.Store.SealSecret(c.R.Context(), secret, in.Value)
+	})
 }
 
 func (s *Secrets) rotate(c *rest.Request) error {
