@@ -29,15 +29,20 @@ func (n *Node) openConnections(out *egress.Client) (err error) {
 			self := view.Member(n.cluster.ID())
 			return self != nil && !self.Draining
 		},
-		Dial: func(ctx context.Context, c *clusterpb.Connection, address string) (net.Conn, error) {
-			rules := n.cluster.View().NetworkPolicy(state.AppName(c.GetApp()), nil)
-			rules.Trusted = c.GetAllowPrivate()
-			return out.Dial(ctx, address, rules)
-		},
+		Dial: n.connectionDialer(out),
 		Process: func(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
 			return n.dispatch.Process(ctx, w)
 		},
 		Policy: n.eventPolicy, Store: n.events, Blobs: contentStore{n.quotas}, Logger: n.cfg.Logger, Registerer: n.registry,
 	})
 	return err
+}
+
+// connectionDialer returns a function that dials an address if the connection's app may.
+func (n *Node) connectionDialer(out *egress.Client) func(context.Context, *clusterpb.Connection, string) (net.Conn, error) {
+	return func(ctx context.Context, c *clusterpb.Connection, address string) (net.Conn, error) {
+		rules := n.cluster.View().NetworkPolicy(state.AppName(c.GetApp()), nil)
+		rules.Trusted = c.GetAllowPrivate()
+		return out.Dial(ctx, address, rules)
+	}
 }

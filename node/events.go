@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/netip"
 	"strings"
 
@@ -134,13 +133,11 @@ type notifier struct {
 
 func (n *Node) newNotifier(out *egress.Client) notifier {
 	return notifier{n.keys.vault, &notify.Sender{
-		Endpoint: func(app state.AppName, name string) *clusterpb.Endpoint { return n.cluster.View().Endpoint(app, name) },
-		Unseal:   n.keys.vault.Open,
-		Dial: func(ctx context.Context, e *clusterpb.Endpoint, address string) (net.Conn, error) {
-			rules := n.cluster.View().NetworkPolicy(state.AppName(e.GetApp()), nil)
-			rules.Trusted = e.GetAllowPrivate()
-			return out.Dial(ctx, address, rules)
+		Connection: func(app state.AppName, name string) *clusterpb.Connection {
+			return n.cluster.View().Connection(app, name)
 		},
+		Unseal: n.keys.vault.Open,
+		Dial:   n.connectionDialer(out),
 	}}
 }
 

@@ -249,12 +249,12 @@ type Trigger struct {
 	// A disabled trigger's queue keeps filling. A disabled schedule or route does
 	// nothing.
 	Disabled bool `protobuf:"varint,4,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// Empty for a route with a static response or a bucket, and if there is an endpoint.
+	// Empty for a route with a static response or a bucket, and if there is a receiver.
 	Function string `protobuf:"bytes,5,opt,name=function,proto3" json:"function,omitempty"`
 	// Version or alias; empty means the alias "live".
 	Qualifier string `protobuf:"bytes,6,opt,name=qualifier,proto3" json:"qualifier,omitempty"`
-	// The endpoint that receives the events instead of a function.
-	Endpoint string `protobuf:"bytes,7,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
+	// The HTTP or SMTP connection that receives the events instead of a function.
+	Receiver string `protobuf:"bytes,7,opt,name=receiver,proto3" json:"receiver,omitempty"`
 	// Types that are valid to be assigned to From:
 	//
 	//	*Trigger_Source
@@ -369,9 +369,9 @@ func (x *Trigger) GetQualifier() string {
 	return ""
 }
 
-func (x *Trigger) GetEndpoint() string {
+func (x *Trigger) GetReceiver() string {
 	if x != nil {
-		return x.Endpoint
+		return x.Receiver
 	}
 	return ""
 }
@@ -1445,7 +1445,7 @@ func (x *Retry) GetMaxAgeMs() uint64 {
 // Destination receives a record of each event that succeeded or failed permanently.
 type Destination struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "function", "queue", "topic", "bus", "stream", "endpoint" or "url".
+	// "function", "queue", "topic", "bus", "stream", "connection" or "url".
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The destination's name or full URL. A function may be given as NAME:QUALIFIER.
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
@@ -1497,154 +1497,6 @@ func (x *Destination) GetName() string {
 	return ""
 }
 
-// Endpoint is an HTTP or SMTP server outside the cluster that receives events.
-type Endpoint struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
-	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The URL and the headers, encrypted with the cluster's key.
-	Sealed []byte `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	// The URL's scheme and host, and the names of the headers. They are for display.
-	Server      string   `protobuf:"bytes,4,opt,name=server,proto3" json:"server,omitempty"`
-	HeaderNames []string `protobuf:"bytes,5,rep,name=header_names,json=headerNames,proto3" json:"header_names,omitempty"`
-	// HTTP only.
-	Method      string `protobuf:"bytes,6,opt,name=method,proto3" json:"method,omitempty"`
-	ContentType string `protobuf:"bytes,7,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	// Templates. Empty means the event's payload.
-	Body string `protobuf:"bytes,8,opt,name=body,proto3" json:"body,omitempty"`
-	// SMTP only.
-	From    string   `protobuf:"bytes,9,opt,name=from,proto3" json:"from,omitempty"`
-	To      []string `protobuf:"bytes,10,rep,name=to,proto3" json:"to,omitempty"`
-	Subject string   `protobuf:"bytes,11,opt,name=subject,proto3" json:"subject,omitempty"`
-	// An admin created the endpoint, so the server may have a private address.
-	AllowPrivate bool `protobuf:"varint,12,opt,name=allow_private,json=allowPrivate,proto3" json:"allow_private,omitempty"`
-	// Set by the state machine.
-	UpdatedUnixMs int64 `protobuf:"varint,16,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Endpoint) Reset() {
-	*x = Endpoint{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Endpoint) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Endpoint) ProtoMessage() {}
-
-func (x *Endpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Endpoint.ProtoReflect.Descriptor instead.
-func (*Endpoint) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{14}
-}
-
-func (x *Endpoint) GetApp() string {
-	if x != nil {
-		return x.App
-	}
-	return ""
-}
-
-func (x *Endpoint) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-func (x *Endpoint) GetSealed() []byte {
-	if x != nil {
-		return x.Sealed
-	}
-	return nil
-}
-
-func (x *Endpoint) GetServer() string {
-	if x != nil {
-		return x.Server
-	}
-	return ""
-}
-
-func (x *Endpoint) GetHeaderNames() []string {
-	if x != nil {
-		return x.HeaderNames
-	}
-	return nil
-}
-
-func (x *Endpoint) GetMethod() string {
-	if x != nil {
-		return x.Method
-	}
-	return ""
-}
-
-func (x *Endpoint) GetContentType() string {
-	if x != nil {
-		return x.ContentType
-	}
-	return ""
-}
-
-func (x *Endpoint) GetBody() string {
-	if x != nil {
-		return x.Body
-	}
-	return ""
-}
-
-func (x *Endpoint) GetFrom() string {
-	if x != nil {
-		return x.From
-	}
-	return ""
-}
-
-func (x *Endpoint) GetTo() []string {
-	if x != nil {
-		return x.To
-	}
-	return nil
-}
-
-func (x *Endpoint) GetSubject() string {
-	if x != nil {
-		return x.Subject
-	}
-	return ""
-}
-
-func (x *Endpoint) GetAllowPrivate() bool {
-	if x != nil {
-		return x.AllowPrivate
-	}
-	return false
-}
-
-func (x *Endpoint) GetUpdatedUnixMs() int64 {
-	if x != nil {
-		return x.UpdatedUnixMs
-	}
-	return 0
-}
-
 // Remote is a topic or a stream on the server of a connection.
 type Remote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1656,7 +1508,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1668,7 +1520,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1681,7 +1533,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Remote) GetConnection() string {
@@ -1699,12 +1551,13 @@ func (x *Remote) GetName() string {
 }
 
 // Connection says how to reach a server outside the cluster. Package events/connector has the
-// format of the URL.
+// format of the URL for engines, and package events/notify for HTTP and SMTP.
 type Connection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Url   string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
+	// For HTTP and SMTP, only the scheme and the host.
+	Url string `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
 	// Names of the app's secrets.
 	PasswordSecret string `protobuf:"bytes,4,opt,name=password_secret,json=passwordSecret,proto3" json:"password_secret,omitempty"`
 	KeySecret      string `protobuf:"bytes,5,opt,name=key_secret,json=keySecret,proto3" json:"key_secret,omitempty"`
@@ -1713,6 +1566,18 @@ type Connection struct {
 	Certificate string `protobuf:"bytes,7,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// An admin created the connection, so the server may have a private address.
 	AllowPrivate bool `protobuf:"varint,8,opt,name=allow_private,json=allowPrivate,proto3" json:"allow_private,omitempty"`
+	// HTTP and SMTP: the whole URL and the headers, encrypted with the cluster's key.
+	Sealed      []byte   `protobuf:"bytes,20,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	HeaderNames []string `protobuf:"bytes,21,rep,name=header_names,json=headerNames,proto3" json:"header_names,omitempty"`
+	// HTTP only.
+	Method      string `protobuf:"bytes,22,opt,name=method,proto3" json:"method,omitempty"`
+	ContentType string `protobuf:"bytes,23,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// A template. Empty means the event's payload.
+	Body string `protobuf:"bytes,24,opt,name=body,proto3" json:"body,omitempty"`
+	// SMTP only.
+	From    string   `protobuf:"bytes,25,opt,name=from,proto3" json:"from,omitempty"`
+	To      []string `protobuf:"bytes,26,rep,name=to,proto3" json:"to,omitempty"`
+	Subject string   `protobuf:"bytes,27,opt,name=subject,proto3" json:"subject,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
 	UpdatedUnixMs int64  `protobuf:"varint,15,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
@@ -1722,7 +1587,7 @@ type Connection struct {
 
 func (x *Connection) Reset() {
 	*x = Connection{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +1599,7 @@ func (x *Connection) String() string {
 func (*Connection) ProtoMessage() {}
 
 func (x *Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +1612,7 @@ func (x *Connection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connection.ProtoReflect.Descriptor instead.
 func (*Connection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Connection) GetApp() string {
@@ -1806,6 +1671,62 @@ func (x *Connection) GetAllowPrivate() bool {
 	return false
 }
 
+func (x *Connection) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+func (x *Connection) GetHeaderNames() []string {
+	if x != nil {
+		return x.HeaderNames
+	}
+	return nil
+}
+
+func (x *Connection) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *Connection) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
+}
+
+func (x *Connection) GetBody() string {
+	if x != nil {
+		return x.Body
+	}
+	return ""
+}
+
+func (x *Connection) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *Connection) GetTo() []string {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *Connection) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
 func (x *Connection) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
@@ -1862,7 +1783,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\bdisabled\x18\x04 \x01(\bR\bdisabled\x12\x1a\n" +
 	"\bfunction\x18\x05 \x01(\tR\bfunction\x12\x1c\n" +
 	"\tqualifier\x18\x06 \x01(\tR\tqualifier\x12\x1a\n" +
-	"\bendpoint\x18\a \x01(\tR\bendpoint\x125\n" +
+	"\breceiver\x18\a \x01(\tR\breceiver\x125\n" +
 	"\x06source\x18\n" +
 	" \x01(\v2\x1b.covey.cluster.v1.SourceRefH\x00R\x06source\x128\n" +
 	"\bschedule\x18\v \x01(\v2\x1a.covey.cluster.v1.ScheduleH\x00R\bschedule\x12/\n" +
@@ -1965,27 +1886,12 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"max_age_ms\x18\x04 \x01(\x04R\bmaxAgeMs\"5\n" +
 	"\vDestination\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xdd\x02\n" +
-	"\bEndpoint\x12\x10\n" +
-	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12\x16\n" +
-	"\x06server\x18\x04 \x01(\tR\x06server\x12!\n" +
-	"\fheader_names\x18\x05 \x03(\tR\vheaderNames\x12\x16\n" +
-	"\x06method\x18\x06 \x01(\tR\x06method\x12!\n" +
-	"\fcontent_type\x18\a \x01(\tR\vcontentType\x12\x12\n" +
-	"\x04body\x18\b \x01(\tR\x04body\x12\x12\n" +
-	"\x04from\x18\t \x01(\tR\x04from\x12\x0e\n" +
-	"\x02to\x18\n" +
-	" \x03(\tR\x02to\x12\x18\n" +
-	"\asubject\x18\v \x01(\tR\asubject\x12#\n" +
-	"\rallow_private\x18\f \x01(\bR\fallowPrivate\x12&\n" +
-	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\"<\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"<\n" +
 	"\x06Remote\x12\x1e\n" +
 	"\n" +
 	"connection\x18\x01 \x01(\tR\n" +
 	"connection\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xa7\x02\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xef\x03\n" +
 	"\n" +
 	"Connection\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
@@ -1996,7 +1902,15 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"key_secret\x18\x05 \x01(\tR\tkeySecret\x12\x0e\n" +
 	"\x02ca\x18\x06 \x01(\tR\x02ca\x12 \n" +
 	"\vcertificate\x18\a \x01(\tR\vcertificate\x12#\n" +
-	"\rallow_private\x18\b \x01(\bR\fallowPrivate\x12\x1a\n" +
+	"\rallow_private\x18\b \x01(\bR\fallowPrivate\x12\x16\n" +
+	"\x06sealed\x18\x14 \x01(\fR\x06sealed\x12!\n" +
+	"\fheader_names\x18\x15 \x03(\tR\vheaderNames\x12\x16\n" +
+	"\x06method\x18\x16 \x01(\tR\x06method\x12!\n" +
+	"\fcontent_type\x18\x17 \x01(\tR\vcontentType\x12\x12\n" +
+	"\x04body\x18\x18 \x01(\tR\x04body\x12\x12\n" +
+	"\x04from\x18\x19 \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x1a \x03(\tR\x02to\x12\x18\n" +
+	"\asubject\x18\x1b \x01(\tR\asubject\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x0f \x01(\x03R\rupdatedUnixMsB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
@@ -2012,7 +1926,7 @@ func file_cluster_clusterpb_events_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_events_proto_rawDescData
 }
 
-var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Source)(nil),         // 0: covey.cluster.v1.Source
 	(*Trigger)(nil),        // 1: covey.cluster.v1.Trigger
@@ -2028,22 +1942,21 @@ var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*AsyncCalls)(nil),     // 11: covey.cluster.v1.AsyncCalls
 	(*Retry)(nil),          // 12: covey.cluster.v1.Retry
 	(*Destination)(nil),    // 13: covey.cluster.v1.Destination
-	(*Endpoint)(nil),       // 14: covey.cluster.v1.Endpoint
-	(*Remote)(nil),         // 15: covey.cluster.v1.Remote
-	(*Connection)(nil),     // 16: covey.cluster.v1.Connection
-	nil,                    // 17: covey.cluster.v1.Source.TagsEntry
-	nil,                    // 18: covey.cluster.v1.Source.SqsAttributesEntry
-	nil,                    // 19: covey.cluster.v1.StaticResponse.HeadersEntry
+	(*Remote)(nil),         // 14: covey.cluster.v1.Remote
+	(*Connection)(nil),     // 15: covey.cluster.v1.Connection
+	nil,                    // 16: covey.cluster.v1.Source.TagsEntry
+	nil,                    // 17: covey.cluster.v1.Source.SqsAttributesEntry
+	nil,                    // 18: covey.cluster.v1.StaticResponse.HeadersEntry
 }
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
-	17, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
-	18, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
+	16, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
+	17, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
 	2,  // 2: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
 	3,  // 3: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
 	4,  // 4: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
 	11, // 5: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
-	15, // 6: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
-	15, // 7: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
+	14, // 6: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
+	14, // 7: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
 	12, // 8: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
 	13, // 9: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
 	13, // 10: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
@@ -2052,7 +1965,7 @@ var file_cluster_clusterpb_events_proto_depIdxs = []int32{
 	10, // 13: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
 	5,  // 14: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
 	7,  // 15: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
-	19, // 16: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	18, // 16: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
 	17, // [17:17] is the sub-list for method output_type
 	17, // [17:17] is the sub-list for method input_type
 	17, // [17:17] is the sub-list for extension type_name
@@ -2079,7 +1992,7 @@ func file_cluster_clusterpb_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_events_proto_rawDesc), len(file_cluster_clusterpb_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

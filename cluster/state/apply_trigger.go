@@ -19,7 +19,7 @@ const (
 func triggerTable() table[*clusterpb.Trigger] {
 	return table[*clusterpb.Trigger]{
 		max: 50_000, maxBytes: maxTriggerBytes,
-		details:  "function endpoint disabled source route.auth route.domains",
+		details:  "function receiver disabled source route.auth route.domains",
 		validate: (*problems).trigger,
 		admit:    txn.admitTrigger,
 		index:    txn.indexTrigger,
@@ -36,7 +36,7 @@ func (p *problems) trigger(t *clusterpb.Trigger) {
 		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
 		p.check(!static, "a route with a static response cannot have a function")
 	} else {
-		p.check(static || t.GetRoute().GetFiles().GetBucket() != "" || t.GetEndpoint() != "", "function is missing")
+		p.check(static || t.GetRoute().GetFiles().GetBucket() != "" || t.GetReceiver() != "", "function is missing")
 	}
 	p.check(t.GetQualifier() == "" || t.GetQualifier() == Latest || isWord(t.GetQualifier(), maxAlias),
 		"qualifier %q is neither a version nor an alias", clip(t.GetQualifier()))
@@ -55,7 +55,7 @@ func (tx txn) admitTrigger(old, t *clusterpb.Trigger) *clusterpb.Refusal {
 	if _, was := RemoteOf(old); old != nil && proto.Equal(old.GetSource(), t.GetSource()) && proto.Equal(was, from) {
 		t.BoundUnixMs = old.GetBoundUnixMs()
 	}
-	return cmp.Or(tx.checkBinding(t), tx.checkDomains(t), tx.checkConnection(AppName(t.GetApp()), from.GetConnection(), "trigger/"+t.GetName()))
+	return cmp.Or(tx.checkBinding(t), tx.checkDomains(t), tx.checkReceiver(t), tx.checkEngine(AppName(t.GetApp()), from.GetConnection(), "trigger/"+t.GetName()))
 }
 
 // checkBinding checks that a trigger's function and source exist, and that an exclusive
@@ -64,9 +64,6 @@ func (tx txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 	app := AppName(t.GetApp())
 	if fn := (FunctionKey{App: app, Name: FunctionName(t.GetFunction())}); fn.Name != "" && tx.Function(fn.App, fn.Name) == nil {
 		return noFunction(fn)
-	}
-	if name := t.GetEndpoint(); name != "" && tx.Endpoint(app, name) == nil {
-		return endpointTable().missing(&clusterpb.Endpoint{App: t.GetApp(), Name: name})
 	}
 	var other *clusterpb.Trigger
 	if s := t.GetSource(); s != nil {

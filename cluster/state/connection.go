@@ -2,25 +2,38 @@ package state
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// Limits on connections. Every node keeps a client for each, and a consumer for each user.
+// Limits on connections. Every node keeps a client for each engine, and a consumer for each of
+// its users. A receiver needs neither.
 const (
-	maxConnections, maxAppConnections = 1000, 20
-	maxConnectionUsers                = 50
+	maxEngines, maxAppEngines     = 1000, 20
+	maxReceivers, maxAppReceivers = 10_000, 200
+	maxEngineUsers                = 50
 )
 
-// connectionTable leaves the validation of settings to package events/connector.
+// connectionTable leaves the validation of settings to packages events/connector and events/notify.
 func connectionTable() table[*clusterpb.Connection] {
 	return table[*clusterpb.Connection]{
-		max: maxConnections, maxPerApp: maxAppConnections, maxBytes: 64 << 10,
+		max: maxEngines + maxReceivers, maxBytes: 64 << 10,
 		details: "url allow_private",
-		users: func(v *View, c *clusterpb.Connection) []string {
-			return v.connectionUsers(AppName(c.GetApp()), c.GetName())
+		admit:   txn.admitConnection,
+		users:   (*View).ConnectionUsers,
+		sealed: func(c *clusterpb.Connection) (string, *[]byte) {
+			return SealedConnection + c.GetApp() + "/" + c.GetName(), &c.Sealed
 		},
+		withoutKeys: func(c *clusterpb.Connection) { c.Sealed = nil },
 	}
+}
+
+// IsReceiver reports whether c leads to an HTTP or SMTP server, which receives events. Other
+// connections lead to engines, such as Kafka, which hold them.
+func IsReceiver(c *clusterpb.Connection) bool {
+	scheme, _, _ := strings.Cut(c.GetUrl(), ":")
+	return slices.Contains([]string{"http", "https", "smtp", "smtps", "smtp+insecure"}, strings.ToLower(scheme))
 }
 
 // Connection returns a connection, or nil. The caller must not modify it.
@@ -28,9 +41,9 @@ func (v *View) Connection(app AppName, name string) *clusterpb.Connection {
 	return Get[*clusterpb.Connection](v, app, name)
 }
 
-// Connections returns an app's connections, sorted by name. An empty app matches all apps.
-func (v *View) Connections(app AppName) []*clusterpb.Connection {
-	return List[*clusterpb.Connection](v, app)
+// Engines returns an app's connections to engines, sorted by name. An empty app matches all apps.
+func (v *View) Engines(app AppName) []*clusterpb.Connection {
+	return slices.DeleteFunc(List[*clusterpb.Connection](v, app), IsReceiver)
 }
 
 // RemoteOf returns the kind and the source of a trigger that consumes from a connection, or nil.
@@ -41,30 +54,68 @@ func RemoteOf(t *clusterpb.Trigger) (kind string, _ *clusterpb.Remote) {
 	return "jetstream", t.GetJetstream()
 }
 
-// connectionUsers returns the triggers and sources that name a connection, as KIND/NAME.
-func (v *View) connectionUsers(app AppName, name string) (users []string) {
+// ConnectionUsers returns the sources and triggers that name a connection, as KIND/NAME.
+func (v *View) ConnectionUsers(c *clusterpb.Connection) (users []string) {
+	app := AppName(c.GetApp())
 	for _, s := range v.Sources(app, "") {
-		if s.GetConnection() == name {
+		if s.GetConnection() == c.GetName() {
 			users = append(users, s.GetKind()+"/"+s.GetName())
 		}
 	}
-	for _, t := range v.Triggers(app) {
-		if _, from := RemoteOf(t); from != nil && from.GetConnection() == name {
-			users = append(users, "trigger/"+t.GetName())
-		}
-	}
-	return users
+	bound := slices.DeleteFunc(v.Triggers(app), func(t *clusterpb.Trigger) bool {
+		_, from := RemoteOf(t)
+		return from.GetConnection() != c.GetName() && t.GetReceiver() != c.GetName()
+	})
+	return append(users, v.triggersUsing(bound, app, "connection", c.GetName())...)
 }
 
-// checkConnection refuses to let user name a connection that is missing or has too many users.
-func (tx txn) checkConnection(app AppName, name, user string) *clusterpb.Refusal {
-	if name == "" {
+// admitConnection applies the separate limits of engines and receivers.
+func (tx txn) admitConnection(old, c *clusterpb.Connection) *clusterpb.Refusal {
+	if old != nil && IsReceiver(old) == IsReceiver(c) {
 		return nil
-	} else if tx.Connection(app, name) == nil {
-		return connectionTable().missing(&clusterpb.Connection{App: string(app), Name: name})
+	} else if old != nil {
+		if users := tx.ConnectionUsers(old); len(users) > 0 {
+			return inUse(connectionTable().label(old), users, "they cannot use this kind of server, so choose another name")
+		}
 	}
-	if users := tx.connectionUsers(app, name); len(users) >= maxConnectionUsers && !slices.Contains(users, user) {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "a connection has at most %d triggers and sources", maxConnectionUsers)
+	what, perApp, total := "engines", maxAppEngines, maxEngines
+	if IsReceiver(c) {
+		what, perApp, total = "HTTP and SMTP servers", maxAppReceivers, maxReceivers
+	}
+	count := func(app AppName) int {
+		return len(slices.DeleteFunc(List[*clusterpb.Connection](tx.View, app), func(other *clusterpb.Connection) bool { return IsReceiver(other) != IsReceiver(c) }))
+	}
+	if count(AppName(c.GetApp())) >= perApp || count("") >= total {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d connections to %s per app, and %d per cluster", perApp, what, total)
+	}
+	return nil
+}
+
+// checkEngine refuses to let user name an engine that is missing or has too many users.
+func (tx txn) checkEngine(app AppName, name, user string) *clusterpb.Refusal {
+	c := tx.Connection(app, name)
+	switch {
+	case name == "":
+		return nil
+	case c == nil:
+		return connectionTable().missing(&clusterpb.Connection{App: string(app), Name: name})
+	case IsReceiver(c):
+		return invalid("connection %s leads to %s, which can only receive events", name, c.GetUrl())
+	}
+	if users := tx.ConnectionUsers(c); len(users) >= maxEngineUsers && !slices.Contains(users, user) {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "a connection has at most %d triggers and sources", maxEngineUsers)
+	}
+	return nil
+}
+
+// checkReceiver refuses a trigger whose receiver is missing or is an engine.
+func (tx txn) checkReceiver(t *clusterpb.Trigger) *clusterpb.Refusal {
+	switch c := tx.Connection(AppName(t.GetApp()), t.GetReceiver()); {
+	case t.GetReceiver() == "":
+	case c == nil:
+		return connectionTable().missing(&clusterpb.Connection{App: t.GetApp(), Name: t.GetReceiver()})
+	case !IsReceiver(c):
+		return invalid("connection %s does not lead to an HTTP or SMTP server, so it cannot replace a function", c.GetName())
 	}
 	return nil
 }

@@ -12,6 +12,10 @@ func putConnection(name string) *clusterpb.Command {
 	return Put(c)
 }
 
+func putReceiver(name string) *clusterpb.Command {
+	return Put(&clusterpb.Connection{App: "shop", Name: name, Url: "https://chat.example", Sealed: []byte("sealed")})
+}
+
 func deleteConnection(name string) *clusterpb.Command {
 	return Delete(&clusterpb.Connection{App: "shop", Name: name})
 }
@@ -43,9 +47,34 @@ func TestConnectionsOutliveTheirUsers(t *testing.T) {
 	l.ok(deleteTrigger("a"))
 	l.ok(deleteSource(QueueSource, "backed", false))
 	l.ok(deleteConnection("bus"))
-	for i := range maxAppConnections {
+	for i := range maxAppEngines {
 		l.ok(putConnection(fmt.Sprint("c", i)))
 	}
 	l.ok(putConnection("c0"))
-	l.no(putConnection("more"), clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "per app")
+	l.no(putConnection("more"), clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "20 connections to engines per app")
+	for i := range maxAppReceivers {
+		l.ok(putReceiver(fmt.Sprint("r", i)))
+	}
+	l.no(putReceiver("more"), clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "200 connections to HTTP and SMTP servers per app")
+	l.no(putConnection("r0"), clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "engines")
+}
+
+func TestReceiverExistsWhileATriggerUsesIt(t *testing.T) {
+	t.Parallel()
+	l := eventHarness(t)
+	toChat := putTrigger("a", "", TopicSource, "sales", func(t *clusterpb.Trigger) { t.Receiver = "chat" })
+	l.no(toChat, codeNotFound, "no connection")
+	l.ok(putConnection("chat"))
+	l.no(toChat, codeInvalid, "cannot replace a function")
+	l.ok(putReceiver("chat"))
+	l.ok(toChat)
+	l.ok(putTrigger("b", "pack", TopicSource, "sales", func(t *clusterpb.Trigger) {
+		t.OnFailure = &clusterpb.Destination{Kind: "connection", Name: "chat"}
+	}))
+	l.no(putSource(QueueSource, "backed", backedBy("chat")), codeInvalid, "can only receive events")
+	l.no(putConnection("chat"), codeInUse, "cannot use this kind of server")
+	l.no(deleteConnection("chat"), codeInUse, "trigger/a, trigger/b")
+	l.ok(deleteTrigger("a"))
+	l.ok(deleteTrigger("b"))
+	l.ok(deleteConnection("chat"))
 }

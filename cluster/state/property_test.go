@@ -3,6 +3,7 @@ package state
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -108,7 +109,7 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 	switch rapid.IntRange(0, 13).Draw(t, "change") {
 	case 13:
 		return rapid.SampledFrom([]*clusterpb.Command{
-			putConnection("c"), putConnection("c"), deleteConnection("c"),
+			putConnection("c"), putConnection("c"), putReceiver("c"), deleteConnection("c"),
 			putSource(kind, source, backedBy("c")), putTrigger(name, fn, "", "", fromJetStream("c")),
 		}).Draw(t, "connection")
 	case 12:
@@ -137,9 +138,9 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 		}
 		return &clusterpb.Command{Op: &clusterpb.Command_PutAwsSdk{PutAwsSdk: sdk}}
 	case 8:
-		return putEndpoint(source)
+		return putReceiver(source)
 	case 9:
-		return deleteEndpoint(source)
+		return deleteConnection(source)
 	case 0, 1, 2:
 		return putSource(kind, source)
 	case 3:
@@ -335,8 +336,8 @@ func checkTriggers(t *rapid.T, v *View) {
 		if s := tr.GetSource(); s != nil && v.Source(SourceKey{SourceKind(s.GetKind()), "shop", s.GetName()}) == nil {
 			t.Fatalf("trigger %v has a source that does not exist", tr)
 		}
-		if _, from := RemoteOf(tr); from != nil && v.Connection("shop", from.GetConnection()) == nil {
-			t.Fatalf("trigger %v has a connection that does not exist", tr)
+		if _, from := RemoteOf(tr); from != nil && !slices.Contains(v.Engines("shop"), v.Connection("shop", from.GetConnection())) {
+			t.Fatalf("trigger %v has an engine that does not exist", tr)
 		}
 		for _, key := range bindings(tr) {
 			keys++

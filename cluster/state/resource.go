@@ -19,7 +19,6 @@ func tables() []anyTable {
 		grantTable(),
 		triggerTable(),
 		domainTable(),
-		endpointTable(),
 		sourceTable(),
 		connectionTable(),
 		secretTable(),

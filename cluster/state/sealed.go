@@ -18,7 +18,7 @@ import (
 const (
 	SealedAccessKey   = "access-key:"
 	SealedCertificate = "certificate:"
-	SealedEndpoint    = "endpoint:"
+	SealedConnection  = "connection:"
 	SealedEnv         = "env:"
 	SealedSecret      = "secret:"
 )

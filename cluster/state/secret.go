@@ -36,7 +36,7 @@ func secretTable() table[*clusterpb.Secret] {
 			for _, name := range v.SecretUsers(AppName(s.GetApp()))[s.GetName()] {
 				users = append(users, "function/"+name)
 			}
-			for _, c := range v.Connections(AppName(s.GetApp())) {
+			for _, c := range v.Engines(AppName(s.GetApp())) {
 				if c.GetPasswordSecret() == s.GetName() || c.GetKeySecret() == s.GetName() {
 					users = append(users, "connection/"+c.GetName())
 				}

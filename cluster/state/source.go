@@ -86,7 +86,7 @@ func (tx txn) admitSource(old, s *clusterpb.Source) *clusterpb.Refusal {
 	if old != nil && (old.GetConnection() != s.GetConnection() || old.GetRemote() != s.GetRemote()) {
 		return invalid("%s cannot move to or from a connection, because its events would stay behind; create another source", SourceKeyOf(s))
 	}
-	return tx.checkConnection(AppName(s.GetApp()), s.GetConnection(), s.GetKind()+"/"+s.GetName())
+	return tx.checkEngine(AppName(s.GetApp()), s.GetConnection(), s.GetKind()+"/"+s.GetName())
 }
 
 // Source returns a source, or nil. It does not allocate.

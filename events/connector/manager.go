@@ -181,8 +181,8 @@ func (m *Manager) CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *cluste
 		s = view.Source(state.SourceKey{Kind: state.SourceKind(ref.GetKind()), App: state.AppName(t.GetApp()), Name: ref.GetName()})
 	}
 	f := FeedOf(t, s)
-	if f == nil {
-		return nil
+	if f == nil || state.IsReceiver(view.Connection(state.AppName(f.App), f.Connection)) {
+		return nil // the state machine refuses a receiver
 	}
 	if engine := m.engineOf(view, f); engine != nil && !slices.Contains(engine.Kinds, f.Kind) {
 		return fmt.Errorf("connection %s is to %s, which does not serve %s", f.Connection, engine.Name, f.Kind)
@@ -218,7 +218,7 @@ func (m *Manager) AwaitSource(ctx context.Context, key state.SourceKey, revision
 
 // feeds returns the feeds of an app, or of all apps if it is empty.
 func (m *Manager) feeds(view *state.View, app string) (all []*Feed) {
-	connections := view.Connections(state.AppName(app))
+	connections := view.Engines(state.AppName(app))
 	for i, c := range connections {
 		if i > 0 && connections[i-1].GetApp() == c.GetApp() {
 			continue

@@ -72,11 +72,11 @@ func (o *monitor) register(r prometheus.Registerer) error {
 	return errors.Join(r.Register(o.up), r.Register(o.lag), r.Register(o.retained))
 }
 
-// Statuses returns the state of an app's connections, or of all if app is empty. It blocks for
+// Statuses returns the state of an app's engines, or of all if app is empty. It blocks for
 // under a second; a slower server's previous status stands in, if it is recent.
 func (m *Manager) Statuses(ctx context.Context, app string) []Status {
 	view, o := m.cfg.View(), &m.monitor
-	connections := view.Connections(state.AppName(app))
+	connections := view.Engines(state.AppName(app))
 	inquiries := make([]*inquiry, len(connections))
 	o.mu.Lock()
 	for key, q := range o.latest {

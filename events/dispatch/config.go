@@ -42,8 +42,8 @@ type Config struct {
 	Invoker Invoker
 	Blobs   Blobs
 	Sender  Sender
-	// Notify sends an event to one of an app's endpoints. See [notify.Sender.Send].
-	Notify func(ctx context.Context, app, endpoint string, e notify.Event) error
+	// Notify sends an event to one of an app's receivers. See [notify.Sender.Send].
+	Notify func(ctx context.Context, app, receiver string, e notify.Event) error
 	// Rules returns the rule for a queue, or nil if it was deleted or has not reached
 	// this node. It must be fast.
 	Rules func(queue string) *Rule

@@ -42,7 +42,7 @@ type fixture struct {
 
 	invoke   func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 	response func(*http.Request) (*egress.Response, error)
-	notify   func(endpoint string, e notify.Event) error
+	notify   func(receiver string, e notify.Event) error
 	exists   func(Destination) bool
 }
 
@@ -110,7 +110,7 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		b.exists = func(Destination) bool { return true }
 		cfg := DefaultConfig()
 		cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = b.fakeBroker, b.fakeBroker, b, b, b
-		cfg.Notify = func(_ context.Context, _, endpoint string, e notify.Event) error { return b.notify(endpoint, e) }
+		cfg.Notify = func(_ context.Context, _, receiver string, e notify.Event) error { return b.notify(receiver, e) }
 		cfg.Rules = func(queue string) *Rule { return b.rules[queue] }
 		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
 		cfg.Ordered = func(_, queue string) bool { return queue == "ordered" }

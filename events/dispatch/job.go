@@ -226,15 +226,15 @@ const (
 	busyTimeout    = 30 * time.Second
 )
 
-// invoke notifies the endpoint or calls the function. It retries a busy function for up
+// invoke notifies the receiver or calls the function. It retries a busy function for up
 // to busyTimeout, but releases a job, because another node may have room for it.
 func (j *job) invoke(ctx context.Context, req *plugins.Call, indexes []int) outcome {
 	batchCtx, cancel := j.batchContext(ctx, indexes)
 	defer cancel()
-	if j.rule.Endpoint != "" {
+	if j.rule.Receiver != "" {
 		e := notify.EventOf(j.tasks[indexes[0]].GetMessage())
 		e.ContentType, e.Body = req.ContentType, req.Body
-		return j.d.notify(batchCtx, j.rule.App, j.rule.Endpoint, e)
+		return j.d.notify(batchCtx, j.rule.App, j.rule.Receiver, e)
 	}
 	if j.rule.Job {
 		defer j.d.trackJob(req)()

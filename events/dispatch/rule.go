@@ -13,8 +13,8 @@ import (
 type Rule struct {
 	// App, Function and Qualifier identify the function to call.
 	App, Function, Qualifier string
-	// Endpoint, if set, receives the messages instead of a function.
-	Endpoint string
+	// Receiver, if set, is the connection that gets the messages instead of a function.
+	Receiver string
 	// Payload encodes a batch as the function's input. If it is nil, a single message's
 	// body is passed unchanged.
 	Payload func(queue string, batch []*eventspb.Delivery) (*Payload, error)
@@ -66,13 +66,13 @@ func DefaultRetry() Retry {
 
 // The kinds of destinations.
 const (
-	ToFunction = "function"
-	ToQueue    = "queue"
-	ToTopic    = "topic"
-	ToBus      = "bus"
-	ToStream   = "stream"
-	ToEndpoint = "endpoint"
-	ToURL      = "url"
+	ToFunction   = "function"
+	ToQueue      = "queue"
+	ToTopic      = "topic"
+	ToBus        = "bus"
+	ToStream     = "stream"
+	ToConnection = "connection"
+	ToURL        = "url"
 )
 
 // Destination is the target of a record. Name is a resource in the function's app, or

@@ -18,15 +18,15 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 )
 
-// forward returns the append that sends m to a destination. Messages for URLs, endpoints,
+// forward returns the append that sends m to a destination. Messages for URLs, receivers,
 // and missing or forbidden destinations go through the function's send queue, so they are
 // retried and dead-lettered instead of lost.
 func (d *Dispatcher) forward(from *Rule, to Destination, m *eventspb.Message) *eventspb.Append {
-	app, function, sender := from.App, cmp.Or(from.Function, from.Endpoint), ""
+	app, function, sender := from.App, cmp.Or(from.Function, from.Receiver), ""
 	if from.Function != "" {
 		sender = from.Function + ":" + from.Qualifier
 	}
-	if to.Kind != ToURL && to.Kind != ToEndpoint && d.cfg.Exists(app, to) && d.permit(app, sender, to) == nil {
+	if to.Kind != ToURL && to.Kind != ToConnection && d.cfg.Exists(app, to) && d.permit(app, sender, to) == nil {
 		return d.direct(app, to, m)
 	}
 	m.Attributes[attrSender] = sender
@@ -93,7 +93,7 @@ func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
 	d.settle(ctx, w.Queue, j.settlements(ctx))
 }
 
-// send sends a message to its URL or endpoint, or forwards it if its destination now exists.
+// send sends a message to its URL or receiver, or forwards it if its destination now exists.
 func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outcome {
 	m := t.GetMessage()
 	to := Destination{Kind: m.GetAttributes()[attrToKind], Name: m.GetAttributes()[attrTo]}
@@ -106,7 +106,7 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 	if err := d.permit(app, m.GetAttributes()[attrSender], to); err != nil {
 		return outcome{kind: failed, reason: err.Error()}
 	}
-	if to.Kind == ToEndpoint {
+	if to.Kind == ToConnection {
 		return d.notify(ctx, app, to.Name, notify.EventOf(m))
 	}
 	next := &eventspb.Message{
@@ -124,9 +124,9 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 	return outcome{kind: succeeded, next: d.direct(app, to, next)}
 }
 
-// notify makes one attempt to send an event to an endpoint.
-func (d *Dispatcher) notify(ctx context.Context, app, endpoint string, e notify.Event) outcome {
-	err := d.cfg.Notify(ctx, app, endpoint, e)
+// notify makes one attempt to send an event to a receiver.
+func (d *Dispatcher) notify(ctx context.Context, app, receiver string, e notify.Event) outcome {
+	err := d.cfg.Notify(ctx, app, receiver, e)
 	status, answered := errors.AsType[*notify.StatusError](err)
 	switch {
 	case err == nil:

@@ -123,7 +123,7 @@ func TestLargePayloadsUseTheBlobStore(t *testing.T) {
 	})
 }
 
-func TestEndpointFailuresAreRetriedOrDeadLettered(t *testing.T) {
+func TestReceiverFailuresAreRetriedOrDeadLettered(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		err    error
@@ -139,16 +139,16 @@ func TestEndpointFailuresAreRetriedOrDeadLettered(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			run(t, func(t *testing.T, b *fixture) {
 				start, delivered := time.Now(), 0
-				b.notify = func(endpoint string, e notify.Event) error {
+				b.notify = func(receiver string, e notify.Event) error {
 					if time.Since(start) < c.outage {
 						return c.err
 					}
-					if endpoint == "chat" && strings.Contains(string(e.Body), `"responsePayload":"ok"`) {
+					if receiver == "chat" && strings.Contains(string(e.Body), `"responsePayload":"ok"`) {
 						delivered++
 					}
 					return nil
 				}
-				b.rule.OnSuccess = &Destination{Kind: ToEndpoint, Name: "chat"}
+				b.rule.OnSuccess = &Destination{Kind: ToConnection, Name: "chat"}
 				b.call(t, "r1", nil)
 				time.Sleep(2 * time.Hour)
 				synctest.Wait()

@@ -42,7 +42,7 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("the response was %d %s", e.Code, http.StatusText(e.Code))
 }
 
-// Event is what an endpoint receives, and what its templates can refer to.
+// Event is what a receiver gets, and what its templates can refer to.
 type Event struct {
 	ID, Key     string
 	Time        time.Time
@@ -59,14 +59,14 @@ func EventOf(m *eventspb.Message) Event {
 	}
 }
 
-// Sender sends events to endpoints. It is safe for concurrent use.
+// Sender sends events to receivers. It is safe for concurrent use.
 type Sender struct {
-	// Endpoint returns an endpoint, or nil.
-	Endpoint func(app state.AppName, name string) *clusterpb.Endpoint
+	// Connection returns a connection, or nil.
+	Connection func(app state.AppName, name string) *clusterpb.Connection
 	// Unseal decrypts what was sealed under name.
 	Unseal func(ctx context.Context, name string, sealed []byte) ([]byte, error)
-	// Dial connects to HOST:PORT if the endpoint may reach it.
-	Dial func(ctx context.Context, e *clusterpb.Endpoint, address string) (net.Conn, error)
+	// Dial connects to HOST:PORT if the receiver may reach it.
+	Dial func(ctx context.Context, e *clusterpb.Connection, address string) (net.Conn, error)
 	// Roots verifies the servers' certificates. Nil means the machine's authorities.
 	Roots *x509.CertPool
 }
@@ -75,9 +75,9 @@ type Sender struct {
 // a [*StatusError], [ErrUndeliverable] or an error of Dial. After any other, the server may
 // have received the event.
 func (s *Sender) Send(ctx context.Context, app, name string, event Event) error {
-	e := s.Endpoint(state.AppName(app), name)
-	if e == nil {
-		return fmt.Errorf("there is no endpoint %s/%s", app, name)
+	e := s.Connection(state.AppName(app), name)
+	if !state.IsReceiver(e) {
+		return fmt.Errorf("there is no HTTP or SMTP connection %s/%s", app, name)
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
@@ -90,14 +90,14 @@ func (s *Sender) Send(ctx context.Context, app, name string, event Event) error 
 		err = a.request(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("send to %s: %w", e.GetServer(), cmp.Or(ctx.Err(), err))
+		return fmt.Errorf("send to %s: %w", e.GetUrl(), cmp.Or(ctx.Err(), err))
 	}
 	return nil
 }
 
 // attempt holds everything that one send needs.
 type attempt struct {
-	endpoint *clusterpb.Endpoint
+	receiver *clusterpb.Connection
 	event    Event
 	url      *url.URL
 	headers  map[string]string
@@ -107,16 +107,16 @@ type attempt struct {
 }
 
 // prepare unseals the credentials and renders the body.
-func (s *Sender) prepare(ctx context.Context, e *clusterpb.Endpoint, event Event) (*attempt, error) {
+func (s *Sender) prepare(ctx context.Context, e *clusterpb.Connection, event Event) (*attempt, error) {
 	secret, err := s.Unseal(ctx, SealName(e), e.GetSealed())
 	if err != nil {
-		return nil, fmt.Errorf("unseal the credentials (after a restore, create the endpoint again): %w", err)
+		return nil, fmt.Errorf("unseal the credentials (after a restore, create the connection again): %w", err)
 	}
 	var c credentials
 	if err := json.Unmarshal(secret, &c); err != nil {
 		return nil, fmt.Errorf("decode the credentials: %w", err)
 	}
-	a := &attempt{endpoint: e, event: event, headers: c.Headers, body: event.Body, roots: s.Roots}
+	a := &attempt{receiver: e, event: event, headers: c.Headers, body: event.Body, roots: s.Roots}
 	a.dial = func(_ context.Context, _, address string) (net.Conn, error) { return s.Dial(ctx, e, address) }
 	if a.url, err = url.Parse(c.URL); err != nil {
 		return nil, fmt.Errorf("%w: the URL is invalid", ErrUndeliverable) // err would quote it
@@ -133,24 +133,24 @@ func (a *attempt) address() string {
 	return net.JoinHostPort(a.url.Hostname(), cmp.Or(a.url.Port(), strconv.Itoa(defaultPort(a.url.Scheme))))
 }
 
-// deliveryID identifies this content for this endpoint. It covers the body, because a retry
+// deliveryID identifies this content for this receiver. It covers the body, because a retry
 // may send the first event of a batch alone.
 func (a *attempt) deliveryID() string {
 	hash := sha256.New()
-	fmt.Fprintln(hash, SealName(a.endpoint), a.event.ID)
+	fmt.Fprintln(hash, SealName(a.receiver), a.event.ID)
 	hash.Write(a.body)
 	return hex.EncodeToString(hash.Sum(nil)[:16])
 }
 
 // request sends the event over HTTP. It uses a new connection, because whether an address
-// may be reached depends on the endpoint and can change.
+// may be reached depends on the receiver and can change.
 func (a *attempt) request(ctx context.Context) error {
-	req, err := http.NewRequestWithContext(ctx, cmp.Or(a.endpoint.GetMethod(), http.MethodPost), a.url.String(), bytes.NewReader(a.body))
+	req, err := http.NewRequestWithContext(ctx, cmp.Or(a.receiver.GetMethod(), http.MethodPost), a.url.String(), bytes.NewReader(a.body))
 	if err != nil {
 		return fmt.Errorf("%w: the request is invalid", ErrUndeliverable)
 	}
 	req.Header.Set("User-Agent", "covey")
-	req.Header.Set("Content-Type", cmp.Or(a.endpoint.GetContentType(), a.event.ContentType, "application/json"))
+	req.Header.Set("Content-Type", cmp.Or(a.receiver.GetContentType(), a.event.ContentType, "application/json"))
 	req.Header.Set("Idempotency-Key", a.deliveryID())
 	if trace := a.event.Attributes[events.AttrTrace]; trace != "" {
 		req.Header.Set("Traceparent", trace)

@@ -35,10 +35,11 @@ func mailInput(url string) input {
 	return input{"url": url, "mailFrom": "Shop <shop@example.com>", "mailTo": "{{data.to}}", "mailSubject": "For {{data.name}}"}
 }
 
-// sender returns a Sender with one endpoint, whose credentials are not encrypted.
+// sender returns a Sender with one receiver, whose credentials are not encrypted.
 func sender(t *testing.T, in input) *Sender {
 	t.Helper()
-	e, secret, err := Parse("shop", "e", in)
+	e := &clusterpb.Connection{App: "shop", Name: "e"}
+	secret, err := Parse(e, in)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,9 +47,9 @@ func sender(t *testing.T, in input) *Sender {
 		t.Errorf("the unsealed part has a credential: %v", e)
 	}
 	return &Sender{
-		Endpoint: func(state.AppName, string) *clusterpb.Endpoint { return e },
-		Unseal:   func(context.Context, string, []byte) ([]byte, error) { return secret, nil },
-		Dial: func(ctx context.Context, _ *clusterpb.Endpoint, address string) (net.Conn, error) {
+		Connection: func(state.AppName, string) *clusterpb.Connection { return e },
+		Unseal:     func(context.Context, string, []byte) ([]byte, error) { return secret, nil },
+		Dial: func(ctx context.Context, _ *clusterpb.Connection, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		},
 	}
@@ -58,14 +59,15 @@ func TestParseExplainsMistakesWithoutQuotingCredentials(t *testing.T) {
 	t.Parallel()
 	for want, in := range map[string]input{
 		"percent-encoded":   {"url": "smtp://u:hunter2%@host"},
-		"want a URL":        {"url": "ftp://host/hunter2"},
+		"want a URL":        {"url": "https:///hunter2"},
+		"only to HTTP and":  {"url": "kafka://host", "header": "Key=hunter2"},
 		"needs mailFrom":    {"url": "smtp://u:hunter2@host"},
 		"needs TLS":         mailInput("smtp+insecure://u:hunter2@host"),
 		"only to SMTP":      mailInput("https://host/hunter2"),
 		"not valid JSON":    {"url": "https://host", "body": "Order {{id}}"},
 		"invalid character": {"url": "https://host", "header": "Key=hunter2\r\nX: y"},
 	} {
-		if _, _, err := Parse("shop", "e", in); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+		if _, err := Parse(new(clusterpb.Connection), in); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
@@ -97,7 +99,7 @@ func TestServerThatHangsOrFloodsEndsTheAttempt(t *testing.T) {
 				ours, theirs := net.Pipe()
 				defer theirs.Close()
 				s := sender(t, in)
-				s.Dial = func(context.Context, *clusterpb.Endpoint, string) (net.Conn, error) { return ours, nil }
+				s.Dial = func(context.Context, *clusterpb.Connection, string) (net.Conn, error) { return ours, nil }
 				written := make(chan int)
 				go func() {
 					n, _ := theirs.Write(bytes.Repeat([]byte("2"), flood))

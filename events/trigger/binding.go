@@ -129,8 +129,8 @@ const ResultRetention = 24 * time.Hour
 func newBinding(t *clusterpb.Trigger, format string) *binding {
 	r := t.GetRetry()
 	b := &binding{rule: &dispatch.Rule{
-		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Endpoint: t.GetEndpoint(),
-		Partial: t.GetAsync() == nil && t.GetEndpoint() == "",
+		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Receiver: t.GetReceiver(),
+		Partial: t.GetAsync() == nil && t.GetReceiver() == "",
 		Retry: dispatch.Retry{
 			Attempts: int(r.GetAttempts()), MinBackoff: millis(r.GetMinBackoffMs()), MaxBackoff: millis(r.GetMaxBackoffMs()), MaxAge: millis(r.GetMaxAgeMs()),
 		},

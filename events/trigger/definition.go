@@ -17,7 +17,7 @@ import (
 )
 
 // Parse builds a trigger from user input, validates it and applies the defaults. function
-// is NAME[:QUALIFIER] or endpoint/NAME. Every trigger must pass through Parse before it is
+// is NAME[:QUALIFIER] or connection/NAME. Every trigger must pass through Parse before it is
 // proposed: the state machine checks only names, references and size.
 func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, error) {
 	k, err := Select(in)
@@ -25,8 +25,8 @@ func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, er
 		return nil, err
 	}
 	t := &clusterpb.Trigger{App: app, Name: name}
-	if endpoint, ok := strings.CutPrefix(function, endpointPrefix); ok {
-		t.Endpoint = endpoint
+	if receiver, ok := strings.CutPrefix(function, receiverPrefix); ok {
+		t.Receiver = receiver
 	} else {
 		t.Function, t.Qualifier, _ = strings.Cut(function, ":")
 	}
@@ -45,12 +45,12 @@ func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, er
 	return t, err
 }
 
-const endpointPrefix = dispatch.ToEndpoint + "/"
+const receiverPrefix = dispatch.ToConnection + "/"
 
-// Target returns the function or endpoint that receives t's events, as Parse accepts it.
+// Target returns the function or connection that receives t's events, as Parse accepts it.
 func Target(t *clusterpb.Trigger) string {
-	if t.GetEndpoint() != "" {
-		return endpointPrefix + t.GetEndpoint()
+	if t.GetReceiver() != "" {
+		return receiverPrefix + t.GetReceiver()
 	}
 	return strings.TrimSuffix(t.GetFunction()+":"+t.GetQualifier(), ":")
 }
@@ -106,7 +106,7 @@ func WithDefaults(t *clusterpb.Trigger) *clusterpb.Trigger {
 	if r := t.GetRetry(); r.GetMaxBackoffMs() == 0 && r.GetMinBackoffMs() > defaultMaxBackoff {
 		r.MaxBackoffMs = r.GetMinBackoffMs()
 	}
-	if t.GetEndpoint() != "" {
+	if t.GetReceiver() != "" {
 		t.Retry.Attempts = cmp.Or(t.Retry.Attempts, dispatch.SendAttempts)
 	}
 	settings.SetDefaults()
@@ -212,8 +212,8 @@ func destinationExists(view *state.View, app state.AppName, to *clusterpb.Destin
 	switch to.GetKind() {
 	case "", "url":
 		return true
-	case dispatch.ToEndpoint:
-		return view.Endpoint(app, to.GetName()) != nil
+	case dispatch.ToConnection:
+		return state.IsReceiver(view.Connection(app, to.GetName()))
 	case "function":
 		name, _, _ := strings.Cut(to.GetName(), ":")
 		return view.Function(app, state.FunctionName(name)) != nil

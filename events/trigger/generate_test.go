@@ -35,7 +35,7 @@ type SourceSpec struct {
 }
 
 func triggerSpec() setting.List {
-	return append(setting.List{{Name: "function", Value: new(string), Help: "function to call: NAME[:QUALIFIER], or endpoint/NAME"}}, AllSettings()...)
+	return append(setting.List{{Name: "function", Value: new(string), Help: "function to call: NAME[:QUALIFIER], or connection/NAME"}}, AllSettings()...)
 }
 
 func goFields(settings setting.List) string {

@@ -96,8 +96,8 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 
 // checkDelivery checks the rules that involve several shared settings.
 func checkDelivery(t *clusterpb.Trigger) error {
-	if t.GetEndpoint() != "" && (t.GetRoute() != nil || t.GetAsync() != nil) {
-		return errors.New("an endpoint can receive events only from a source or a schedule")
+	if t.GetReceiver() != "" && (t.GetRoute() != nil || t.GetAsync() != nil) {
+		return errors.New("a connection can receive events only from a source or a schedule")
 	}
 	if t.GetFormat() == "google" && (kindOf(t).google == nil || t.GetBatch() > 1) {
 		return errors.New("format google needs a bucket or a topic, and has no batches")
@@ -186,11 +186,11 @@ func destinationValue(to **clusterpb.Destination) setting.Text {
 				return errors.New("the URL must have a host")
 			} else if u.User != nil || u.RawQuery != "" || tokenLike.MatchString(u.Path) {
 				return errors.New("a URL is stored unencrypted, so it must have no password, query or token; " +
-					"seal it with `covey endpoint create`, and write endpoint/NAME here")
+					"seal it with `covey connection create`, and write connection/NAME here")
 			}
 			kind, name = "url", text
-		} else if name == "" || !slices.Contains([]string{"function", "queue", "topic", "bus", "stream", "endpoint"}, kind) {
-			return fmt.Errorf("%q: want function/NAME, queue/NAME, topic/NAME, bus/NAME, stream/NAME, endpoint/NAME or a URL", text)
+		} else if name == "" || !slices.Contains([]string{"function", "queue", "topic", "bus", "stream", "connection"}, kind) {
+			return fmt.Errorf("%q: want function/NAME, queue/NAME, topic/NAME, bus/NAME, stream/NAME, connection/NAME or a URL", text)
 		}
 		*to = &clusterpb.Destination{Kind: kind, Name: name}
 		return nil

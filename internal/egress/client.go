@@ -178,7 +178,7 @@ func (c *Client) check(d netpolicy.Destination, rules netpolicy.Policy) error {
 	rules.Trusted = rules.Trusted || slices.ContainsFunc(c.cfg.Allowed, func(p netip.Prefix) bool { return p.Contains(d.Addr) })
 	uncapped := netpolicy.Policy{Allow: rules.Allow, Trusted: rules.Trusted, Private: rules.Private}
 	if uncapped.Check(d) != nil {
-		return errors.New("it is not public; have an admin create the endpoint or connection, or start the nodes with --allow-outbound")
+		return errors.New("it is not public; have an admin create the connection, or start the nodes with --allow-outbound")
 	}
 	return rules.Check(d)
 }

@@ -46,7 +46,7 @@ func Actions(kind string) []Action {
 	switch kind {
 	case "queue":
 		return []Action{Send, Receive, Manage, Describe}
-	case "topic", "bus", "stream", "endpoint":
+	case "topic", "bus", "stream", "connection":
 		return []Action{Send}
 	case "table":
 		return []Action{Get, Put, Delete, Scan}
@@ -60,7 +60,7 @@ func Actions(kind string) []Action {
 
 // All returns the list that allows every action on every resource of an app.
 func All() (l List) {
-	for _, kind := range []string{"queue", "topic", "bus", "stream", "endpoint", "table", "bucket", "function"} {
+	for _, kind := range []string{"queue", "topic", "bus", "stream", "connection", "table", "bucket", "function"} {
 		l = append(l, Rule{Kind: kind, Name: "*", Actions: Actions(kind)}.String())
 	}
 	return l
@@ -94,7 +94,7 @@ func Parse(text string) (Rule, error) {
 	case len(r.Actions) == 0 || !name.MatchString(strings.TrimSuffix(r.Name+"@"+r.App, "@")):
 		return r, fmt.Errorf("%q is not KIND/NAME: ACTIONS, such as queue/orders: send", text)
 	case known == nil:
-		return r, fmt.Errorf("%q: the kind must be queue, topic, bus, stream, table, bucket, function or endpoint", text)
+		return r, fmt.Errorf("%q: the kind must be queue, topic, bus, stream, table, bucket, function or connection", text)
 	case r.Prefix != "" && !slices.Contains(known, Get):
 		return r, fmt.Errorf("%q: only tables and buckets take a key prefix; for another app, write NAME@APP", text)
 	case strings.Contains(r.Prefix, "*"):

@@ -65,7 +65,7 @@ type Config struct {
 	Scanner management.Scanner
 	// Secrets is required for secrets and for functions with variables.
 	Secrets *secrets.Store
-	// Notifier is required to create and test endpoints.
+	// Notifier is required to create and test HTTP and SMTP connections.
 	Notifier management.Notifier
 	// Connector is required to use connections.
 	Connector management.Connector

@@ -652,7 +652,26 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Deletes a connection
       tags: [connections]
+    get:
+      operationId: connection
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: connection, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Connection'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes a connection, without its credentials
+      tags: [connections]
     put:
+      description: It first tests Kafka, NATS and PostgreSQL for up to 15 s.
       operationId: putConnection
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -668,94 +687,18 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates or replaces a connection, after a test that takes up to 15 s
+      summary: Creates or replaces a connection
       tags: [connections]
-  /v1/apps/{app}/endpoints:
-    get:
-      operationId: endpoints
-      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/consistent'}]
-      responses:
-        "200":
-          content:
-            application/json:
-              schema:
-                properties: {items: {items: {$ref: '#/components/schemas/Endpoint'}, type: array}}
-                required: [items]
-                type: object
-          description: The result.
-        "400": {$ref: '#/components/responses/BadRequest'}
-        "401": {$ref: '#/components/responses/Unauthenticated'}
-        "403": {$ref: '#/components/responses/Denied'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-        default: {$ref: '#/components/responses/Problem'}
-      summary: Lists an app's endpoints
-      tags: [endpoints]
-  /v1/apps/{app}/endpoints/{endpoint}:
-    delete:
-      operationId: deleteEndpoint
-      parameters:
-        - {$ref: '#/components/parameters/path.app'}
-        - {in: path, name: endpoint, required: true, schema: {type: string}}
-      responses:
-        "204": {description: Done.}
-        "400": {$ref: '#/components/responses/BadRequest'}
-        "401": {$ref: '#/components/responses/Unauthenticated'}
-        "403": {$ref: '#/components/responses/Denied'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "409": {$ref: '#/components/responses/Conflict'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-        default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes an endpoint that no trigger uses
-      tags: [endpoints]
-    get:
-      operationId: endpoint
-      parameters:
-        - {$ref: '#/components/parameters/path.app'}
-        - {in: path, name: endpoint, required: true, schema: {type: string}}
-        - {$ref: '#/components/parameters/consistent'}
-      responses:
-        "200":
-          content: {application/json: {schema: {$ref: '#/components/schemas/Endpoint'}}}
-          description: The result.
-        "400": {$ref: '#/components/responses/BadRequest'}
-        "401": {$ref: '#/components/responses/Unauthenticated'}
-        "403": {$ref: '#/components/responses/Denied'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-        default: {$ref: '#/components/responses/Problem'}
-      summary: Describes an endpoint, without its credentials
-      tags: [endpoints]
-    put:
-      operationId: putEndpoint
-      parameters:
-        - {$ref: '#/components/parameters/path.app'}
-        - {in: path, name: endpoint, required: true, schema: {type: string}}
-      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/EndpointSpec'}}}}
-      responses:
-        "200":
-          content: {application/json: {schema: {$ref: '#/components/schemas/Endpoint'}}}
-          description: The result.
-        "400": {$ref: '#/components/responses/BadRequest'}
-        "401": {$ref: '#/components/responses/Unauthenticated'}
-        "403": {$ref: '#/components/responses/Denied'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "409": {$ref: '#/components/responses/Conflict'}
-        "413": {$ref: '#/components/responses/TooLarge'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-        default: {$ref: '#/components/responses/Problem'}
-      summary: Creates or replaces an endpoint
-      tags: [endpoints]
-  /v1/apps/{app}/endpoints/{endpoint}/test:
+  /v1/apps/{app}/connections/{connection}/test:
     post:
-      operationId: testEndpoint
+      operationId: testConnection
       parameters:
         - {$ref: '#/components/parameters/path.app'}
-        - {in: path, name: endpoint, required: true, schema: {type: string}}
-      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/EndpointTest'}}}}
+        - {in: path, name: connection, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ConnectionTest'}}}}
       responses:
         "200":
-          content: {application/json: {schema: {$ref: '#/components/schemas/EndpointTestResult'}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/ConnectionTestResult'}}}
           description: The result.
         "400": {$ref: '#/components/responses/BadRequest'}
         "401": {$ref: '#/components/responses/Unauthenticated'}
@@ -765,8 +708,8 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Sends one event to an endpoint without retries, and waits up to 30 s for the answer
-      tags: [endpoints]
+      summary: Sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer
+      tags: [connections]
   /v1/apps/{app}/functions:
     get:
       operationId: functions
@@ -3013,49 +2956,100 @@ components:
       description: Connection is a server outside the cluster, as the answering node has last seen it.
       properties:
         app: {type: string}
+        body: {description: '`body` is the payload of the event if empty.', type: string}
         ca:
-          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          description: '`ca` replaces the CAs of the machine. It is PEM, like `certificate` and the value of `key_secret`.'
           type: string
         certificate:
-          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          description: '`ca` replaces the CAs of the machine. It is PEM, like `certificate` and the value of `key_secret`.'
           type: string
-        checked:
-          description: '`checked` is false if the server has neither answered nor failed yet.'
-          type: boolean
+        content_type: {type: string}
         error: {type: string}
-        feeds: {items: {$ref: '#/components/schemas/Feed'}, type: array}
+        header:
+          additionalProperties: {type: string}
+          description: '`header` is stored sealed, and no response contains it.'
+          type: object
+        header_names: {items: {type: string}, type: array}
         key_secret:
-          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          description: '`ca` replaces the CAs of the machine. It is PEM, like `certificate` and the value of `key_secret`.'
           type: string
+        mail_from: {type: string}
+        mail_subject: {type: string}
+        mail_to: {items: {type: string}, type: array}
+        method: {description: '`method` is POST if empty.', enum: [POST, PUT, PATCH], type: string}
         name: {type: string}
         password_secret:
-          description: '`password_secret` names the app''s secret that holds the password, or a NATS token or credentials file.'
+          description: '`password_secret` names the secret that holds the password, or a NATS token or credentials file.'
+          type: string
+        state:
+          description: '`state` is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which are contacted only to send an event.'
+          enum: [ok, failed, pending, unchecked]
           type: string
         updated: {format: date-time, type: string}
         url:
-          description: '`url` is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS].'
+          description: '`url` is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS], or an http, https, smtp, smtps or smtp+insecure `url`. Those are stored sealed, and responses contain only their scheme and host.'
           type: string
-      required: [app, name, url, checked, updated]
+        used_by: {items: {$ref: '#/components/schemas/ConnectionUser'}, type: array}
+      required: [app, name, url, state, updated]
       type: object
     ConnectionSpec:
-      description: ConnectionSpec says how to reach a Kafka, NATS or PostgreSQL server. It holds no secret values.
+      description: ConnectionSpec says how to reach a server. Kafka, NATS and PostgreSQL take the secrets and certificates. HTTP and SMTP take the other settings, whose texts are templates with placeholders such as {{data.total}}.
       properties:
+        body: {description: '`body` is the payload of the event if empty.', type: string}
         ca:
-          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          description: '`ca` replaces the CAs of the machine. It is PEM, like `certificate` and the value of `key_secret`.'
           type: string
         certificate:
-          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          description: '`ca` replaces the CAs of the machine. It is PEM, like `certificate` and the value of `key_secret`.'
           type: string
+        content_type: {type: string}
+        header:
+          additionalProperties: {type: string}
+          description: '`header` is stored sealed, and no response contains it.'
+          type: object
         key_secret:
-          description: '`ca` replaces the machine''s CAs. It is PEM, like `certificate` and the value of `key_secret`.'
+          description: '`ca` replaces the CAs of the machine. It is PEM, like `certificate` and the value of `key_secret`.'
           type: string
+        mail_from: {type: string}
+        mail_subject: {type: string}
+        mail_to: {items: {type: string}, type: array}
+        method: {description: '`method` is POST if empty.', enum: [POST, PUT, PATCH], type: string}
         password_secret:
-          description: '`password_secret` names the app''s secret that holds the password, or a NATS token or credentials file.'
+          description: '`password_secret` names the secret that holds the password, or a NATS token or credentials file.'
           type: string
         url:
-          description: '`url` is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS].'
+          description: '`url` is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS], or an http, https, smtp, smtps or smtp+insecure `url`. Those are stored sealed, and responses contain only their scheme and host.'
           type: string
       required: [url]
+      type: object
+    ConnectionTest:
+      description: ConnectionTest is an event to send once to an HTTP or SMTP connection.
+      properties:
+        attributes: {additionalProperties: {type: string}, type: object}
+        content_type: {type: string}
+        data: {contentEncoding: base64, type: string}
+      type: object
+    ConnectionTestResult:
+      description: ConnectionTestResult is the outcome of a ConnectionTest.
+      properties: {error: {description: '`error` is empty if the server accepted the event.', type: string}}
+      type: object
+    ConnectionUser:
+      description: ConnectionUser is a trigger or a source that uses a connection.
+      properties:
+        error: {type: string}
+        group:
+          description: '`group` names its consumer group, durable consumer or replication slot.'
+          type: string
+        lag:
+          description: '`lag` counts the events on the server that are not acknowledged.'
+          minimum: 0
+          type: integer
+        name: {description: '`name` is KIND/APP/NAME.', type: string}
+        retained_bytes:
+          description: '`retained_bytes` is the write-ahead log that a replication slot holds back.'
+          minimum: 0
+          type: integer
+      required: [name, lag]
       type: object
     ConsoleLink:
       description: ConsoleLink signs one browser in to the console.
@@ -3206,68 +3200,6 @@ components:
       description: DrainRequest is the body of a drain.
       properties: {"on": {type: boolean}}
       required: ["on"]
-      type: object
-    Endpoint:
-      description: Endpoint is a server outside the cluster that receives events.
-      properties:
-        app: {type: string}
-        body: {description: '`body` is the event''s payload if empty.', type: string}
-        content_type: {type: string}
-        header:
-          additionalProperties: {type: string}
-          description: '`url` and `header` are stored sealed, and no response contains them.'
-          type: object
-        header_names: {items: {type: string}, type: array}
-        mail_from: {type: string}
-        mail_subject: {type: string}
-        mail_to: {items: {type: string}, type: array}
-        method: {description: '`method` is POST if empty.', enum: [POST, PUT, PATCH], type: string}
-        name: {type: string}
-        server: {description: '`server` is the scheme and host of the URL.', type: string}
-        updated: {format: date-time, type: string}
-        url: {description: '`url` and `header` are stored sealed, and no response contains them.', type: string}
-      required: [app, name, server, updated]
-      type: object
-    EndpointSpec:
-      description: EndpointSpec holds the settings of an HTTP or SMTP endpoint. `body` and the mail fields are templates with placeholders such as {{data.total}}.
-      properties:
-        body: {description: '`body` is the event''s payload if empty.', type: string}
-        content_type: {type: string}
-        header:
-          additionalProperties: {type: string}
-          description: '`url` and `header` are stored sealed, and no response contains them.'
-          type: object
-        mail_from: {type: string}
-        mail_subject: {type: string}
-        mail_to: {items: {type: string}, type: array}
-        method: {description: '`method` is POST if empty.', enum: [POST, PUT, PATCH], type: string}
-        url: {description: '`url` and `header` are stored sealed, and no response contains them.', type: string}
-      type: object
-    EndpointTest:
-      description: EndpointTest is an event to send to an endpoint once.
-      properties:
-        attributes: {additionalProperties: {type: string}, type: object}
-        content_type: {type: string}
-        data: {contentEncoding: base64, type: string}
-      type: object
-    EndpointTestResult:
-      description: EndpointTestResult is the outcome of an EndpointTest.
-      properties: {error: {description: '`error` is empty if the server accepted the event.', type: string}}
-      type: object
-    Feed:
-      description: Feed is a trigger or a source that uses a connection.
-      properties:
-        error: {type: string}
-        group:
-          description: '`group` names its consumer group, durable consumer or replication slot.'
-          type: string
-        lag: {description: '`lag` counts the events that are not acknowledged.', minimum: 0, type: integer}
-        name: {description: '`name` is KIND/APP/NAME.', type: string}
-        retained_bytes:
-          description: '`retained_bytes` is the write-ahead log that a replication slot holds back.'
-          minimum: 0
-          type: integer
-      required: [name, group, lag]
       type: object
     Finding:
       description: Finding is the result of one of `covey doctor`'s checks on one node.
@@ -4520,7 +4452,7 @@ components:
           description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
           enum: [auto, raw, lambda, cloudevents, google]
           type: string
-        function: {description: '`function` to call: NAME[:QUALIFIER], or endpoint/NAME.', type: string}
+        function: {description: '`function` to call: NAME[:QUALIFIER], or connection/NAME.', type: string}
         input: {description: JSON text to send instead of a description of the run., type: string}
         jetstream: {description: '`stream` that supplies the events, as CONNECTION/STREAM.', type: string}
         jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}
@@ -4663,7 +4595,7 @@ components:
           description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
           enum: [auto, raw, lambda, cloudevents, google]
           type: string
-        function: {description: '`function` to call: NAME[:QUALIFIER], or endpoint/NAME.', type: string}
+        function: {description: '`function` to call: NAME[:QUALIFIER], or connection/NAME.', type: string}
         input: {description: JSON text to send instead of a description of the run., type: string}
         jetstream: {description: '`stream` that supplies the events, as CONNECTION/STREAM.', type: string}
         jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}

@@ -125,8 +125,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Secrets{Store: cfg.Secrets, RotateKey: cfg.RotateKey},
-		management.Connections{Connector: cfg.Connector},
-		&management.Endpoints{Notifier: cfg.Notifier, Clock: cfg.Clock},
+		management.Connections{Connector: cfg.Connector, Notifier: cfg.Notifier, Clock: cfg.Clock},
 		&management.Triggers{
 			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Connector: cfg.Connector, Clock: cfg.Clock, Logger: cfg.Logger,
 		},

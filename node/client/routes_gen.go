@@ -135,7 +135,13 @@ func (c *Client) Connections(ctx context.Context, app string) ([]wire.Connection
 	return out.Items, err
 }
 
-// PutConnection creates or replaces a connection, after a test that takes up to 15 s.
+// Connection describes a connection, without its credentials.
+func (c *Client) Connection(ctx context.Context, app, connection string) (*wire.Connection, error) {
+	var out wire.Connection
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection), nil, &out, true)
+}
+
+// PutConnection creates or replaces a connection. It first tests Kafka, NATS and PostgreSQL for up to 15 s.
 func (c *Client) PutConnection(ctx context.Context, app, connection string, in wire.ConnectionSpec) error {
 	return c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection), in, nil, true)
 }
@@ -143,6 +149,12 @@ func (c *Client) PutConnection(ctx context.Context, app, connection string, in w
 // DeleteConnection deletes a connection. It fails if a trigger or a source uses it.
 func (c *Client) DeleteConnection(ctx context.Context, app, connection string) error {
 	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection), nil, nil, true)
+}
+
+// TestConnection sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer.
+func (c *Client) TestConnection(ctx context.Context, app, connection string, in wire.ConnectionTest) (*wire.ConnectionTestResult, error) {
+	var out wire.ConnectionTestResult
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection)+"/test", in, &out, false)
 }
 
 // Domains lists the domains that the caller may see, with their certificates.
@@ -167,36 +179,6 @@ func (c *Client) RenewCertificate(ctx context.Context, domain string) (*wire.Dom
 func (c *Client) ImportCertificate(ctx context.Context, domain string, in wire.CertificateRequest) (*wire.Domain, error) {
 	var out wire.Domain
 	return &out, c.fetch(ctx, "PUT", "/v1/domains/"+url.PathEscape(domain)+"/certificate", in, &out, true)
-}
-
-// Endpoints lists an app's endpoints.
-func (c *Client) Endpoints(ctx context.Context, app string) ([]wire.Endpoint, error) {
-	var out wire.List[wire.Endpoint]
-	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/endpoints", nil, &out, true)
-	return out.Items, err
-}
-
-// Endpoint describes an endpoint, without its credentials.
-func (c *Client) Endpoint(ctx context.Context, app, endpoint string) (*wire.Endpoint, error) {
-	var out wire.Endpoint
-	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint), nil, &out, true)
-}
-
-// PutEndpoint creates or replaces an endpoint.
-func (c *Client) PutEndpoint(ctx context.Context, app, endpoint string, in wire.EndpointSpec) (*wire.Endpoint, error) {
-	var out wire.Endpoint
-	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint), in, &out, true)
-}
-
-// DeleteEndpoint deletes an endpoint that no trigger uses.
-func (c *Client) DeleteEndpoint(ctx context.Context, app, endpoint string) error {
-	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint), nil, nil, true)
-}
-
-// TestEndpoint sends one event to an endpoint without retries, and waits up to 30 s for the answer.
-func (c *Client) TestEndpoint(ctx context.Context, app, endpoint string, in wire.EndpointTest) (*wire.EndpointTestResult, error) {
-	var out wire.EndpointTestResult
-	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/endpoints/"+url.PathEscape(endpoint)+"/test", in, &out, false)
 }
 
 // AllFunctions lists the functions of all apps that the caller may see.

@@ -359,7 +359,7 @@ func testBackedQueue(o operator) {
 	o.expect(false, "order by key is not supported", "queue send backed -d {} --key k")
 	testenv.Poll(o.t, func() error {
 		var list []wire.Connection
-		if out := o.do("connection list -o json"); json.Unmarshal([]byte(out), &list) != nil || len(list[0].Feeds) != 1 || list[0].Feeds[0].Lag != 0 {
+		if out := o.do("connection list -o json"); json.Unmarshal([]byte(out), &list) != nil || len(list[0].UsedBy) != 1 || list[0].UsedBy[0].Lag != 0 {
 			return fmt.Errorf("the queue is not empty: %s", out)
 		}
 		return nil

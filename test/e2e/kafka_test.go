@@ -191,7 +191,7 @@ func (k *kafkaRig) lags(t *testing.T, trigger string, lag uint64) (group string)
 	testenv.Within(t, testenv.Size(kafkaWait, 4*kafkaWait), fmt.Sprintf("%s has a lag of %d", trigger, lag), func() error {
 		all, err := k.api.Connections(t.Context(), "default")
 		for _, c := range all {
-			for _, f := range c.Feeds {
+			for _, f := range c.UsedBy {
 				if group = f.Group; f.Name == "trigger/default/"+trigger && f.Lag == lag && f.Error == "" {
 					return nil
 				}

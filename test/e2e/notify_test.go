@@ -35,12 +35,12 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 	cli := func(args ...string) string { return c.covey(append(args, "--data-dir", c.nodes[0].dir)...) }
 	cli("topic", "create", "paid")
 	for name, flags := range map[string][]string{
-		"chat": {"--url", "http://" + chat + "/hunter2", "--body", `{"text":"Order {{data.order}}"}`},
-		"erp":  {"--url", "http://" + erp, "--header", "Authorization=hunter2"},
-		"mail": {"--url", "smtp://" + smtp, "--mail-from", "shop@example.com", "--mail-to", "{{data.to}}", "--mail-subject", "Order {{data.order}}"},
+		"chat": {"http://" + chat + "/hunter2", "--body", `{"text":"Order {{data.order}}"}`},
+		"erp":  {"http://" + erp, "--header", "Authorization=hunter2"},
+		"mail": {"smtp://" + smtp, "--mail-from", "shop@example.com", "--mail-to", "{{data.to}}", "--mail-subject", "Order {{data.order}}"},
 	} {
-		cli(append([]string{"endpoint", "create", name}, flags...)...)
-		cli(append([]string{"trigger", "create", name, "endpoint/" + name, "--topic", "paid"}, testenv.Size([]string{"--min-backoff", "500ms", "--max-backoff", "5s"}, nil)...)...)
+		cli(append([]string{"connection", "create", name}, flags...)...)
+		cli(append([]string{"trigger", "create", name, "connection/" + name, "--topic", "paid"}, testenv.Size([]string{"--min-backoff", "500ms", "--max-backoff", "5s"}, nil)...)...)
 	}
 	const event = `{"order":17,"to":"ann@example.com"}`
 	cli("topic", "publish", "paid", "-d", event)
@@ -57,8 +57,11 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 	<-outage
 	serveHook(t, erp)("/ hunter2 " + event)
 
-	if shown := cli("endpoint", "list", "-o", "json"); strings.Contains(shown, "hunter2") {
-		t.Errorf("the API shows a credential: %s", shown)
+	if shown := cli("connection", "list", "-o", "json"); strings.Contains(shown, "hunter2") || !strings.Contains(shown, "trigger/default/erp") {
+		t.Errorf("the list shows a credential, or lacks a trigger: %s", shown)
+	}
+	if shown := cli("connection", "show", "erp") + cli("audit", "-o", "json"); strings.Contains(shown, "hunter2") || !strings.Contains(shown, "Authorization") {
+		t.Errorf("the settings or the audit log show a credential, or lack the header's name: %s", shown)
 	}
 	if found, _ := exec.Command("grep", "-rl", "hunter2", filepath.Dir(c.nodes[0].dir)).Output(); len(found) > 0 {
 		t.Errorf("a credential is readable in %s", found)
@@ -68,9 +71,9 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 	if err := os.WriteFile(deployer, []byte(cli("token", "create", "--scope", "deploy")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cli("endpoint", "create", "probe", "--url", "http://"+chat, "--token-file", deployer)
-	if _, err := covey("endpoint", "test", "probe", "--data-dir", c.nodes[0].dir); !strings.Contains(fmt.Sprint(err), "admin") {
-		t.Errorf("a deployer's endpoint with a private address: %v", err)
+	cli("connection", "create", "probe", "http://"+chat, "--token-file", deployer)
+	if _, err := covey("connection", "test", "probe", "--data-dir", c.nodes[0].dir); !strings.Contains(fmt.Sprint(err), "admin") {
+		t.Errorf("a deployer's connection with a private address: %v", err)
 	}
 }
 

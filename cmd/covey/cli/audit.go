@@ -50,7 +50,7 @@ matching records.`,
 	f.Var((*timeValue)(&query.Until), "until", "end time, in RFC 3339 or as a duration before now")
 	limitFlag(cmd, &query.Limit, 200)
 	completeFlag(cmd, "outcome", "ok", "refused", "denied", "failed")
-	completeFlag(cmd, "object", strings.Fields("app backup bucket bus domain endpoint function grant node queue stream table token topic trigger")...)
+	completeFlag(cmd, "object", strings.Fields("app backup bucket bus connection domain function grant node queue stream table token topic trigger")...)
 	return cmd
 }
 

@@ -102,8 +102,7 @@ needs neither.
 	add("functions", functionCommands{sess}.command(), aliasCommands{sess}.command(), aliasCommands{sess}.rollbackCommand(), appCommands{sess}.command())
 	add("functions", domainCommands{sess}.command(), networkCommand(sess), permissionCommands{sess}.command(), awsSDKCommand(sess))
 	add("functions", secretCommands{sess}.command(), advisoryCommands{sess}.command(), sbomCommand(sess))
-	add("events", endpointCommands{sess}.command())
-	add("events", connectionCommands{sess}.command())
+	add("events", connectionCommand(sess))
 	add("events", triggerCommands{sess}.commands()...)
 	add("events", sourceCommands{sess}.commands()...)
 	add("events", objectCommands{sess}.command(), itemCommands{sess}.command(), backlogCommands{sess}.dlqCommand(),

@@ -3,106 +3,138 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/notify"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// connectionCommands manage the servers that triggers and sources use.
-type connectionCommands struct{ *session }
-
-func (g connectionCommands) command() *cobra.Command {
-	return group("connection", "Manage connections to Kafka, NATS and PostgreSQL", g.createCommand(), g.listCommand(), g.deleteCommand())
+// connectionCommand manages the servers outside the cluster that triggers and sources use.
+func connectionCommand(sess *session) *cobra.Command {
+	g := resourceCommands[wire.Connection]{
+		session: sess, kind: "connection", example: "chat", list: (*client.Client).Connections, name: func(c wire.Connection) string { return c.Name },
+	}
+	cmd := group("connection", "Manage connections to Kafka, NATS, PostgreSQL, HTTP and SMTP servers",
+		createConnectionCommand(sess), testConnectionCommand(g),
+		g.listCommand("List connections, with the lag and errors of what uses them", []string{"CONNECTION", "URL", "USED BY", "LAG", "STATE"}, connectionRows),
+		g.showCommand("Show a connection's settings, without its credentials", (*client.Client).Connection),
+		g.deleteCommand("Delete a connection that nothing uses", "", (*client.Client).DeleteConnection))
+	cmd.Long = `A connection says how to reach a server outside the cluster. Kafka, NATS and PostgreSQL hold
+events for triggers and sources. An HTTP or SMTP server receives events: write connection/NAME in
+place of a trigger's function, or as its --on-success or --on-failure.`
+	return cmd
 }
 
-func (g connectionCommands) createCommand() *cobra.Command {
+func createConnectionCommand(sess *session) *cobra.Command {
 	var spec wire.ConnectionSpec
 	cmd := &cobra.Command{
-		Use: "create [APP/]NAME URL", Short: "Test a server, and create or replace the connection to it",
-		Long: `Create or replace a connection, if a node can log in to its server. The URL starts with kafka,
-nats or postgres, followed by +tls for TLS. It may list several hosts, and must not hold a password.
-Only an admin may name a private address, and the app's network ceiling always applies.`,
+		Use: "create [APP/]NAME URL", Short: "Create or replace a connection",
+		Long: `Create or replace a connection. Write @FILE to read the URL from a file. Only an admin may
+name a private address, and the app's network ceiling always applies.
+
+A kafka, nats or postgres URL takes +tls for TLS, may list several hosts, and must not hold a
+password. The connection is stored only if a node can log in to its server.
+
+An http, https, smtp, smtps or smtp+insecure URL may hold USER:PASSWORD@. It is stored sealed with
+the headers, and never shown again. Templates can contain {{data}}, {{data.FIELD}},
+{{attributes.NAME}}, {{id}}, {{time}}, {{key}}, {{type}}, {{source}} and {{subject}}.`,
 		Example: `  covey connection create events kafka://kafka-1.internal,kafka-2.internal
   covey connection create bus nats+tls://shop@nats.example.com --password-secret NATS_PASSWORD
-  covey connection create db postgres+tls://covey@db.internal/shop --password-secret DB_PASSWORD --server-ca ca.pem`,
+  covey connection create db postgres+tls://covey@db.internal/shop --password-secret DB_PASSWORD --server-ca ca.pem
+  covey connection create chat @slack.url --body '{"text": "Order {{data.id}} is paid"}'
+  covey connection create erp https://erp.example.com/orders --header 'Authorization=Bearer TOKEN'
+  covey connection create receipt @smtp.url --mail-from shop@example.com --mail-to '{{data.email}}' --body @receipt.txt`,
 		Args: exactly(2, "NAME and URL"),
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-			for _, path := range []*string{&spec.CA, &spec.Certificate} {
-				if *path != "" {
-					text, err := os.ReadFile(*path)
-					if *path = string(text); err != nil {
-						return err
-					}
-				}
-			}
-			spec.URL = args[1]
-			if err := c.PutConnection(cmd.Context(), app, name, spec); err != nil {
-				return fmt.Errorf("create connection %s: %w", args[0], err)
-			}
-			g.say("connection %s/%s works", app, name)
-			return nil
-		}),
 	}
 	cmd.Flags().StringVar(&spec.PasswordSecret, "password-secret", "", "secret that holds the password, or a NATS token or credentials file")
 	cmd.Flags().StringVar(&spec.CA, "server-ca", "", "PEM file with the server's CA, in place of the nodes' own")
 	cmd.Flags().StringVar(&spec.Certificate, "client-cert", "", "PEM file with a client certificate")
 	cmd.Flags().StringVar(&spec.KeySecret, "key-secret", "", "secret that holds the client certificate's key")
+	settings := notify.Settings(new(clusterpb.Connection))
+	flags := addSettings(cmd, settings)
+	cmd.RunE = sess.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
+		for _, path := range []*string{&spec.CA, &spec.Certificate} {
+			if *path != "" {
+				text, err := os.ReadFile(*path)
+				if *path = string(text); err != nil {
+					return err
+				}
+			}
+		}
+		flags["url"] = &settingFlag{texts: args[1:]}
+		if err := settings.Read(flags); err != nil {
+			return &usageError{err}
+		}
+		settings.CopyTo(&spec)
+		parsed := new(clusterpb.Connection)
+		if _, err := notify.Parse(parsed, flagSpelling{setting.StructOf(&spec), flags}); err != nil {
+			return &usageError{err}
+		}
+		if err := c.PutConnection(cmd.Context(), app, name, spec); err != nil {
+			return fmt.Errorf("create connection %s: %w", args[0], err)
+		}
+		if state.IsReceiver(parsed) {
+			sess.say("connection %s/%s sends to %s; try it with `covey connection test`", app, name, parsed.GetUrl())
+		} else {
+			sess.say("connection %s/%s works", app, name)
+		}
+		return nil
+	})
 	return cmd
 }
 
-func (g connectionCommands) listCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "list", Short: "List connections, with the lag and errors of what uses them",
-		Example: "  covey connection list",
-		Args:    none,
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			connections, err := c.Connections(cmd.Context(), g.appName)
-			if err != nil {
-				return fmt.Errorf("list connections: %w", err)
-			}
-			t := newTable("CONNECTION", "URL", "USED BY", "LAG", "STATE")
-			for _, c := range connections {
-				if !c.Checked {
-					c.Error = "waiting for the server"
-				}
-				if len(c.Feeds) == 0 {
-					t.row(c.App+"/"+c.Name, c.URL, "", "", cmp.Or(c.Error, "ok"))
-				}
-				for _, f := range c.Feeds {
-					lag := fmt.Sprint(f.Lag)
-					if f.RetainedBytes > 0 {
-						lag = size(f.RetainedBytes)
-					}
-					t.row(c.App+"/"+c.Name, c.URL, f.Name, lag, cmp.Or(f.Error, "ok"))
-				}
-			}
-			return g.printTable(t, connections)
-		}),
+// flagSpelling supplies values that were read from flags before. Reading the flags again
+// would fail for @FILE if that is a pipe.
+type flagSpelling struct {
+	setting.Struct
+	flags settingFlags
+}
+
+func (in flagSpelling) Spell(s setting.Setting) string { return in.flags.Spell(s) }
+
+func connectionRows(t *table, c wire.Connection) {
+	if len(c.UsedBy) == 0 {
+		t.row(c.App+"/"+c.Name, c.URL, "", "", cmp.Or(c.Error, c.State))
+	}
+	for _, user := range c.UsedBy {
+		lag := ""
+		if user.RetainedBytes > 0 {
+			lag = size(user.RetainedBytes)
+		} else if user.Group != "" {
+			lag = fmt.Sprint(user.Lag)
+		}
+		t.row(c.App+"/"+c.Name, c.URL, user.Name, lag, cmp.Or(user.Error, c.State))
 	}
 }
 
-func (g connectionCommands) deleteCommand() *cobra.Command {
-	return g.destructive(&cobra.Command{
-		Use: "delete [APP/]NAME", Short: "Delete a connection that nothing uses",
-		Example: "  covey connection delete events",
-		Args:    exactly(1, "NAME"),
-		ValidArgsFunction: g.completer(func(ctx context.Context, c *client.Client) (names []string, err error) {
-			connections, err := c.Connections(ctx, g.appName)
-			for _, c := range connections {
-				names = append(names, c.Name)
-			}
-			return names, err
-		}),
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-			if err := c.DeleteConnection(cmd.Context(), app, name); err != nil {
-				return fmt.Errorf("delete connection %s: %w", args[0], err)
-			}
-			g.say("deleted connection %s", args[0])
-			return nil
-		}),
-	}, "delete connection %s")
+func testConnectionCommand(g resourceCommands[wire.Connection]) (cmd *cobra.Command) {
+	var in payloadFlags
+	cmd = g.namedCommand("test", "Send one event to an HTTP or SMTP server now, without retries", func(ctx context.Context, c *client.Client, app, name string) (err error) {
+		var event wire.ConnectionTest
+		if event.Data, event.ContentType, err = in.read(cmd); err != nil {
+			return err
+		}
+		if event.Attributes, err = pairs("--attribute", in.attributes); err != nil {
+			return err
+		}
+		result, err := c.TestConnection(ctx, app, name, event)
+		if err != nil {
+			return err
+		} else if result.Error != "" {
+			return errors.New(result.Error)
+		}
+		g.say("connection %s/%s accepted the event", app, name)
+		return nil
+	})
+	cmd.Example += ` -d '{"id": 17}'`
+	in.register(cmd)
+	return cmd
 }

@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/events/notify"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -23,47 +27,143 @@ type Connector interface {
 	Statuses(ctx context.Context, app string) []connector.Status
 }
 
+// Notifier seals the credentials of HTTP and SMTP connections, and sends events as [notify.Sender] does.
+type Notifier interface {
+	Seal(ctx context.Context, name string, secret []byte) ([]byte, error)
+	Send(ctx context.Context, app, connection string, e notify.Event) error
+}
+
 // Connections serves the definitions of connections. It is safe for concurrent use.
-type Connections struct{ Connector Connector }
+type Connections struct {
+	Connector Connector
+	Notifier  Notifier
+	Clock     clock.Clock
+}
+
+// ConnectionSpec says how to reach a server. Kafka, NATS and PostgreSQL take the secrets and
+// certificates. HTTP and SMTP take the other settings, whose texts are templates with
+// placeholders such as {{data.total}}.
+type ConnectionSpec struct {
+	// URL is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS], or an http, https, smtp, smtps or
+	// smtp+insecure URL. Those are stored sealed, and responses contain only their scheme and host.
+	URL string `json:"url"`
+	// PasswordSecret names the secret that holds the password, or a NATS token or credentials file.
+	PasswordSecret string `json:"password_secret,omitempty"`
+	// CA replaces the CAs of the machine. It is PEM, like Certificate and the value of KeySecret.
+	CA          string `json:"ca,omitempty"`
+	Certificate string `json:"certificate,omitempty"`
+	KeySecret   string `json:"key_secret,omitempty"`
+
+	// Header is stored sealed, and no response contains it.
+	Header map[string]string `json:"header,omitempty"`
+	// Method is POST if empty.
+	Method      string `json:"method,omitempty" enum:"POST,PUT,PATCH"`
+	ContentType string `json:"content_type,omitempty"`
+	// Body is the payload of the event if empty.
+	Body        string   `json:"body,omitempty"`
+	MailFrom    string   `json:"mail_from,omitempty"`
+	MailTo      []string `json:"mail_to,omitempty"`
+	MailSubject string   `json:"mail_subject,omitempty"`
+}
+
+// Connection is a server outside the cluster, as the answering node has last seen it.
+type Connection struct {
+	App  string `json:"app"`
+	Name string `json:"name"`
+	ConnectionSpec
+	HeaderNames []string `json:"header_names,omitempty"`
+	// State is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which
+	// are contacted only to send an event.
+	State   string           `json:"state" enum:"ok,failed,pending,unchecked"`
+	Error   string           `json:"error,omitempty"`
+	UsedBy  []ConnectionUser `json:"used_by,omitempty"`
+	Updated time.Time        `json:"updated"`
+}
+
+// ConnectionUser is a trigger or a source that uses a connection.
+type ConnectionUser struct {
+	// Name is KIND/APP/NAME.
+	Name string `json:"name"`
+	// Group names its consumer group, durable consumer or replication slot.
+	Group string `json:"group,omitempty"`
+	// Lag counts the events on the server that are not acknowledged.
+	Lag uint64 `json:"lag"`
+	// RetainedBytes is the write-ahead log that a replication slot holds back.
+	RetainedBytes uint64 `json:"retained_bytes,omitempty"`
+	Error         string `json:"error,omitempty"`
+}
+
+// ConnectionTest is an event to send once to an HTTP or SMTP connection.
+type ConnectionTest struct {
+	ContentType string            `json:"content_type,omitempty"`
+	Attributes  map[string]string `json:"attributes,omitempty"`
+	Data        []byte            `json:"data,omitempty"`
+}
+
+// ConnectionTestResult is the outcome of a [ConnectionTest].
+type ConnectionTestResult struct {
+	// Error is empty if the server accepted the event.
+	Error string `json:"error,omitempty"`
+}
 
 // Routes lists the routes that s serves.
 func (s Connections) Routes() []rest.Route {
 	const one = "/v1/apps/{app}/connections/{connection}"
 	return []rest.Route{
 		// Connections lists an app's connections, with their lag and errors.
-		{Method: "GET", Path: "/v1/apps/{app}/connections", Action: auth.Read, Handle: s.list, Out: wire.List[wire.Connection]{}, Params: "consistent"},
-		// PutConnection creates or replaces a connection, after a test that takes up to 15 s.
-		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: wire.ConnectionSpec{}},
+		{Method: "GET", Path: "/v1/apps/{app}/connections", Action: auth.Read, Handle: s.list, Out: wire.List[Connection]{}, Params: "consistent"},
+		// Connection describes a connection, without its credentials.
+		{Method: "GET", Path: one, Action: auth.Read, Handle: s.get, Out: Connection{}, Params: "consistent"},
+		// PutConnection creates or replaces a connection. It first tests Kafka, NATS and PostgreSQL for up to 15 s.
+		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: ConnectionSpec{}},
 		// DeleteConnection deletes a connection. It fails if a trigger or a source uses it.
-		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: s.delete},
+		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: deleteResource[*clusterpb.Connection]},
+		// TestConnection sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer.
+		{Method: "POST", Path: one + "/test", Action: auth.Deploy, Handle: s.test, In: ConnectionTest{}, Out: ConnectionTestResult{}, Once: true},
 	}
 }
 
-func (s Connections) list(c *rest.Request) error {
-	if _, err := c.View(); err != nil {
-		return err
-	} else if s.Connector == nil {
-		return rest.ErrNoEvents
+func (s Connections) list(c *rest.Request) error { return listResources(c, s.viewer(c)) }
+func (s Connections) get(c *rest.Request) error  { return getResource(c, s.viewer(c)) }
+
+// viewer returns a function that describes the connections of the request's app.
+func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connection) Connection {
+	statuses := map[string]connector.Status{}
+	if s.Connector != nil {
+		for _, status := range s.Connector.Statuses(c.R.Context(), string(rest.AppOf(c.R))) {
+			statuses[status.Connection.GetName()] = status
+		}
 	}
-	out := wire.List[wire.Connection]{Items: []wire.Connection{}}
-	for _, status := range s.Connector.Statuses(c.R.Context(), string(rest.AppOf(c.R))) {
-		p := status.Connection
-		item := wire.Connection{
-			App: p.GetApp(), Name: p.GetName(), Checked: status.Checked, Error: errorText(status.Err), Updated: time.UnixMilli(p.GetUpdatedUnixMs()).UTC(),
-			ConnectionSpec: wire.ConnectionSpec{
+	return func(view *state.View, p *clusterpb.Connection) Connection {
+		status := statuses[p.GetName()]
+		out := Connection{
+			App: p.GetApp(), Name: p.GetName(), HeaderNames: p.GetHeaderNames(), State: "ok", Error: errorText(status.Err),
+			Updated: time.UnixMilli(p.GetUpdatedUnixMs()).UTC(),
+			ConnectionSpec: ConnectionSpec{
 				URL: p.GetUrl(), PasswordSecret: p.GetPasswordSecret(), CA: p.GetCa(), Certificate: p.GetCertificate(), KeySecret: p.GetKeySecret(),
 			},
 		}
-		for _, f := range status.Feeds {
-			feed := wire.Feed{Name: f.Name, Group: f.Group, Lag: f.Lag, Error: errorText(f.Err)}
-			if f.Copies {
-				feed.Lag, feed.RetainedBytes = 0, f.Lag
+		notify.Settings(p).CopyTo(&out.ConnectionSpec)
+		switch {
+		case state.IsReceiver(p):
+			out.State = "unchecked"
+			for _, user := range view.ConnectionUsers(p) {
+				out.UsedBy = append(out.UsedBy, ConnectionUser{Name: strings.Replace(user, "/", "/"+p.GetApp()+"/", 1)})
 			}
-			item.Feeds = append(item.Feeds, feed)
+		case !status.Checked:
+			out.State = "pending"
+		case status.Err != nil:
+			out.State = "failed"
 		}
-		out.Items = append(out.Items, item)
+		for _, f := range status.Feeds {
+			user := ConnectionUser{Name: f.Name, Group: f.Group, Lag: f.Lag, Error: errorText(f.Err)}
+			if f.Copies {
+				user.Lag, user.RetainedBytes = 0, f.Lag
+			}
+			out.UsedBy = append(out.UsedBy, user)
+		}
+		return out
 	}
-	return c.Reply(http.StatusOK, out)
 }
 
 func errorText(err error) string {
@@ -73,32 +173,43 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// put stores a connection only if its server accepts it.
+// put stores an engine only if its server accepts it. It always replaces a receiver's URL and headers
+// together. Otherwise a deployer could send the stored credentials to a server of their own.
 func (s Connections) put(c *rest.Request) error {
-	var in wire.ConnectionSpec
-	if err := c.Decode(&in); err != nil {
-		return err
-	} else if s.Connector == nil {
-		return rest.ErrNoEvents
-	}
-	p := &clusterpb.Connection{
-		App: string(rest.AppOf(c.R)), Name: c.R.PathValue("connection"), AllowPrivate: c.Caller.Allows(auth.Admin, auth.Cluster) == nil,
-		Url: in.URL, PasswordSecret: in.PasswordSecret, Ca: in.CA, Certificate: in.Certificate, KeySecret: in.KeySecret,
-	}
-	if err := s.Connector.Check(c.R.Context(), p); err != nil {
-		return rest.BadRequest(err.Error())
-	}
-	if _, err := c.Propose(state.Put(p)); err != nil {
-		return err
-	}
-	return c.NoContent()
+	return putResource(c, func(p *clusterpb.Connection, in *ConnectionSpec) error {
+		p.PasswordSecret, p.Ca, p.Certificate, p.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
+		p.AllowPrivate = c.Caller.Allows(auth.Admin, auth.Cluster) == nil
+		secret, err := notify.Parse(p, setting.StructOf(in))
+		switch {
+		case err != nil:
+			return rest.BadRequest(err.Error())
+		case state.IsReceiver(p):
+			p.Sealed, err = s.Notifier.Seal(c.R.Context(), notify.SealName(p), secret)
+			return err
+		case s.Connector == nil:
+			return rest.ErrNoEvents
+		}
+		if err := s.Connector.Check(c.R.Context(), p); err != nil {
+			return rest.BadRequest(err.Error())
+		}
+		return nil
+	})
 }
 
-func (s Connections) delete(c *rest.Request) error {
-	if _, err := c.Propose(state.Delete(&clusterpb.Connection{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("connection")})); err != nil {
+// test reports a failed send in a 200 response, so that clients do not repeat it.
+func (s Connections) test(c *rest.Request) error {
+	var in ConnectionTest
+	if err := c.Decode(&in); err != nil {
 		return err
 	}
-	return c.NoContent()
+	_, p, err := findResource[*clusterpb.Connection](c)
+	if err != nil {
+		return err
+	} else if !state.IsReceiver(p) {
+		return rest.BadRequest("only HTTP and SMTP connections receive events; `covey connection list` shows whether the others work")
+	}
+	event := notify.Event{ID: rest.NewID(), Time: s.Clock.Now(), Attributes: in.Attributes, ContentType: in.ContentType, Body: in.Data}
+	return c.Reply(http.StatusOK, ConnectionTestResult{Error: errorText(s.Notifier.Send(c.R.Context(), p.GetApp(), p.GetName(), event))})
 }
 
 // checkFeed tests the server of a trigger or a source, if it has one.
@@ -112,7 +223,7 @@ func (s *Triggers) checkFeed(c *rest.Request, t *clusterpb.Trigger, source *clus
 }
 
 // releasing calls remove, and then deletes what servers keep for the request's app, or only for
-// the feed with that name.
+// the source with that name.
 func releasing(c *rest.Request, engines Connector, view *state.View, name string, remove func() error) error {
 	if engines == nil {
 		return remove()

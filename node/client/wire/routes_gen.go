@@ -4,6 +4,72 @@ package wire
 
 import "time"
 
+// Connection is a server outside the cluster, as the answering node has last seen it.
+type Connection struct {
+	App  string `json:"app"`
+	Name string `json:"name"`
+	ConnectionSpec
+	HeaderNames []string `json:"header_names,omitempty"`
+	// State is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which
+	// are contacted only to send an event.
+	State   string           `json:"state" enum:"ok,failed,pending,unchecked"`
+	Error   string           `json:"error,omitempty"`
+	UsedBy  []ConnectionUser `json:"used_by,omitempty"`
+	Updated time.Time        `json:"updated"`
+}
+
+// ConnectionSpec says how to reach a server. Kafka, NATS and PostgreSQL take the secrets and
+// certificates. HTTP and SMTP take the other settings, whose texts are templates with
+// placeholders such as {{data.total}}.
+type ConnectionSpec struct {
+	// URL is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS], or an http, https, smtp, smtps or
+	// smtp+insecure URL. Those are stored sealed, and responses contain only their scheme and host.
+	URL string `json:"url"`
+	// PasswordSecret names the secret that holds the password, or a NATS token or credentials file.
+	PasswordSecret string `json:"password_secret,omitempty"`
+	// CA replaces the CAs of the machine. It is PEM, like Certificate and the value of KeySecret.
+	CA          string `json:"ca,omitempty"`
+	Certificate string `json:"certificate,omitempty"`
+	KeySecret   string `json:"key_secret,omitempty"`
+
+	// Header is stored sealed, and no response contains it.
+	Header map[string]string `json:"header,omitempty"`
+	// Method is POST if empty.
+	Method      string `json:"method,omitempty" enum:"POST,PUT,PATCH"`
+	ContentType string `json:"content_type,omitempty"`
+	// Body is the payload of the event if empty.
+	Body        string   `json:"body,omitempty"`
+	MailFrom    string   `json:"mail_from,omitempty"`
+	MailTo      []string `json:"mail_to,omitempty"`
+	MailSubject string   `json:"mail_subject,omitempty"`
+}
+
+// ConnectionUser is a trigger or a source that uses a connection.
+type ConnectionUser struct {
+	// Name is KIND/APP/NAME.
+	Name string `json:"name"`
+	// Group names its consumer group, durable consumer or replication slot.
+	Group string `json:"group,omitempty"`
+	// Lag counts the events on the server that are not acknowledged.
+	Lag uint64 `json:"lag"`
+	// RetainedBytes is the write-ahead log that a replication slot holds back.
+	RetainedBytes uint64 `json:"retained_bytes,omitempty"`
+	Error         string `json:"error,omitempty"`
+}
+
+// ConnectionTest is an event to send once to an HTTP or SMTP connection.
+type ConnectionTest struct {
+	ContentType string            `json:"content_type,omitempty"`
+	Attributes  map[string]string `json:"attributes,omitempty"`
+	Data        []byte            `json:"data,omitempty"`
+}
+
+// ConnectionTestResult is the outcome of a [ConnectionTest].
+type ConnectionTestResult struct {
+	// Error is empty if the server accepted the event.
+	Error string `json:"error,omitempty"`
+}
+
 // Domain is a host name that belongs to an app.
 type Domain struct {
 	Name   string   `json:"name"`

@@ -63,7 +63,7 @@ func fileSchema() schema {
 	})
 	maps.Copy(file["properties"].(schema), schema{
 		"permissions": schema{"description": permissionsHelp, "type": "array", "items": schema{
-			"type": "object", "propertyNames": schema{"pattern": "^(queue|topic|bus|stream|table|bucket|function|endpoint)/."},
+			"type": "object", "propertyNames": schema{"pattern": "^(queue|topic|bus|stream|table|bucket|function|connection)/."},
 			"additionalProperties": schema{"oneOf": []schema{action, {"type": "array", "minItems": 1, "items": action}}},
 		}},
 		"provisioned": schema{"description": provisionedHelp, "oneOf": []schema{
