@@ -292,6 +292,45 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 	})
 }
 
+// Rows that were written before a migration keep the types of their time, and a reconnection
+// waits for no table's lock.
+func TestIntegrationPostgresMigratesWhileTheNodeIsDown(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	db, sql := startPostgres(t)
+	sql("ALTER SYSTEM SET wal_level = logical")
+	sql("ALTER SYSTEM SET max_prepared_transactions = 1")
+	db.restart()
+	sql(`ALTER ROLE postgres PASSWORD 'quail'; CREATE TABLE lines (id int PRIMARY KEY, quantity int, price int);
+		CREATE TABLE people (id int PRIMARY KEY, zip int, name text); CREATE TABLE staff () INHERITS (people); CREATE TABLE notes (body text)`)
+	for _, table := range []string{"lines", "people", "staff", "notes"} {
+		sql("ALTER TABLE " + table + " REPLICA IDENTITY FULL")
+	}
+	n := newCluster(t, 1).nodes[0]
+	o := operator{t, n.dir}
+	o.do("secret set GOOD --from-file %s/value", folder(t, "value", "quail"))
+	o.do("connection create db postgres://postgres@%s/postgres --password-secret GOOD", db.addr)
+	got := deployRelay(o, "rows")
+	o.do("postgres create rows --connection db --tables lines,people,notes")
+	o.do("trigger create rows rows --postgres rows --batch 10")
+
+	// The publication loses a table too, so the node has to alter it.
+	n.stop()
+	sql(`INSERT INTO lines VALUES (1, 5, 700); ALTER TABLE lines ALTER quantity TYPE bigint;
+		INSERT INTO people VALUES (1, 10000000, 'ann'); ALTER TABLE people ALTER zip TYPE text;
+		DROP TABLE notes; CREATE TABLE notes (body text); ALTER TABLE notes REPLICA IDENTITY FULL`)
+	n.start()
+	got.await(t, 0, `"new": {"id": 1, "price": 700, "quantity": 5}`, `"new": {"id": 1, "name": "ann", "zip": 10000000}`)
+
+	// CREATE INDEX CONCURRENTLY and VACUUM hold this lock.
+	sql("BEGIN; LOCK people IN SHARE UPDATE EXCLUSIVE MODE; PREPARE TRANSACTION 'index'")
+	n.stop()
+	sql("INSERT INTO notes VALUES ('during the build')")
+	n.start()
+	got.await(t, 0, "during the build")
+}
+
 func connectNATS(o operator, bus *engine, js jetstream.JetStream) {
 	create := fmt.Sprintf("connection create bus nats+tls://ann@%s --server-ca %s/ca.pem", bus.addr, bus.dir)
 	o.expect(false, "covey secret set", "connection create bus nats://ann:quail@%s", bus.addr)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -75,6 +76,11 @@ func (c client) Consume(ctx context.Context, f *connector.Feed, sink connector.S
 	r.last = r.stored
 	r.writeCtx, r.write = events.BeginWrite(ctx, f.App)
 	defer func() { r.write.End() }()
+	// DDL would load today's table definitions into the replication session's cache. The server
+	// would then decode older rows with them, and send wrong values or crash.
+	if err := c.with(ctx, false, func(s session) error { return r.publish(ctx, s) }); err != nil {
+		return err
+	}
 	return c.with(ctx, true, func(s session) error {
 		if err := r.prepare(ctx, s); err != nil {
 			return err
@@ -87,31 +93,46 @@ func (c client) Consume(ctx context.Context, f *connector.Feed, sink connector.S
 	})
 }
 
-// prepare creates the publication and then the slot. It never replaces a slot that has been in
-// use, which would hide the loss of changes.
-func (r *copier) prepare(ctx context.Context, s session) error {
+// publish creates the publication, or updates it if its tables differ from the source's. A needless
+// update would wait for the lock of an index build or a vacuum, and hold up the changes of all tables.
+func (r *copier) publish(ctx context.Context, s session) error {
 	name := r.feed.Group
-	have, err := s.first(ctx, 2, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = %s), EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = %[1]s)", name)
-	if have == nil {
-		return cmp.Or(err, errors.New("the server did not answer as PostgreSQL does"))
+	names, _ := json.Marshal(r.feed.Source.GetTables()) // strings always encode
+	// A publication lists the tables that inherit from a table, but not its partitions.
+	same, err := s.first(ctx, 1, `WITH RECURSIVE wanted(id) AS (SELECT to_regclass(name)::oid FROM json_array_elements_text(%s) name
+			UNION SELECT inhrelid FROM pg_inherits JOIN wanted ON inhparent = id JOIN pg_class ON oid = inhrelid WHERE NOT relispartition)
+		SELECT array(SELECT id FROM wanted ORDER BY 1) = array(SELECT prrelid FROM pg_publication_rel WHERE prpubid = p.oid ORDER BY 1)
+		FROM pg_publication p WHERE pubname = %s`, string(names), name)
+	if err != nil || same != nil && same[0] == "t" {
+		return err
 	}
 	tables, err := s.tables(ctx, r.feed)
-	if err == nil && have[0] == "t" {
-		_, err = s.query(ctx, "ALTER PUBLICATION "+name+" SET TABLE "+tables)
-	} else if err == nil {
-		_, err = s.query(ctx, "CREATE PUBLICATION "+name+" FOR TABLE "+tables+" WITH (publish_via_partition_root)")
-	}
-	switch {
-	case err != nil && have[0] != "t":
+	if same == nil {
+		if err == nil {
+			_, err = s.query(ctx, "CREATE PUBLICATION "+name+" FOR TABLE "+tables+" WITH (publish_via_partition_root)")
+		}
 		return err
-	case err != nil: // a dropped or renamed table must not stop the others
+	}
+	if err == nil {
+		_, err = s.query(ctx, "ALTER PUBLICATION "+name+" SET TABLE "+tables)
+	}
+	if err != nil { // a dropped or renamed table must not stop the others
 		r.sink.Logger.Warn().Err(explain(err)).Msg("cannot update the source's tables")
 	}
+	return nil
+}
+
+// prepare creates the slot. It never replaces one that has been in use, which would hide the loss
+// of changes.
+func (r *copier) prepare(ctx context.Context, s session) error {
+	slot, err := s.first(ctx, 1, "SELECT 1 FROM pg_replication_slots WHERE slot_name = %s", r.feed.Group)
 	switch {
-	case have[1] != "t" && r.revision != 0:
+	case err != nil:
+		return err
+	case slot == nil && r.revision != 0:
 		return errLost(r.feed)
-	case have[1] != "t":
-		if _, err := s.query(ctx, "CREATE_REPLICATION_SLOT "+name+" LOGICAL pgoutput NOEXPORT_SNAPSHOT"); err != nil {
+	case slot == nil:
+		if _, err := s.query(ctx, "CREATE_REPLICATION_SLOT "+r.feed.Group+" LOGICAL pgoutput NOEXPORT_SNAPSHOT"); err != nil {
 			return err
 		}
 	}
