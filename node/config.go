@@ -135,6 +135,10 @@ type Config struct {
 	// the default network. They can then reach all that the node can. Other nodes ignore it.
 	UnrestrictedNetwork bool
 
+	// NormalPriority runs functions at the node's own CPU priority. It is for machines with
+	// other busy programs, which would starve them at the default, lower one.
+	NormalPriority bool
+
 	// Runtimes limits the runtimes that the node offers besides "go". Empty means all.
 	Runtimes []string
 	// Program is the path of the covey binary, which hosts the built-in runtimes. If it

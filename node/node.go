@@ -220,6 +220,7 @@ func (n *Node) openSandbox(context.Context) (err error) {
 	cfg := sandbox.DefaultConfig()
 	cfg.DataDir, cfg.Links, cfg.Logger = n.cfg.DataDir, runtimes.Links(n.cfg.DataDir, runtimes.Sources()), n.cfg.Logger
 	cfg.Gateway, cfg.Overrides = n.gateway, n.services.authority.TrustStores(runtimes.DefaultEnvironment()["SSL_CERT_FILE"])
+	cfg.NormalPriority = n.cfg.NormalPriority
 	sb, err := sandbox.New(cfg)
 	if err != nil {
 		return fmt.Errorf("prepare sandbox: %w", err)

@@ -45,6 +45,10 @@ type Config struct {
 	// it was when the sandbox was created.
 	Overrides map[string][]byte
 
+	// NormalPriority gives instances the daemon's CPU priority instead of a lower one. Other
+	// busy programs then cannot starve them, but busy instances can delay the daemon.
+	NormalPriority bool
+
 	// Gateway connects instances to the network. Without it they have only loopback.
 	Gateway *network.Gateway
 

@@ -88,7 +88,7 @@ const setupTimeout = 20 * time.Second
 
 // watch starts a goroutine that reaps the process and releases its resources.
 func (s *Sandbox) watch(p *Process) {
-	if !s.weighted {
+	if s.lowersSessions {
 		s.running.Go(p.lowerSessionPriority)
 	}
 	s.running.Go(func() {

@@ -184,3 +184,18 @@ func TestManyFilesAreMeasuredLessOften(t *testing.T) {
 		t.Errorf("measured %d bytes, then %d before the next measurement was due, then %d", first, early, due)
 	}
 }
+
+func TestInstanceMayKeepTheNormalPriority(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t.TempDir())
+	cfg.NormalPriority = true
+	s, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	ours, _ := unix.Getpriority(unix.PRIO_PROCESS, 0)
+	if theirs, err := unix.Getpriority(unix.PRIO_PROCESS, startChild(t, s, "sleep").Pid()); err != nil || theirs != ours {
+		t.Errorf("priority %d beside the daemon's %d: %v", theirs, ours, err)
+	}
+}

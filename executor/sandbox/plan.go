@@ -31,6 +31,7 @@ type plan struct {
 	sockets []network.Socket // to open there for the gateway
 
 	slot, slotOffset uint32 // select the ids of an image's users
+	normalPriority   bool   // see Config.NormalPriority
 
 	// mountPoints lists the paths to create in the template before the fork. The value
 	// is true for a directory.
@@ -116,7 +117,9 @@ func (p *plan) write() error {
 	}
 	p.tune("/proc/self/oom_score_adj", "1000") // the OOM killer must prefer instances over the daemon
 	s.limits(p.spec.NoFile, p.spec.Pids, p.mode.limitsProcesses())
-	s.lowerPriority()
+	if !p.normalPriority {
+		s.lowerPriority()
+	}
 	if p.mode.namespaces {
 		if err := p.fork(); err != nil {
 			return err

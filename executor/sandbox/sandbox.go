@@ -28,7 +28,6 @@ type Sandbox struct {
 	lock        *os.File // holds the lock on runDir
 	mode        mode
 	tree        cgroupTree
-	weighted    bool // the tree has a CPU weight, which overrides autogroups
 	layout      rootLayout
 	filter      []unix.SockFilter
 	null        *os.File
@@ -37,6 +36,8 @@ type Sandbox struct {
 	jailPool    *jailPool
 	slots       *slots
 	description Description
+	// lowersSessions is false if the tree has a lower CPU weight, which overrides autogroups.
+	lowersSessions bool
 	// networkProblem is why the mode has no network namespaces.
 	networkProblem string
 
@@ -97,7 +98,7 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	} else if noCgroups != nil {
 		s.warn("limits on memory, /tmp and $HOME are enforced by polling, not by the kernel: %v", noCgroups)
 	}
-	s.weighted = s.tree.lowerPriority()
+	s.lowersSessions = !cfg.NormalPriority && !s.tree.lowerPriority()
 	if err := s.chooseMode(modes, shim); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
@@ -332,6 +333,7 @@ func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	pl := &plan{
 		mode: s.mode, spec: spec, dir: b.dir, uid: s.slots.uid(b.slot), layout: &s.layout,
 		filter: s.filter, cgroup: b.cgroup, network: b.net, slot: b.slot, slotOffset: s.slots.offset,
+		normalPriority: s.cfg.NormalPriority,
 	}
 	if spec.container() && !s.mode.uids {
 		pl.filter = filterProgram(pretendedCalls...)

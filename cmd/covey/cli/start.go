@@ -98,7 +98,9 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	d.blobFlags(f)
 	proxyFlag(f, &d.cfg.EgressProxy)
 	f.BoolVar(&d.cfg.UnrestrictedNetwork, "unrestricted-network", false, "if this machine cannot enforce network rules, run functions with the default network anyway, without restrictions")
+	f.BoolVar(&d.cfg.NormalPriority, "normal-priority", false, "run functions at the node's own CPU priority, if other busy programs would starve them")
 	configurable(f, "unrestricted-network")
+	configurable(f, "normal-priority")
 	f.StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
 	f.StringVar(&d.cfg.Console, "console", "", "HOST:PORT of the web console, or off (default port 7073, or any free port if the API's is not 7070)")
 	configurable(f, "console")
@@ -357,7 +359,7 @@ an export line for COVEY_DATA_DIR, so that scripts can find the node's files.`,
 			if err != nil {
 				return err
 			}
-			cfg.Init, cfg.Fast, cfg.UnrestrictedNetwork = true, true, true
+			cfg.Init, cfg.Fast, cfg.UnrestrictedNetwork, cfg.NormalPriority = true, true, true, true
 			cfg.ShutdownDelay = 0
 			// Unlike a real node, this one ends with its terminal.
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
