@@ -119,7 +119,8 @@ func (f *processSet) killOrphans() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	backoff := 50 * time.Microsecond
-	for range 30 {
+	// On a busy machine, a killed process can wait long for the CPU that it needs to exit.
+	for deadline := time.Now().Add(grace); time.Now().Before(deadline); {
 		if f.running > 0 {
 			return
 		}
