@@ -41,11 +41,8 @@ check: ## formatting, vet, staticcheck, house rules, generated code is current
 	git diff --exit-code
 
 generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schemas and the reference
-	@mkdir -p build/tools
-	@for t in protoc-gen-go protoc-gen-go-grpc; do $(TOOL) -n $$t >/dev/null; done
-	@ln -sf "$$($(TOOL) -n protoc-gen-go)" build/tools/protoc-gen-go
-	@ln -sf "$$($(TOOL) -n protoc-gen-go-grpc)" build/tools/protoc-gen-go-grpc
-	PATH="$(CURDIR)/build/tools:$$PATH" $(TOOL) buf generate --config internal/tools/buf.yaml --template internal/tools/buf.gen.yaml
+	$(GO) build -C internal/tools -o $(CURDIR)/build/tools/ ./protogen google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
+	PATH="$(CURDIR)/build/tools:$$PATH" protogen $$(git ls-files -co --exclude-standard '*.proto')
 	$(GO) run ./node/api/aws/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger
 	$(GO) run ./node/api/gen
