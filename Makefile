@@ -17,7 +17,8 @@ help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
 
 build: ## build bin/covey, one static binary
-	$(GO) build -ldflags '$(LDFLAGS)' -o bin/covey ./cmd/covey
+	@echo 'compiling bin/covey; the first time, about a thousand packages take a few minutes'
+	@scripts/compile -ldflags '$(LDFLAGS)' -o bin/covey ./cmd/covey
 
 release: build ## archives, .deb and .rpm packages and checksums in build/release (on Linux; PLATFORMS=linux/amd64 for one)
 	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' scripts/release
@@ -48,7 +49,9 @@ generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schem
 	$(GO) run ./node/api/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./cmd/covey/cli/manifest ./cmd/covey/cli ./internal/repotest
 
-demo: build examples ## three nodes on loopback, a photograph through each, the leader killed (KEEP=1 leaves them running)
+demo: build ## three nodes on loopback, a photograph through each, the leader killed (KEEP=1 leaves them running)
+	@echo 'compiling the thumbnail function'
+	@scripts/compile -ldflags '-s -w' -o build/functions/ ./plugins/examples/thumbnail
 	@KEEP=$(KEEP) scripts/demo
 
 bench: build examples ## the benchmark table (QUICK=1 for six minutes, PARTS=defaults,calls for some of it)
