@@ -72,7 +72,7 @@ func TestCrashFailsOnlyTheCallsOfTheInstance(t *testing.T) {
 		if call.RequestID == "bad" {
 			f.exit(sandbox.State{Code: 3})
 		}
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		return echo(ctx, f, call)
 	}), func(t *testing.T, r *rig) {
 		good, bad := make(chan error, 1), make(chan error, 1)

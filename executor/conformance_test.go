@@ -90,7 +90,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	spec := func(version uint64, o plugintest.Options) *Spec {
 		return realSpec("conformance", func(s *Spec) {
 			s.Runtime, s.Handler, s.Version, s.Concurrency, s.IdleTTL = h.Name, h.handler, version, max(o.Concurrency, 1), time.Minute
-			s.StartTimeout = testenv.Timeout // many interpreters start at once, at low priority
+			s.StartTimeout = testenv.Timeout // many interpreters start at once
 			s.Env = maps.Clone(o.Env)
 			if s.Env == nil {
 				s.Env = map[string]string{}

@@ -29,7 +29,7 @@ func TestHealthCheckKillsOnlyUnhealthyInstances(t *testing.T) {
 				if err := r.call(t.Context(), testSpec(), "r"); err != nil {
 					t.Fatal(err)
 				}
-				<-time.After(26 * time.Second)
+				time.Sleep(26 * time.Second) // sleeps in fake time
 				if n := r.l.living(); n != c.living {
 					t.Errorf("%d instances are alive, want %d", n, c.living)
 				}
@@ -42,7 +42,7 @@ func TestHealthCheckSparesABusyInstance(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) {
 		l.health, l.ping = defaultHealth(), neverAnswer
 		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-			<-time.After(29 * time.Second)
+			time.Sleep(29 * time.Second) // sleeps in fake time
 			return echo(ctx, f, call)
 		}
 	}, func(t *testing.T, r *rig) {

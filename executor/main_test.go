@@ -3,12 +3,13 @@ package executor
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync"
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -40,15 +41,11 @@ func (b *exampleBuilder) build(name string) (string, error) {
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
-	source := "../test/fixtures/" + name
-	if _, err := os.Stat(source); err != nil {
-		source = "../plugins/examples/" + name
+	source := "test/fixtures/" + name
+	if _, err := os.Stat("../" + source); err != nil {
+		source = "plugins/examples/" + name
 	}
-	cmd := exec.Command("go", "build", "-trimpath", "-o", path, source)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build %s: %w\n%s", name, err, out)
-	}
-	return path, nil
+	return path, testenv.Build(b.dir, source)
 }
 
 // binary builds an example in advance, so that the build does not count as start time.

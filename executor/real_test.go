@@ -27,6 +27,7 @@ import (
 func newSandbox(t testing.TB, change ...func(*sandbox.Config)) *sandbox.Sandbox {
 	t.Helper()
 	cfg := sandbox.DefaultConfig()
+	cfg.NormalPriority = true
 	cfg.DataDir = t.TempDir()
 	for _, f := range change {
 		f(&cfg)
@@ -50,7 +51,7 @@ func newReal(t testing.TB, box *sandbox.Sandbox, change func(*Config)) *Executor
 	t.Helper()
 	cfg := testConfig(t)
 	cfg.Starts = DefaultConfig().Starts
-	cfg.Sandbox, cfg.StartTimeout = box, testenv.Timeout
+	cfg.Sandbox = box
 	cfg.Code = func(_ context.Context, digest string) (*os.File, error) {
 		path, err := examples.build(digest)
 		if err != nil {

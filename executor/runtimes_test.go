@@ -71,7 +71,9 @@ func TestIntegrationRuntimesConformance(t *testing.T) {
 func detected(t *testing.T) map[string]runtimes.Runtime {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "covey")
-	goBuild(t, path, "../cmd/covey")
+	if err := testenv.Build(filepath.Dir(path), "cmd/covey"); err != nil {
+		t.Fatal(err)
+	}
 	program, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 	"github.com/covey-dev/covey/test/testenv/leak"
 )
 
@@ -20,7 +21,7 @@ var functions string
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "covey-node-test-")
 	if err == nil {
-		err = nodetest.Build(dir, "plugins/examples/echo", "test/fixtures/conformance")
+		err = testenv.Build(dir, "plugins/examples/echo", "test/fixtures/conformance")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

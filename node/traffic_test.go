@@ -26,7 +26,7 @@ import (
 // steady is a function whose versions all fit in a node's memory and that tolerates a
 // busy machine.
 func steady() wire.FunctionSpec {
-	return wire.FunctionSpec{MemoryBytes: 32 << 20, StartTimeoutMS: 120_000, TimeoutMS: 120_000, Idempotent: true}
+	return wire.FunctionSpec{MemoryBytes: 32 << 20, TimeoutMS: 120_000, Idempotent: true}
 }
 
 // successor deploys the same code again as a version that no alias names.

@@ -32,14 +32,20 @@ func TestEventsReachTheFunctionsThatWantThem(t *testing.T) {
 	for name, spec := range map[string]wire.TriggerSpec{
 		"large": {Bus: "main", Pattern: json.RawMessage(`{"detail":{"total":[{"numeric":[">",100]}]}}`)},
 		"every": {Bus: "main"},
-		"once":  {Schedule: "soon", Input: `{"total":0}`},
 	} {
-		if spec.Schedule != "" {
-			// Late enough that a busy machine has made the trigger by then.
-			spec.Schedule = "at(" + time.Now().Add(5*time.Second).UTC().Format("2006-01-02T15:04:05") + ")"
-		}
 		spec.Function, spec.OnSuccess = "echo", "queue/done"
 		if _, err := cl.PutTrigger(ctx, "default", name, spec, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// A schedule is sure to fire only if it is created before its time, so a late one is replaced.
+	schedules := 0
+	for at := (time.Time{}); !time.Now().Before(at); schedules++ {
+		at = time.Now().Add(2 * time.Second << schedules).Truncate(time.Second)
+		spec := wire.TriggerSpec{
+			Schedule: "at(" + at.UTC().Format("2006-01-02T15:04:05") + ")", Input: `{"total":0}`, Function: "echo", OnSuccess: "queue/done",
+		}
+		if _, err := cl.PutTrigger(ctx, "default", "once", spec, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -66,6 +72,9 @@ func TestEventsReachTheFunctionsThatWantThem(t *testing.T) {
 			got = append(got, record.ResponsePayload.Total)
 		}
 		slices.Sort(got)
+		for late := schedules - 1; late > 0 && len(got) > 1 && got[1] == 0; late-- {
+			got = got[1:] // a late schedule has fired too
+		}
 		if !slices.Equal(got, want) {
 			return fmt.Errorf("the functions answered for %v, want %v", got, want)
 		}

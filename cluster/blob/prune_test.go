@@ -71,7 +71,7 @@ func TestLowDiskCollectsPromptlyButSparesWritesInProgress(t *testing.T) {
 			}
 			return nil
 		})
-		<-time.After(4 * leaseTime)
+		time.Sleep(4 * leaseTime)
 		for d, want := range map[Digest]int{garbage: 0, referenced: 2, pinned: 2} {
 			if got := c.holders(d); len(got) != want {
 				t.Errorf("%s is on %v, want %d nodes", d, got, want)
@@ -82,7 +82,7 @@ func TestLowDiskCollectsPromptlyButSparesWritesInProgress(t *testing.T) {
 		c.stores["b"].mu.Lock()
 		clear(c.stores["b"].leases)
 		c.stores["b"].mu.Unlock()
-		<-time.After(lowDiskGrace / 2)
+		time.Sleep(lowDiskGrace / 2)
 		c.stores["b"].mu.Lock()
 		if !c.stores["b"].protectedLocked(referenced, time.Now()) {
 			t.Error("the other replica of a pinned blob is not protected")

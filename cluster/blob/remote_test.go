@@ -105,7 +105,7 @@ func mustCollect(t *testing.T, s *Store, want int) {
 }
 
 // pass lets fake time pass.
-func pass(d time.Duration) { <-time.After(d) }
+func pass(d time.Duration) { time.Sleep(d) }
 
 func TestCacheEvictsTheLeastRecentlyUsed(t *testing.T) {
 	t.Parallel()

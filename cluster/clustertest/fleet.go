@@ -75,6 +75,7 @@ func New(t testing.TB, options ...Option) *Fleet {
 // Start returns a fleet whose n nodes are up and whose roles have settled.
 func Start(t testing.TB, n int, options ...Option) *Fleet {
 	t.Helper()
+	testenv.Nodes(t, n)
 	f := New(t, options...)
 	f.Bootstrap()
 	for range n - 1 {
@@ -132,6 +133,7 @@ func (f *Fleet) Join() *Node {
 func (f *Fleet) Empty() *Node { return f.add() }
 
 func (f *Fleet) add() *Node {
+	testenv.Nodes(f.t, len(f.Nodes())+1)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n := &Node{

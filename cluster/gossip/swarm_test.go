@@ -222,6 +222,6 @@ func await(bound time.Duration, check func() error) error {
 		if time.Now().After(deadline) {
 			return errors.Join(errTimeout, err)
 		}
-		<-time.After(50 * time.Millisecond)
+		time.Sleep(50 * time.Millisecond) // sleeps between polls
 	}
 }

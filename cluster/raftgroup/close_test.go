@@ -34,7 +34,8 @@ func TestCloseCompletesPendingRequests(t *testing.T) {
 				}
 			})
 		}
-		<-time.After(20 * time.Millisecond) // Let them queue up.
+		before := g.Applied()
+		testenv.Until(t, "the callers are busy", func() bool { return g.Applied() > before+100 })
 		done := make(chan error, 1)
 		go func() {
 			done <- g.Close()

@@ -45,7 +45,7 @@ func (f *faultyStore) wait() error {
 	f.delay = 0
 	f.mu.Unlock()
 	if delay > 0 {
-		<-time.After(delay)
+		time.Sleep(delay) // sleeps to be slow
 	}
 	if gate != nil {
 		<-gate

@@ -165,7 +165,7 @@ func TestReadIndexSeesAnsweredWrites(t *testing.T) {
 		w := newVoters(t, 3, nil)
 		for _, nd := range w.nodes {
 			nd.fsm.mu.Lock()
-			nd.fsm.before = func() { <-time.After(time.Millisecond) } // applying lags
+			nd.fsm.before = func() { time.Sleep(time.Millisecond) } // applying lags
 			nd.fsm.mu.Unlock()
 		}
 		var leader *node

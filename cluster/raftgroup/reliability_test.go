@@ -719,7 +719,7 @@ func TestOverloadIsRefusedAndCostsNoLeader(t *testing.T) {
 						ok.Add(1)
 					case errors.Is(err, ErrOverloaded):
 						refused.Add(1)
-						<-time.After(time.Millisecond)
+						time.Sleep(time.Millisecond)
 					default:
 						t.Error(err)
 						return

@@ -54,6 +54,7 @@ type member struct {
 // newTestCluster starts n nodes and waits for the events group to reach full size.
 func newTestCluster(t testing.TB, n int, p clusterOptions) *testCluster {
 	t.Helper()
+	testenv.Nodes(t, n)
 	f := &testCluster{Fleet: clustertest.New(t), t: t, clusterOptions: p, brokers: make(map[state.NodeID]*member)}
 	f.OnOpen(f.open)
 	// Cleanups run in reverse order, so the brokers close before the nodes.

@@ -77,7 +77,7 @@ func TestExclusiveLeaseLastsAndOccupiesASlot(t *testing.T) {
 			return works
 		}
 		first := lease()
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour)
 		if second := lease(); len(first) != 1 || len(second) != 0 || first[0].Tasks[0].Revoked.Err() != nil {
 			t.Fatalf("with one slot, got %v and an hour later %v", first, second)
 		}

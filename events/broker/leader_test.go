@@ -30,7 +30,7 @@ func TestNewLeaderShowsARunningJobAsRunning(t *testing.T) {
 			policy: func(string) events.Policy { return events.Policy{Serve: true, Exclusive: true} },
 			wall:   clock.System{}, clock: replicatedClock{at: time.Now()}, log: zerolog.Nop(), counters: newCounters(), term: 2,
 			recover: func(_ context.Context, adopt func(string, []*eventspb.Held)) {
-				<-time.After(time.Second)
+				time.Sleep(time.Second)
 				adopt("worker", []*eventspb.Held{{Lease: &eventspb.Lease{Queue: queue, Seq: 1, Attempt: 1, Exclusive: true}}})
 			},
 		}, m, disk)

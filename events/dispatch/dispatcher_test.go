@@ -398,14 +398,14 @@ func TestStopReleasesMessages(t *testing.T) {
 func TestBacklogLeavesMemoryForHostCalls(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
-			<-time.After(time.Second)
+			time.Sleep(time.Second)
 			release, err := b.d.cfg.Budget.Reserve(budget.Share{Kind: budget.App, Name: "default"}, 4<<20)
 			if err != nil {
 				t.Error(err)
 				return nil, err
 			}
 			defer release()
-			<-time.After(time.Second)
+			time.Sleep(time.Second)
 			return &plugins.Result{}, nil
 		}
 		digest, _, _ := b.Put(t.Context(), strings.NewReader("payload"))
@@ -415,7 +415,7 @@ func TestBacklogLeavesMemoryForHostCalls(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour)
 		if left := b.left(asyncF); len(left) != 0 || b.invoked() != 64 {
 			t.Errorf("%d events are left after %d calls", len(left), b.invoked())
 		}

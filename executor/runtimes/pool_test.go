@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -32,12 +31,7 @@ var builtRuntime = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(dir, "runtime")
-	build := exec.Command("go", "build", "-trimpath", "-o", path, "github.com/covey-dev/covey/test/fixtures/conformance")
-	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%w\n%s", err, out)
-	}
-	return path, os.Chmod(dir, 0o755)
+	return filepath.Join(dir, "conformance"), errors.Join(testenv.Build(dir, "test/fixtures/conformance"), os.Chmod(dir, 0o755))
 })
 
 // newPool runs a pool with the runtime "test". Digests refer to archives of the given
@@ -53,6 +47,7 @@ func newPool(t *testing.T, dirs map[string]fs.FS, change ...func(*Runtime)) *Poo
 		t.Fatal(err)
 	}
 	box := sandbox.DefaultConfig()
+	box.NormalPriority = true
 	box.DataDir = t.TempDir()
 	s, err := sandbox.New(box)
 	if err != nil {

@@ -47,7 +47,7 @@ func childPrograms() map[string]func() {
 // forever waits for a signal. The runtime would report a bare select{} as a deadlock.
 func forever() {
 	for {
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour) // sleeps until a signal
 	}
 }
 
@@ -133,7 +133,7 @@ func childOrphans() {
 		if living == 2 && zombies == 0 {
 			break
 		}
-		<-time.After(5 * time.Millisecond)
+		time.Sleep(5 * time.Millisecond) // sleeps between polls
 	}
 	printReport(report)
 }
@@ -277,7 +277,7 @@ func childHog() {
 		memory[i] = 1
 	}
 	fmt.Println("ready")
-	<-time.After(time.Hour)
+	time.Sleep(time.Hour) // sleeps until a signal
 	fmt.Println(memory[0])
 }
 

@@ -153,7 +153,7 @@ func TestIntegrationNetworkNamespaceIsReusedOnlyWhenEmpty(t *testing.T) {
 		// The socket that brought up loopback lives on until the kernel has freed it, and
 		// until every child that other tests forked meanwhile has called exec.
 		for deadline := time.Now().Add(testenv.Timeout); !netnsIsEmpty() && time.Now().Before(deadline); {
-			<-time.After(time.Millisecond)
+			time.Sleep(time.Millisecond)
 		}
 		b.used <- second
 		third, err := b.freshNet()

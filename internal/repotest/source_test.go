@@ -194,10 +194,18 @@ func TestStateReadsNoClock(t *testing.T) {
 
 func TestTestsDoNotSleep(t *testing.T) {
 	t.Parallel()
-	// Inside testing/synctest, sleeping only advances the fake clock.
+	// A sleep that waits for something to happen is too short on a busy machine. A select may
+	// still time out, and a sleep with another purpose can state it in a comment.
+	sleep := regexp.MustCompile(`\btime\.Sleep\(|(^|[{;])\s*<-time\.(After|Tick|NewTimer)\(`)
+	fakeTime := regexp.MustCompile(`"testing/synctest"|testenv\.Simulate\(`)
 	for _, s := range sources(t) {
-		if s.test() && strings.Contains(s.text, "time.Sleep(") && !strings.Contains(s.text, `"testing/synctest"`) {
-			t.Errorf("%s sleeps: poll for the condition, or use testing/synctest", s.path)
+		if !s.test() || fakeTime.MatchString(s.text) {
+			continue
+		}
+		for i, line := range strings.Split(s.text, "\n") {
+			if sleep.MatchString(line) && !strings.Contains(line, "// sleeps ") {
+				t.Errorf(`%s:%d sleeps: poll for the condition, use testing/synctest, or give the reason in "// sleeps …"`, s.path, i+1)
+			}
 		}
 	}
 }

@@ -17,7 +17,7 @@ func TestOneConnectionTakesAllKindsOfRequests(t *testing.T) {
 	n := newFakeNode(t)
 	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 		if string(req.Body) == "slow" { // long enough for the client to be watched
-			<-time.After(2 * watchAfter)
+			time.Sleep(2 * watchAfter) // sleeps to be slow
 		}
 		return echo(ctx, req)
 	}

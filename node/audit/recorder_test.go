@@ -35,7 +35,7 @@ func TestAFloodCausesFewWritesAndIsCountedInFull(t *testing.T) {
 			if i == flood/2 {
 				c.Add(&clusterpb.AuditRecord{Actor: &clusterpb.Actor{Id: "ci"}, Outcome: state.AuditDenied})
 			}
-			<-time.After(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond)
 		}
 		stop()
 		running.Wait()

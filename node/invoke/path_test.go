@@ -397,7 +397,7 @@ func TestNoOtherNodeIsAskedAfterTheDeadline(t *testing.T) {
 		if !req.Deadline.Equal(deadline) {
 			t.Errorf("the executor got the deadline %v, want %v", req.Deadline, deadline)
 		}
-		<-time.After(time.Until(deadline))
+		time.Sleep(time.Until(deadline))
 		return nil, fmt.Errorf("waited: %w: %w", context.DeadlineExceeded, plugins.ErrNotStarted)
 	}
 	_, err := w.invoke(&plugins.Call{Deadline: deadline})

@@ -70,7 +70,7 @@ func TestRefusedWritesShareMeasurements(t *testing.T) {
 		var writers sync.WaitGroup
 		for i := range 100 {
 			writers.Go(func() {
-				<-time.After(time.Duration(i) * refusalInterval / 100)
+				time.Sleep(time.Duration(i) * refusalInterval / 100)
 				if err := q.reserve(t.Context(), "a", "", testQuota+1); !errors.Is(err, events.ErrQuota) {
 					t.Errorf("got %v", err)
 				}
@@ -109,11 +109,11 @@ func TestOverwritingSparesTheDiskAndReaders(t *testing.T) {
 				first = objects.Read(t.Context(), o, 0, o.GetBytes())
 			}
 		}
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		if _, err := io.Copy(io.Discard, first); errors.Join(err, first.Close()) != nil {
 			t.Errorf("read the overwritten object: %v", err)
 		}
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		if n, _ := f.blobs.Len(); n != 0 {
 			t.Errorf("%d blobs are left", n)
 		}

@@ -388,41 +388,42 @@ func TestContextEndsLazily(t *testing.T) {
 
 func TestDeadlineEndsTheWait(t *testing.T) {
 	t.Parallel()
-	a, b := sockets(t)
-	ended := make(chan error, 2)
-	run(t, b, SessionConfig{Handler: func(in *Incoming) {
-		if len(in.Body()) > 0 {
-			w, err := in.Stream(ResultReply, nil)
-			if err != nil {
-				t.Error(err)
-				return
+	synctest.Test(t, func(t *testing.T) {
+		a, b := net.Pipe()
+		ended := make(chan error, 2)
+		run(t, b, SessionConfig{Handler: func(in *Incoming) {
+			if len(in.Body()) > 0 {
+				w, err := in.Stream(ResultReply, nil)
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				defer w.Close()
 			}
-			defer w.Close()
+			<-in.Context().Done()
+			ended <- in.Context().Err()
+		}})
+		client := run(t, a, SessionConfig{})
+		for range 2 { // the second call reuses the timer
+			_, err := client.CallUntil(t.Context(), time.Now().Add(time.Second), InvokeCall, nil, nil)
+			if _, ok := errors.AsType[*CanceledError](err); !ok || !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v, want a cancelled call", err)
+			}
+			if err := <-ended; !errors.Is(err, context.Canceled) {
+				t.Errorf("the handler's context ended with %v", err)
+			}
 		}
-		<-in.Context().Done()
-		ended <- in.Context().Err()
-	}})
-	client := run(t, a, SessionConfig{})
-	for range 2 { // the second call reuses the timer
-		_, err := client.CallUntil(t.Context(), time.Now().Add(time.Second), InvokeCall, nil, nil)
-		if _, ok := errors.AsType[*CanceledError](err); !ok || !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v, want a cancelled call", err)
+		answer, err := client.CallUntil(t.Context(), time.Now().Add(time.Second), InvokeCall, nil, []byte("stream"))
+		if err != nil {
+			t.Fatal(err)
 		}
-		if err := <-ended; !errors.Is(err, context.Canceled) {
-			t.Errorf("the handler's context ended with %v", err)
+		defer answer.Release()
+		defer answer.Stream.Close()
+		if _, err := io.ReadAll(answer.Stream); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the stream ended with %v", err)
 		}
-	}
-	// The stream must begin before the deadline, even on a busy machine.
-	answer, err := client.CallUntil(t.Context(), time.Now().Add(3*time.Second), InvokeCall, nil, []byte("stream"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer answer.Release()
-	defer answer.Stream.Close()
-	if _, err := io.ReadAll(answer.Stream); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("the stream ended with %v", err)
-	}
-	<-ended
+		<-ended
+	})
 }
 
 // A handler goroutine is reused unless the handler calls runtime.Goexit.

@@ -1,13 +1,13 @@
 package plugintest_test
 
 import (
-	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestGoSDK runs the suite against the Go SDK on a minimal host.
@@ -27,10 +27,9 @@ func TestGoRuntime(t *testing.T) {
 // conformance builds the Go program under test.
 func conformance(t *testing.T) string {
 	t.Helper()
-	bin := filepath.Join(t.TempDir(), "conformance")
-	build := exec.Command("go", "build", "-trimpath", "-o", bin, "github.com/covey-dev/covey/test/fixtures/conformance")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the program under test: %v\n%s", err, out)
+	dir := t.TempDir()
+	if err := testenv.Build(dir, "test/fixtures/conformance"); err != nil {
+		t.Fatal(err)
 	}
-	return bin
+	return filepath.Join(dir, "conformance")
 }

@@ -15,7 +15,6 @@ import (
 	corenode "github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/test/nodetest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -44,7 +43,7 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: newNetwork(t, netip.AddrFrom4([4]byte{10, 99, 0, 1})), journal: j, bin: t.TempDir(), logs: logs}
 	c.spoiledBlobs = map[string]bool{}
-	if err := errors.Join(buildSkewable(c.bin), nodetest.Build(c.bin, "test/chaos/subscriber")); err != nil {
+	if err := errors.Join(buildSkewable(c.bin), testenv.Build(c.bin, "test/chaos/subscriber")); err != nil {
 		t.Fatal(err)
 	}
 	for i := range n {

@@ -98,7 +98,7 @@ func (c *collector) answer(conn net.Conn, call *report.Call) {
 		c.t.Errorf("%s got %s: %v", call.Function, call.Payload, err)
 	}
 	if rand.IntN(slow) == 0 {
-		<-time.After(rand.N(slowest))
+		time.Sleep(rand.N(slowest)) // sleeps to be slow
 	}
 	var answer report.Answer
 	switch {

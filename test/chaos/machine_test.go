@@ -128,7 +128,7 @@ func (m *machine) launchLocked(flags ...string) error {
 		err := cmd.Wait()
 		close(gone)
 		if m.crashed(cmd, err, from) {
-			<-time.After(restartPause)
+			time.Sleep(restartPause) // sleeps as a supervisor does
 			m.restart(cmd)
 		}
 	})

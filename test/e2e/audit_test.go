@@ -59,7 +59,7 @@ func TestEachChangeIsAuditedOnceWhenTheLeaderDies(t *testing.T) {
 				t.Errorf("change %d has status %d", i, status)
 				return via
 			}
-			<-time.After(20 * time.Millisecond)
+			time.Sleep(20 * time.Millisecond) // sleeps between retries
 		}
 	}
 	for via := range 16 {
@@ -109,7 +109,7 @@ func TestAuditCoversEveryWayIn(t *testing.T) {
 		return token
 	}
 	ci, key, weak := create(wire.KindAPI, "deploy", "ci"), create(wire.KindAWSKey, "deploy", "key"), create(wire.KindAWSKey, "read", "weak")
-	o.do("deploy shop/cart %s --start-timeout 1m --env PASSWORD=hunter2", functionBin)
+	o.do("deploy shop/cart %s --env PASSWORD=hunter2", functionBin)
 	o.do("queue create bank/payments")
 	o.do("backup %s", filepath.Join(t.TempDir(), "backup"))
 	o.do("node drain node-1")

@@ -39,6 +39,7 @@ func newCluster(t testing.TB, n int) *cluster {
 // newClusterWith is newCluster with further flags for each node, by its index.
 func newClusterWith(t testing.TB, n int, flags func(i int) []string) *cluster {
 	t.Helper()
+	testenv.Nodes(t, n)
 	c := &cluster{t: t}
 	first := newNode(t, "node-1")
 	c.nodes = append(c.nodes, first)
@@ -91,7 +92,7 @@ func covey(args ...string) (stdout string, err error) { return run(coveyBin, arg
 
 // run is covey with another program.
 func run(program string, args ...string) (stdout string, err error) {
-	// A deploy waits for an instance, which gets only the processor time that tests leave over.
+	// A deploy may install packages, compile a module or unpack an image.
 	ctx, cancel := context.WithTimeout(context.Background(), 3*testenv.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)

@@ -50,7 +50,7 @@ func greedyNeighbors(t *testing.T, duration time.Duration) {
 	deployNeighbors(c)
 	n.kill()
 	n.bin = limited
-	n.start("--node-memory", "0") // undoes the harness's setting
+	n.start("--node-memory", "0", "--normal-priority=false") // undoes the harness's settings
 	for _, op := range modestWork(t.Context(), c.once()) {
 		testenv.Poll(t, op)
 	}
@@ -82,7 +82,7 @@ func greedyNeighbors(t *testing.T, duration time.Duration) {
 	for _, metric := range []string{`inflight_refused_total{share="client"}`, `inflight_refused_total{share="app"}`, `quota_refused_total{app="bad"}`} {
 		testenv.Until(t, "the attack shows in "+metric, func() bool { return strings.Contains(c.metricsText(), metric) })
 	}
-	<-time.After(time.Until(end))
+	time.Sleep(time.Until(end))                   // sleeps while the attack lasts
 	for total.Load() < 1000 && ctx.Err() == nil { // fewer cannot show 99.9%
 		backoff.Sleep(ctx, 100*time.Millisecond)
 	}

@@ -50,7 +50,7 @@ func newJobCluster(t *testing.T, labels ...string) jobCluster {
 
 func (c jobCluster) deployJob(description string) {
 	c.deploy("work", wire.FunctionSpec{
-		Job: true, StartTimeoutMS: 60_000, TimeoutMS: 24 * 3600 * 1000, MemoryBytes: 64 << 20,
+		Job: true, TimeoutMS: 24 * 3600 * 1000, MemoryBytes: 64 << 20,
 		NodeSelector: map[string]string{"jobs": "yes"}, Description: description,
 	}, c.up()...)
 }
@@ -179,7 +179,7 @@ func TestJobFinishesOnceThroughLeaderChanges(t *testing.T) {
 	c.deployJob("second")
 
 	for i, group := range []string{"events", "control"} {
-		<-time.After(time.Until(first.Began.Add(time.Duration(i+1) * length / 3)))
+		time.Sleep(time.Until(first.Began.Add(time.Duration(i+1) * length / 3))) // sleeps only in a soak run
 		var leader *node
 		testenv.Within(t, jobTime, "another node leads", func() error {
 			if leader = c.awaitWhole()[group]; leader == worker {
@@ -194,7 +194,7 @@ func TestJobFinishesOnceThroughLeaderChanges(t *testing.T) {
 		t.Logf("replaced the %s leader %v into the job", group, time.Since(first.Began).Round(time.Second))
 	}
 	c.awaitWhole()
-	<-time.After(time.Until(first.Began.Add(length)))
+	time.Sleep(time.Until(first.Began.Add(length))) // sleeps only in a soak run
 	// If the worker won an election, it hands over. The next leader must first hear of the lease.
 	testenv.Within(t, jobTime, "the job is listed", func() error {
 		out, err := covey("invocation", "list", "--jobs", "--running", "--data-dir", worker.dir)
@@ -283,7 +283,7 @@ func TestIntegrationJobsOfEveryRuntimeAndTrigger(t *testing.T) {
 	testenv.Program(t, "/usr/bin/node")
 	c := jobCluster{newCluster(t, 1)}
 	op := operator{t, c.nodes[0].dir}
-	const once = "job: true\nstartTimeout: 1m\ntimeout: 24h\ntriggers:\n  once:\n    async: true\n    attempts: 1\n"
+	const once = "job: true\ntimeout: 24h\ntriggers:\n  once:\n    async: true\n    attempts: 1\n"
 	for name, files := range map[string][]string{
 		"exec":   {"covey.yaml", once + "runtime: exec\ncommand: ./run", "run", "#!/bin/sh\nexit 3"},
 		"python": {"covey.yaml", once + "runtime: python\nhandler: f.h", "f.py", "import os\ndef h(e, c): os._exit(3)"},
@@ -303,7 +303,7 @@ os._exit(3)`},
 
 	dir := folder(t, "run", "#!/bin/sh\necho started $COVEY_REQUEST_ID\nexec sleep 3600")
 	op.expect(false, "job: true", "deploy slow %s --runtime exec --command ./run --timeout 45m", dir)
-	op.do("deploy slow %s --runtime exec --command ./run --timeout 45m --start-timeout 1m --job", dir)
+	op.do("deploy slow %s --runtime exec --command ./run --timeout 45m --job", dir)
 	cl := c.client()
 	if _, err := cl.Invoke(t.Context(), &client.Call{Function: "slow"}); err == nil || problem(err).Code != wire.CodeAsyncOnly {
 		t.Errorf("a synchronous call returned %v", err)

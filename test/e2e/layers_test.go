@@ -19,7 +19,7 @@ func TestIntegrationLayersAppearAtOpt(t *testing.T) {
 	}
 	base := zipOf("base.zip", "python/shared.py", "WORD = 'base'", "data.txt", "seed", "bin/tool", "#!/bin/sh\necho tool",
 		"wrap", "#!/bin/sh\nWRAPPED=yes exec \"$@\"", "nodejs/node_modules/@team/shared/index.js", "exports.word = 'base'")
-	layers := " --start-timeout 1m --layers " + base + " --layers " + folder(t, "python/shared.py", "WORD = 'later'")
+	layers := " --layers " + base + " --layers " + folder(t, "python/shared.py", "WORD = 'later'")
 
 	const python = `import os, shared, subprocess
 def handler(e, c): return " ".join([shared.WORD, open("/opt/data.txt").read(), subprocess.getoutput(os.getenv("TOOL", "tool")), os.getenv("WRAPPED", "no")])`

@@ -14,7 +14,6 @@ import (
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/test/nodetest"
 	"github.com/covey-dev/covey/test/testenv"
 	"github.com/covey-dev/covey/test/testnet"
 )
@@ -73,7 +72,7 @@ func TestIntegrationOutboundNetwork(t *testing.T) {
 	testenv.Program(t, "setpriv")
 	modules, packages := testenv.Dependency(t, "node-drivers"), testenv.Dependency(t, "python-drivers")
 	if os.Getenv(builtVariable) == "" { // outside the namespace, where Go can download the drivers
-		if err := nodetest.Build(filepath.Dir(coveyBin), "test/e2e/drivers"); err != nil {
+		if err := testenv.Build(filepath.Dir(coveyBin), "test/e2e/drivers"); err != nil {
 			t.Fatal(err)
 		}
 	}

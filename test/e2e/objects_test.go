@@ -22,7 +22,6 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/node/client"
-	"github.com/covey-dev/covey/test/nodetest"
 	"github.com/covey-dev/covey/test/testenv"
 	"github.com/covey-dev/covey/test/testnet"
 )
@@ -124,7 +123,7 @@ func objectsStream(t *testing.T, size int64, pixels int) {
 	shell(t, `PYTHONPATH=$1 /usr/bin/python3 -c "import os; from PIL import Image
 Image.frombytes('RGB', ($2, $2), os.urandom(3 * $2 * $2)).save('$3/photo.jpg', quality=100)"`, testenv.Dependency(t, "objects-python"), fmt.Sprint(pixels), dir)
 	photo, err := os.ReadFile(dir + "/photo.jpg")
-	if err := cmp.Or(err, nodetest.Build(dir, "test/e2e/testdata/objects/copier")); err != nil {
+	if err := cmp.Or(err, testenv.Build(dir, "test/e2e/testdata/objects/copier")); err != nil {
 		t.Fatal(err)
 	}
 	s.transfer("PUT", "/photo.jpg", bytes.NewReader(photo), io.Discard)
@@ -134,7 +133,7 @@ Image.frombytes('RGB', ($2, $2), os.urandom(3 * $2 * $2)).save('$3/photo.jpg', q
 	s.deploy("boto", "--memory 128MiB")
 	s.deploy("python", "--memory 128MiB --runtime python")
 	s.deploy("nodejs", "--memory 128MiB --runtime nodejs")
-	s.do("deploy shop/go %s/copier --memory 128MiB --start-timeout 1m --timeout 10m", dir)
+	s.do("deploy shop/go %s/copier --memory 128MiB --timeout 10m", dir)
 	limit := testenv.Size(size>>20, 64) // in MiB; the short run allows for a late garbage collection
 	medium, large := s.putNoise("medium", 7e6), s.putNoise("large", size)
 	for _, name := range []string{"boto", "python", "nodejs", "go"} {

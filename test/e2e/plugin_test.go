@@ -125,7 +125,7 @@ func TestIntegrationPythonPlugin(t *testing.T) {
 	}
 	c := pluginCluster{newCluster(t, 1)}
 	c.command("table", "create", "cards")
-	c.command("deploy", filepath.Join(dir, "examples/grpc-plugin-python"), "--start-timeout", "1m")
+	c.command("deploy", filepath.Join(dir, "examples/grpc-plugin-python"))
 	c.expect(c.nodes[0], "python-greeter", `{"name":"quail","save":"table/cards/quail"}`, "Hello, quail!")
 	if card, _, err := c.client().Item(t.Context(), "default", "cards", "quail"); string(card) != "Hello, quail!" {
 		t.Errorf("the table holds %q, %v", card, err)

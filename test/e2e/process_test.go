@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/test/loopback"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // node is a simulated machine: a data directory, three ports and possibly a running
@@ -47,6 +48,7 @@ type process struct {
 // finishes.
 func newNode(t testing.TB, name string) *node {
 	t.Helper()
+	testenv.Nodes(t, 1)
 	root := t.TempDir()
 	n := &node{t: t, name: name, bin: coveyBin, dir: filepath.Join(root, "data"), log: filepath.Join(root, name+".log")}
 	n.move()
@@ -66,12 +68,30 @@ func (n *node) cleanup() {
 		case <-p.exited:
 			n.t.Errorf("%s ended by itself: %v", n.name, p.state)
 		default:
-			n.kill()
+			if !n.savesCoverage(p) {
+				n.kill()
+			}
 		}
 	}
 	_ = n.outputs.Close()
 	if n.t.Failed() {
 		n.t.Logf("end of the log of %s:\n%s", n.name, tail(n.log, 12<<10))
+	}
+}
+
+// savesCoverage stops the daemon gracefully under `make cover`, since a killed one writes no
+// counters. It reports whether the daemon has exited.
+func (n *node) savesCoverage(p *process) bool {
+	if testing.CoverMode() == "" {
+		return false
+	}
+	n.resume()
+	n.signal(syscall.SIGTERM)
+	select {
+	case <-p.exited:
+		return true
+	case <-time.After(15 * time.Second):
+		return false
 	}
 }
 
@@ -97,7 +117,7 @@ func (n *node) launch(flags ...string) *process {
 	n.t.Helper()
 	args := append([]string{
 		"start", "--unrestricted-network", "--name", n.name, "--data-dir", n.dir, "--advertise", "127.0.0.1",
-		"--shutdown-delay", "0",
+		"--shutdown-delay", "0", "--normal-priority",
 		"--api", n.api, "--peer", n.peer, "--gossip", n.gossip, "--node-memory", "2GiB", "--log-format", "json",
 	}, flags...)
 	if name := n.t.Name(); !strings.HasPrefix(name, "TestIntegration") && !strings.HasPrefix(name, "TestSoak") {

@@ -70,7 +70,7 @@ func answers(ctx context.Context, cl *client.Client, function, want string) erro
 func secretReader(t *testing.T) string {
 	testenv.Program(t, "/usr/bin/python3")
 	return folder(t, "main.py", "import os, time\ndef handler(e, c):\n  if e: os._exit(1)\n  time.sleep(0.02)\n  return os.environ['PLAIN'] + ' ' + os.environ['DB']",
-		"covey.yaml", "name: f\nsecrets: [DB=prod/db]\nstartTimeout: 1m\n")
+		"covey.yaml", "name: f\nsecrets: [DB=prod/db]\n")
 }
 
 func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
@@ -173,7 +173,7 @@ func TestIntegrationFunctionReadsSecretsAsFilesAndThroughAWS(t *testing.T) {
 	for name, value := range map[string]string{"KEY": secretMarker + "\xff", "prod/db": secretMarker, "other": "x"} {
 		c.setSecret(name, value)
 	}
-	dir := folder(t, "covey.yaml", "name: f\nsecrets: [prod/db]\nsecretFiles: [KEY]\npermissions: []\nstartTimeout: 1m\ntimeout: 1m\n", "main.py", `
+	dir := folder(t, "covey.yaml", "name: f\nsecrets: [prod/db]\nsecretFiles: [KEY]\npermissions: []\ntimeout: 1m\n", "main.py", `
 import os, boto3
 def handler(e, c):
     manager, ssm = boto3.client("secretsmanager"), boto3.client("ssm")

@@ -172,7 +172,7 @@ func TestIntegrationSimulatorAgreesWithRealNodes(t *testing.T) {
 // deploySleepers deploys every copy of every function with the same code.
 func deploySleepers(t *testing.T, c *cluster, policies []replayed) {
 	t.Helper()
-	spec := wire.FunctionSpec{MemoryBytes: 16 << 20, TimeoutMS: 60_000, StartTimeoutMS: 60_000, IdleTTLMS: uint64(sleeperTTL.Milliseconds()), Idempotent: true}
+	spec := wire.FunctionSpec{MemoryBytes: 16 << 20, TimeoutMS: 60_000, IdleTTLMS: uint64(sleeperTTL.Milliseconds()), Idempotent: true}
 	spec.Artifacts = c.deploy("code", spec).Spec.Artifacts
 	cl := c.client()
 	for _, p := range policies {
@@ -203,7 +203,7 @@ func replay(t *testing.T, c *cluster, w workload.Workload, policies []replayed) 
 	var open sync.WaitGroup
 	begin := time.Now()
 	w.Calls(func(in workload.Call) bool {
-		<-time.After(time.Until(begin.Add(in.At)))
+		time.Sleep(time.Until(begin.Add(in.At))) // sleeps to pace the load
 		calls++
 		body, _ := json.Marshal(ledger.Order{Op: ledger.OpNote, HoldMS: in.Run.Milliseconds()})
 		for i, p := range policies {

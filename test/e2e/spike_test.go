@@ -19,7 +19,7 @@ func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
 	c.awaitHealthy(3, formTime) // promotions are log writes too
 	queue := uint32(callers)
 	c.deploy("spike", wire.FunctionSpec{
-		Max: limit, Concurrency: concurrency, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000, StartTimeoutMS: 120_000,
+		Max: limit, Concurrency: concurrency, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000,
 	})
 	awaitShares(t, c)
 	written := func() uint64 {

@@ -97,7 +97,7 @@ func (c *cluster) deploySite(t *testing.T, app string, flags ...string) []site {
 	t.Helper()
 	dir := t.TempDir()
 	program, err := os.ReadFile(webappBin())
-	manifest := `{name: web, runtime: http, command: env webapp $PORT, timeout: 5m, startTimeout: 1m, nodeSelector: {n: 0},
+	manifest := `{name: web, runtime: http, command: env webapp $PORT, timeout: 5m, nodeSelector: {n: 0},
 		triggers: {all: {route: "/{path*}", auth: public}}, app: ` + app + "}"
 	if err := errors.Join(err, os.Mkdir(dir+"/bin", 0o755), os.WriteFile(dir+"/bin/webapp", program, 0o755), os.WriteFile(dir+"/covey.yaml", []byte(manifest), 0o644)); err != nil {
 		t.Fatal(err)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/cli"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
-	"github.com/covey-dev/covey/test/nodetest"
 
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -95,7 +94,7 @@ func TestIntegrationCommandsInDocsWork(t *testing.T) {
 func programs(t *testing.T) string {
 	bin := t.TempDir()
 	aws := testenv.Program(t, "/usr/bin/aws")
-	if err := errors.Join(nodetest.Build(bin, "cmd/covey"), os.Symlink(aws, filepath.Join(bin, "aws"))); err != nil {
+	if err := errors.Join(testenv.Build(bin, "cmd/covey"), os.Symlink(aws, filepath.Join(bin, "aws"))); err != nil {
 		t.Fatal(err)
 	}
 	return bin
@@ -107,7 +106,7 @@ func runScript(t *testing.T, bin, script string) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", script)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "COVEY_") })
-	cmd.Env = append(cmd.Env, "PATH="+bin+":"+os.Getenv("PATH"), "SCRATCH="+t.TempDir(), "GOPROXY=off", "GOSUMDB=off")
+	cmd.Env = append(cmd.Env, "PATH="+bin+":"+os.Getenv("PATH"), "SCRATCH="+t.TempDir(), "COVEY_NORMAL_PRIORITY=true", "GOPROXY=off", "GOSUMDB=off")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET, Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -1,11 +1,8 @@
 package nodetest
 
 import (
-	"cmp"
-	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -15,21 +12,6 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/testenv"
 )
-
-// Build compiles main packages into a directory as they are shipped: static and without
-// the race detector. Call it from TestMain so that tests share the binaries.
-func Build(dir string, packages ...string) error {
-	args := []string{"build", "-trimpath", "-ldflags=-s -w", "-o", dir + string(filepath.Separator)}
-	for _, p := range packages {
-		args = append(args, "github.com/covey-dev/covey/"+p)
-	}
-	cmd := exec.Command("go", args...)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("build %v: %w\n%s", packages, err, out)
-	}
-	return nil
-}
 
 // Deploy uploads a program and deploys it as a version of a function. name is
 // [APP/]NAME. It skips the start check, so that a test sees only the instances that it causes.
@@ -44,7 +26,6 @@ func Deploy(t testing.TB, c *client.Client, name, program string, spec wire.Func
 		t.Fatalf("upload %s: %v", program, err)
 	}
 	spec.Artifacts = []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: uint64(up.Size)}}
-	spec.StartTimeoutMS = cmp.Or(spec.StartTimeoutMS, 120_000) // functions starve on a busy machine
 	app := "default"
 	if before, after, ok := strings.Cut(name, "/"); ok {
 		app, name = before, after

@@ -23,10 +23,6 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// formTimeout bounds the wait for a cluster to form. That normally takes two seconds,
-// but on a busy machine nodes look unhealthy and promotions are delayed.
-const formTimeout = 90 * time.Second
-
 // Cluster is a set of in-process nodes.
 type Cluster struct {
 	t testing.TB
@@ -57,6 +53,7 @@ type Node struct {
 // change each node's configuration.
 func Start(t testing.TB, n int, options ...func(*node.Config)) *Cluster {
 	t.Helper()
+	testenv.Nodes(t, n)
 	c := &Cluster{t: t, options: options}
 	for range n {
 		c.Add()
@@ -75,7 +72,7 @@ func config(t testing.TB, name string, skew *clock.Skewed) node.Config {
 	cfg.API, cfg.Peer, cfg.Gossip = loopback.Address(t), loopback.Address(t), loopback.Address(t)
 	cfg.Fast, cfg.Clock = true, skew
 	cfg.Memory = 2 << 30
-	cfg.UnrestrictedNetwork = true
+	cfg.UnrestrictedNetwork, cfg.NormalPriority = true, true
 	cfg.DrainTimeout, cfg.ShutdownDelay = 5*time.Second, 0
 	cfg.Logger = Logger(t).With().Str("node_name", name).Logger().Level(zerolog.InfoLevel)
 	cfg.Exit = func(code int) { t.Errorf("%s wants to end the process with %d", name, code) }
@@ -85,6 +82,7 @@ func config(t testing.TB, name string, skew *clock.Skewed) node.Config {
 // Add starts one more node.
 func (c *Cluster) Add() *Node {
 	c.t.Helper()
+	testenv.Nodes(c.t, len(c.Nodes)+1)
 	skew := &clock.Skewed{}
 	n := &Node{Config: config(c.t, fmt.Sprintf("node-%d", len(c.Nodes)+1), skew), Clock: skew, t: c.t}
 	for _, option := range c.options {
@@ -184,7 +182,7 @@ func (c *Cluster) Client(nodes ...*Node) *client.Client {
 // Start starts the node, on the ports that it had before.
 func (n *Node) Start() {
 	n.t.Helper()
-	ctx, stop := context.WithTimeout(context.Background(), formTimeout)
+	ctx, stop := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer stop()
 	started, err := node.Start(ctx, n.Config)
 	if err != nil {
@@ -202,8 +200,8 @@ func (n *Node) Start() {
 	n.Config.Peer = started.Cluster().PeerAddress()
 	select {
 	case <-started.Cluster().Ready():
-	case <-time.After(formTimeout):
-		n.t.Fatalf("%s has no state after %v", n.Config.Name, formTimeout)
+	case <-time.After(testenv.Timeout):
+		n.t.Fatalf("%s has no state after %v", n.Config.Name, testenv.Timeout)
 	}
 	testenv.Poll(n.t, func() error {
 		conn, err := net.Dial("tcp", n.Config.API)

@@ -209,7 +209,7 @@ func TestTimeoutOfTheOtherSideIsItsOwnError(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
 	n.start(t, "b", func(_ context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, error) {
-		<-time.After(time.Until(c.Deadline))
+		time.Sleep(time.Until(c.Deadline))
 		return nil, plugins.ErrTimeout
 	})
 	a := n.start(t, "a", echo)

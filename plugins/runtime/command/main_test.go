@@ -2,10 +2,10 @@ package command
 
 import (
 	"os"
-	"os/exec"
-	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // envBeRuntime makes the test binary the runtime.
@@ -33,7 +33,6 @@ var built struct {
 	once sync.Once
 	dir  string
 	err  error
-	out  []byte
 }
 
 // conformance returns a code directory containing the program under test.
@@ -43,11 +42,10 @@ func conformance(t testing.TB) string {
 		if built.dir, built.err = os.MkdirTemp("", "command"); built.err != nil {
 			return
 		}
-		build := exec.Command("go", "build", "-trimpath", "-o", filepath.Join(built.dir, "conformance"), "../stdio/testdata/conformance")
-		built.out, built.err = build.CombinedOutput()
+		built.err = testenv.Build(built.dir, "plugins/runtime/stdio/testdata/conformance")
 	})
 	if built.err != nil {
-		t.Fatalf("build the program under test: %v\n%s", built.err, built.out)
+		t.Fatalf("build the program under test: %v", built.err)
 	}
 	return built.dir
 }

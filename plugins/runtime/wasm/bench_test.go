@@ -37,8 +37,7 @@ func prewarm(b *testing.B, kind string) (*plugins.Conn, *exec.Cmd) {
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)
 	}
-	// There is no readiness signal, so wait far longer than needed.
-	<-time.After(150 * time.Millisecond)
+	time.Sleep(150 * time.Millisecond) // sleeps because there is no readiness signal
 	return plugins.NewConn(local, plugins.ConnConfig{}), cmd
 }
 

@@ -57,7 +57,7 @@ other_clients() {
 		  s3.put_object(Bucket="photos", Key="a", Body=b"a quail")
 		  return s3.generate_presigned_url("get_object", {"Bucket": "photos", "Key": "a"})
 	END
-	covey deploy share ./share --runtime python --start-timeout 1m --timeout 2m --no-check
+	covey deploy share ./share --runtime python --timeout 2m --no-check
 	retry run 'curl -sS "$(covey invoke share -d {})"' 'a quail'
 }
 
