@@ -11,7 +11,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build release examples test test-integration check generate demo bench sim validate chaos soak clean
+.PHONY: help build release examples test test-integration cover check generate demo bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -32,6 +32,9 @@ test: ## run the tests that need only Go (RACE=1 adds the race detector, which n
 
 test-integration: ## run the tests that need root or other programs (run scripts/install-test-deps first)
 	@scripts/test integration
+
+cover: ## run the tests of `make test`, and print their coverage per top-level folder
+	@scripts/cover
 
 check: ## formatting, vet, staticcheck, house rules, generated code is current
 	@out=$$($(TOOL) gofumpt -l $$(git ls-files '*.go' ':!*.pb.go')); [ -z "$$out" ] || { echo "run gofumpt on:"; echo "$$out"; exit 1; }
