@@ -54,6 +54,28 @@ func TestDomainExposesNothingOfTheAPI(t *testing.T) {
 	}
 }
 
+func TestLowerCaseMethodCannotSkipTheTokenOfARoute(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	s := newServer(t, n)
+	for name, route := range map[string]string{
+		"site":  siteRoute("shop.example"),
+		"purge": `{"route":"POST /purge","domains":["shop.example"],"response_body":"purged"}`,
+		"any":   `{"route":"$default","auth":"public","response_body":"any"}`,
+	} {
+		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.admin, route), http.StatusOK)
+	}
+	refused(t, do(s, "POST", "http://shop.example/purge", "", ""), http.StatusUnauthorized, wire.CodeUnauthenticated)
+	for _, url := range []string{"http://shop.example/purge", "/app/default/purge"} {
+		for _, method := range []string{"post", "Post", "POSt"} {
+			refused(t, do(s, method, url, "", ""), http.StatusBadRequest, wire.CodeBadRequest)
+		}
+		if w := do(s, "M-SEARCH", url, "", ""); w.Code != http.StatusOK {
+			t.Errorf("an unusual method in upper case on %s: %d %s", url, w.Code, w.Body)
+		}
+	}
+}
+
 func TestFastPathNoticesANewDomain(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/budget"
@@ -44,6 +45,12 @@ var _ httpserver.Handler = (*Port)(nil)
 // ServeHTTP implements [http.Handler].
 func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if p.refuseExposed(w, r) {
+		return
+	}
+	// Routes compare methods exactly, but many frameworks ignore case. "post" would match a public
+	// catch-all here, and then reach the handler of a protected POST route.
+	if strings.ContainsFunc(r.Method, unicode.IsLower) {
+		rest.FailureOf(rest.BadRequest("the method must be in upper case")).Write(w, rest.RequestID(r))
 		return
 	}
 	view := p.API.Control.View()
