@@ -479,7 +479,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
 	cfg.Listener, cfg.Console = n.listener, n.console
 	cfg.Control, cfg.Code, cfg.Invoker = control{n.cluster}, uploads{n.quotas, n.blobs}, n.path
-	cfg.Inspector, cfg.Members, cfg.Instances = n.inspector, control{n.cluster}, n.instances
+	cfg.Inspector, cfg.Members, cfg.Instances, cfg.SoleCopies = n.inspector, control{n.cluster}, n.instances, n.blobs.SoleCopies
 	backups := &backup.Writer{Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Vault: n.keys.vault, Dir: n.cfg.DataDir}
 	cfg.Backup = func(ctx context.Context, w io.Writer, recipients []string) error {
 		return controlError(backups.Backup(ctx, w, recipients))

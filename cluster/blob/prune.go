@@ -179,8 +179,11 @@ func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 	return dropped, errors.Join(errs...)
 }
 
-// has calls Transport.Has with a timeout.
+// has asks a node, with a timeout, which of the blobs it has.
 func (s *Store) has(ctx context.Context, node string, digests []Digest) ([]bool, error) {
+	if node == s.cfg.Self {
+		return s.ServeHas(digests), nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
 	defer cancel()
 	has, err := s.cfg.Transport.Has(ctx, node, digests)

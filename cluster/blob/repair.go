@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 )
@@ -130,4 +131,52 @@ func (s *Store) owners(d Digest) []string {
 		}
 	}
 	return owners
+}
+
+// SoleCopies counts the referenced blobs that would be lost with a node: no other node and no
+// remote store confirms a copy, and the node has one or does not respond. It blocks while it
+// asks the nodes. It fails if it cannot list the references or the remote store.
+func (s *Store) SoleCopies(ctx context.Context, node string) (int, error) {
+	named, err := s.cfg.Referenced(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("list the referenced blobs: %w", err)
+	}
+	unconfirmed := map[Digest]bool{}
+	for d := range named {
+		unconfirmed[d] = true
+	}
+	// forget asks a node about the unconfirmed blobs, and drops those for which it answers want.
+	forget := func(node string, want bool) {
+		for batch := range slices.Chunk(slices.Collect(maps.Keys(unconfirmed)), hasBatch) {
+			has, err := s.has(ctx, node, batch)
+			if err != nil {
+				return
+			}
+			for i, d := range batch {
+				if has[i] == want {
+					delete(unconfirmed, d)
+				}
+			}
+		}
+	}
+	for _, other := range s.cfg.Owners(Digest{}) { // every ring contains all members
+		if s.liveRank(other) == 0 {
+			forget(other, other != node)
+		}
+	}
+	if len(unconfirmed) > 0 && s.usesRemote() {
+		remote, err := s.cfg.Remote(ctx)
+		if err == nil {
+			err = remote.List(ctx, remoteDir, func(name string, _ int64) bool {
+				if d, _, ok := parseCopy(name); ok {
+					delete(unconfirmed, d)
+				}
+				return len(unconfirmed) > 0
+			})
+		}
+		if err != nil {
+			return 0, s.remoteError(ctx, err)
+		}
+	}
+	return len(unconfirmed), ctx.Err()
 }

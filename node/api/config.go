@@ -56,9 +56,11 @@ type Config struct {
 	Instances  management.Instances
 	Storage    management.Storage
 	AccessKeys AccessKeys
-	// Backup is backup.Writer.Backup, and RotateKey is keys.Vault.Rotate. Their endpoints require them.
-	Backup    func(ctx context.Context, w io.Writer, recipients []string) error
-	RotateKey func(context.Context) (resealed int, err error)
+	// SoleCopies is that of blob.Store, Backup that of backup.Writer, and RotateKey is keys.Vault.Rotate.
+	// Their endpoints require them.
+	SoleCopies func(ctx context.Context, node string) (int, error)
+	Backup     func(ctx context.Context, w io.Writer, recipients []string) error
+	RotateKey  func(context.Context) (resealed int, err error)
 	// Console is the console's listener, or nil.
 	Console net.Listener
 	// Scanner is required to deploy.

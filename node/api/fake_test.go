@@ -274,6 +274,7 @@ func newServer(t testing.TB, n *fakeNode, change ...func(*Config)) *Server {
 	cfg := DefaultConfig()
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Inspector, cfg.Members, cfg.Instances = n, n, n, n, n, n
 	cfg.Backup, cfg.RotateKey = n.Backup, n.RotateKey
+	cfg.SoleCopies = func(context.Context, string) (int, error) { return 0, nil }
 	cfg.Storage, cfg.Scanner = unlimited{}, noPackages{}
 	cfg.Secrets = &secrets.Store{View: n.View, Vault: clearVault{}}
 	cfg.AccessKeys, cfg.Async = n, &n.calls

@@ -362,3 +362,17 @@ func TestMetricsKeepTheirNamesAndBoundTheirLabels(t *testing.T) {
 		t.Error("a caller's guess became a label")
 	}
 }
+
+func TestOnlyForceDeletesANodeThatMayHoldSoleCopies(t *testing.T) {
+	t.Parallel()
+	for _, failure := range []error{nil, errors.New("the events group has no leader")} {
+		n := newFakeNode(t)
+		s := newServer(t, n, func(c *Config) {
+			c.SoleCopies = func(context.Context, string) (int, error) { return 2, failure }
+		})
+		refused(t, do(s, "DELETE", "/v1/nodes/one", n.admin, ""), http.StatusConflict, wire.CodeConflict)
+		if w := do(s, "DELETE", "/v1/nodes/one?force=true", n.admin, ""); w.Code != http.StatusNoContent || len(n.removed) != 1 {
+			t.Errorf("with force: status %d after %d removals", w.Code, len(n.removed))
+		}
+	}
+}

@@ -638,6 +638,11 @@ components:
       in: query
       description: A version number, an alias or $LATEST; default is the alias live.
       schema: {type: string}
+    force:
+      name: force
+      in: query
+      description: Deletes the node even if that loses data.
+      schema: {type: boolean}
     recipient:
       name: recipient
       in: query

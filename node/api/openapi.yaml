@@ -2164,8 +2164,9 @@ paths:
       tags: [cluster]
   /v1/nodes/{node}:
     delete:
+      description: Unless force is true, it refuses while the node may hold the only copy of a blob.
       operationId: removeNode
-      parameters: [{$ref: '#/components/parameters/path.node'}]
+      parameters: [{$ref: '#/components/parameters/path.node'}, {$ref: '#/components/parameters/force'}]
       responses:
         "204": {description: Done.}
         "400": {$ref: '#/components/responses/BadRequest'}
@@ -2502,6 +2503,11 @@ components:
       description: Stream new lines. Empty lines are keepalives.
       in: query
       name: follow
+      schema: {type: boolean}
+    force:
+      description: Deletes the node even if that loses data.
+      in: query
+      name: force
       schema: {type: boolean}
     from:
       description: The position to begin at; default is the oldest record.

@@ -130,7 +130,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Connector: cfg.Connector, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Cluster{
-			Control: cfg.Control, Health: cfg.Inspector, Members: cfg.Members, Backup: cfg.Backup, Logger: cfg.Logger,
+			Control: cfg.Control, Health: cfg.Inspector, Members: cfg.Members, SoleCopies: cfg.SoleCopies, Backup: cfg.Backup, Logger: cfg.Logger,
 		},
 		&management.Tokens{
 			Members: cfg.Members, AccessKeys: cfg.AccessKeys, CA: cfg.CA, Uses: &cfg.Tokens.Uses, Clock: cfg.Clock,

@@ -183,3 +183,9 @@ func setTime(values url.Values, key string, t time.Time) {
 		values.Set(key, t.UTC().Format(time.RFC3339Nano))
 	}
 }
+
+// RemoveNode removes a node and permanently retires its ID. Unless force is set, it returns
+// [ErrConflict] while the node may hold the only copy of a blob.
+func (c *Client) RemoveNode(ctx context.Context, node string, force bool) error {
+	return c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node)+"?force="+strconv.FormatBool(force), nil, nil, true)
+}

@@ -123,11 +123,6 @@ func (c *Client) Nodes(ctx context.Context) ([]wire.NodeStatus, error) {
 	return out.Items, err
 }
 
-// RemoveNode removes a node and permanently retires its ID.
-func (c *Client) RemoveNode(ctx context.Context, node string) error {
-	return c.fetch(ctx, "DELETE", "/v1/nodes/"+url.PathEscape(node), nil, nil, true)
-}
-
 // Connections lists an app's connections, with their lag and errors.
 func (c *Client) Connections(ctx context.Context, app string) ([]wire.Connection, error) {
 	var out wire.List[wire.Connection]

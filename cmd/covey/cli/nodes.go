@@ -271,20 +271,26 @@ func jobsOn(ctx context.Context, c *client.Client, node string) (jobs []wire.Inv
 }
 
 func (g nodeCommands) deleteCommand() *cobra.Command {
-	return g.destructive(&cobra.Command{
+	var force bool
+	cmd := g.destructive(&cobra.Command{
 		Use: "delete NODE", Short: "Delete a node from the cluster permanently",
 		Long: `Delete a node from the cluster. Its ID can never rejoin. The machine can join again as
-a new node, with an empty data directory.`,
+a new node, with an empty data directory.
+
+It refuses while the node holds the only copy of any code, object or payload. The other
+nodes copy those in the background, so keep the node running and try again.`,
 		Example: "  covey node delete rack-2",
 		Args:    exactly(1, "a node's name or ID"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			if err := c.RemoveNode(cmd.Context(), args[0]); err != nil {
+			if err := c.RemoveNode(cmd.Context(), args[0], force); err != nil {
 				return fmt.Errorf("delete node %s: %w", args[0], err)
 			}
 			g.say("deleted node %s", args[0])
 			return nil
 		}),
 	}, "delete node %s, whose ID can never rejoin")
+	cmd.Flags().BoolVar(&force, "force", false, "delete the node even if it may hold the only copy of some data")
+	return cmd
 }
 
 // doctorCommand is `covey doctor`.

@@ -33,11 +33,12 @@ type Members interface {
 // Cluster serves the status of the cluster, its nodes and backups.
 // It is safe for concurrent use. api.Config documents its fields.
 type Cluster struct {
-	Control rest.Control
-	Health  Health
-	Members Members
-	Backup  func(ctx context.Context, w io.Writer, recipients []string) error
-	Logger  zerolog.Logger
+	Control    rest.Control
+	Health     Health
+	Members    Members
+	SoleCopies func(ctx context.Context, node string) (int, error)
+	Backup     func(ctx context.Context, w io.Writer, recipients []string) error
+	Logger     zerolog.Logger
 }
 
 // Routes lists the endpoints that s serves.
@@ -51,8 +52,9 @@ func (s *Cluster) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/nodes", Action: auth.Read, On: rest.OnCluster, Handle: s.listNodes, Out: wire.List[wire.NodeStatus]{}},
 		// Drain starts or stops draining a node.
 		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode, In: wire.DrainRequest{}},
-		// RemoveNode removes a node and permanently retires its ID.
-		{Method: "DELETE", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.removeNode},
+		// RemoveNode removes a node and permanently retires its ID. Unless force is true, it refuses while the
+		// node may hold the only copy of a blob.
+		{Method: "DELETE", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.removeNode, Params: "force"},
 		// Backup takes a backup of state and code at one index. Without a recipient, the header Covey-Warning says what a
 		// restore would lose.
 		{Method: "GET", Path: "/v1/backup", Action: auth.Admin, On: rest.OnCluster, Handle: s.backup, Out: rest.Media("*/*"), Params: "recipient"},
@@ -123,10 +125,30 @@ func (s *Cluster) removeNode(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
+	rest.SetReadDeadline(c.W, time.Time{})
+	if c.R.URL.Query().Get("force") != "true" {
+		if err := s.checkCopies(c.R.Context(), id); err != nil {
+			return err
+		}
+	}
 	if err := s.Members.RemoveMember(c.R.Context(), id); err != nil {
 		return err
 	}
 	return c.NoContent()
+}
+
+// checkCopies returns an error unless the cluster can lose a node's disk without losing data.
+func (s *Cluster) checkCopies(ctx context.Context, node state.NodeID) error {
+	n, err := s.SoleCopies(ctx, string(node))
+	switch {
+	case err != nil:
+		return rest.Error(http.StatusConflict, wire.CodeConflict, "cannot check that other nodes have copies of its data: "+err.Error()+
+			"; see `covey status`, or use --force to delete it without the check")
+	case n > 0:
+		return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf("no other reachable node has a copy of %d blobs (code, objects or payloads); "+
+			"keep all nodes running while they copy them and try again, or use --force to lose them", n))
+	}
+	return nil
 }
 
 // backup serves GET /v1/backup. If the backup fails midway, it aborts the connection so
