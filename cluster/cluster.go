@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/integrity"
@@ -36,6 +37,7 @@ type Cluster struct {
 	gossip  *gossip.Gossip
 	conns   *connections
 	reads   *readBatch
+	applied *query.Query[state.Index, struct{}]
 	members *grpc.Server // Serves cluster members.
 	joiners *grpc.Server // Serves joining machines.
 
@@ -220,6 +222,7 @@ func (c *Cluster) openRPC() (func() error, error) {
 	c.members = newRPCServer(c.admit, true)
 	c.joiners = newRPCServer(c.admit, false)
 	clusterpb.RegisterControlServiceServer(c.members, &controlServer{c: c})
+	c.applied = query.New(c, "Applied", AppliedTimeout, c.answerApplied)
 	clusterpb.RegisterJoinServiceServer(c.joiners, &joinServer{c: c})
 	return func() error {
 		c.members.Stop()

@@ -39,6 +39,19 @@ func (c control) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterp
 	return result, controlError(err)
 }
 
+// awsControl is control for AWS's APIs. Like a management write, creating a bucket or a queue
+// returns once the reachable nodes have it. These protocols have no place for a warning.
+type awsControl struct{ control }
+
+// Propose implements rest.Control.
+func (c awsControl) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
+	result, err := c.control.Propose(ctx, cmd)
+	if err == nil {
+		c.cluster.AwaitApplied(ctx, state.Index(result.GetIndex()))
+	}
+	return result, err
+}
+
 func controlError(err error) error {
 	switch {
 	case err == nil:

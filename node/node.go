@@ -494,7 +494,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.AllowPlain, _ = proxy.ParseTrusted(n.cfg.AllowPlainHTTP)
 	cfg.CA, cfg.ClusterTLS = n.cluster.Authority().Certificate(), &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: n.keys.api.Get}
-	cfg.Tokens, cfg.Fresh = n.credentials, n.checkFresh
+	cfg.Tokens, cfg.Fresh, cfg.AwaitApplied = n.credentials, n.checkFresh, n.cluster.AwaitApplied
 	cfg.Services = n.services.handlers()
 	inside := n.services.interceptor
 	cfg.PublicHost, cfg.FunctionKeys = n.cfg.publicHost(), inside.Keys

@@ -3,9 +3,13 @@ package node_test
 import (
 	"bytes"
 	"context"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -71,5 +75,28 @@ func TestThreeNodesServeThroughAnyNodeAndWithoutQuorum(t *testing.T) {
 	_, err = alone.PutAlias(short, "default", "echo", "x", wire.AliasChange{Version: 1}, 0)
 	if err == nil {
 		t.Fatal("a write succeeded without a quorum")
+	}
+}
+
+func TestEveryNodeSeesAWriteOnceItReturns(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3)
+	for _, through := range c.Nodes {
+		cfg, warned := client.DefaultConfig(), false
+		cfg.Addresses, cfg.Token, cfg.Warn = []string{through.APIAddr().String()}, c.Token, func(string) { warned = true }
+		cl, err := client.New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer cl.Close()
+		testenv.Until(t, "gossip knows all nodes", func() bool {
+			return !slices.ContainsFunc(through.Cluster().Peers(), func(p cluster.Peer) bool { return !p.Alive })
+		})
+		version := nodetest.Deploy(t, cl, "f", filepath.Join(functions, "echo"), wire.FunctionSpec{})
+		for _, n := range c.Nodes {
+			if f := n.Cluster().View().Function("default", "f"); !warned && (f == nil || uint64(f.Alias(state.Live).Version) != version.Number) {
+				t.Errorf("after a deploy through %s, %s does not run version %d", through.Config.Name, n.Config.Name, version.Number)
+			}
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/eventing"
@@ -82,6 +83,9 @@ type Config struct {
 	// Fresh returns an error if this node may have missed a revocation. Management requests
 	// then fail with it. It may block to ask the leader.
 	Fresh func(context.Context) error
+	// AwaitApplied blocks until the reachable nodes have applied a management write, and names those
+	// that took too long. The response then carries a warning.
+	AwaitApplied func(context.Context, state.Index) (behind []string)
 	// Events and Publisher connect to the event system. Without them, its endpoints
 	// return 503.
 	Events    eventing.Broker
@@ -132,12 +136,13 @@ type Config struct {
 // DefaultConfig returns a Config with every default and no collaborators.
 func DefaultConfig() Config {
 	return Config{
-		Fresh:   func(context.Context) error { return nil },
-		MaxBody: 6 << 20,
-		MaxCode: 256 << 20,
-		Config:  httpserver.DefaultConfig(),
-		Logger:  zerolog.Nop(),
-		Clock:   clock.System{},
+		Fresh:        func(context.Context) error { return nil },
+		AwaitApplied: func(context.Context, state.Index) []string { return nil },
+		MaxBody:      6 << 20,
+		MaxCode:      256 << 20,
+		Config:       httpserver.DefaultConfig(),
+		Logger:       zerolog.Nop(),
+		Clock:        clock.System{},
 	}
 }
 

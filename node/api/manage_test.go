@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
@@ -374,5 +376,34 @@ func TestOnlyForceDeletesANodeThatMayHoldSoleCopies(t *testing.T) {
 		if w := do(s, "DELETE", "/v1/nodes/one?force=true", n.admin, ""); w.Code != http.StatusNoContent || len(n.removed) != 1 {
 			t.Errorf("with force: status %d after %d removals", w.Code, len(n.removed))
 		}
+	}
+}
+
+func TestOnlyWritesWaitForOtherNodesAndWarnOfSlowOnes(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	var awaited atomic.Uint64
+	s, address, _ := listen(t, n, func(c *Config) {
+		c.AwaitApplied = func(_ context.Context, index state.Index) []string {
+			awaited.Store(uint64(index))
+			return []string{"two", "three"}
+		}
+	})
+	do(s, "GET", echoPath, n.admin, "")
+	do(s, "POST", native, n.admin, "x")
+	do(s, "POST", "/v1/code", n.admin, "x")
+	if awaited.Load() != 0 {
+		t.Error("a read, a call or an upload waited for other nodes")
+	}
+	var warning string
+	cfg := client.DefaultConfig()
+	cfg.Addresses, cfg.Token, cfg.Warn = []string{address}, n.admin, func(text string) { warning = text }
+	cl, err := client.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	if err := cl.RevokeToken(t.Context(), "reader"); err != nil || awaited.Load() != uint64(n.View().Index()) || !strings.Contains(warning, "two, three") {
+		t.Errorf("a write at index %d waited for %d and warned %q: %v", n.View().Index(), awaited.Load(), warning, err)
 	}
 }

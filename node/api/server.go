@@ -55,7 +55,8 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, drain: httpserver.NewDrain()}
 	s.router = &rest.Router{
-		Tokens: cfg.Tokens, Fresh: cfg.Fresh, Unsupported: aws.Unsupported, ForBucket: s3.FromBrowser, FunctionKeys: cfg.FunctionKeys,
+		Tokens: cfg.Tokens, Fresh: cfg.Fresh, AwaitApplied: cfg.AwaitApplied,
+		Unsupported: aws.Unsupported, ForBucket: s3.FromBrowser, FunctionKeys: cfg.FunctionKeys,
 		Control: cfg.Control, Services: map[string]http.Handler{}, Audit: cfg.Audit, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,
 	}
 	for name, service := range cfg.Services {

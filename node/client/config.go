@@ -36,6 +36,9 @@ type Config struct {
 	DialTimeout time.Duration
 	// MaxConns bounds the connections to one address; 0 means no bound.
 	MaxConns int
+	// Warn, if set, receives the warning of a management write that succeeded, such as a node that
+	// has yet to apply it. It must be safe for concurrent use.
+	Warn func(text string)
 	// Transport, if set, replaces the network and the settings for it.
 	Transport http.RoundTripper
 }

@@ -181,6 +181,9 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 			Detail: fmt.Sprintf("%s answered %q, but not as a Covey node; check the address and any proxy in between", ep.prefix, resp.Status),
 		}}
 	}
+	if text := resp.Header.Get(wire.HeaderWarning); text != "" && c.cfg.Warn != nil && !req.invocation && req.method != http.MethodGet {
+		c.cfg.Warn(text)
+	}
 	if err := consume(resp); err != nil {
 		if _, ok := errors.AsType[*callerError](err); ok {
 			return err

@@ -141,13 +141,13 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 		return nil, err
 	}
 	to.Token, to.CA = cmp.Or(token, to.Token), cmp.Or(ca, to.CA)
-	return to.connect(secure)
+	return to.connect(secure, func(text string) { s.say("warning: %s", text) })
 }
 
 // connect creates a client. secure, if not nil, replaces the CA.
-func (to clusterContext) connect(secure *tls.Config) (*client.Client, error) {
+func (to clusterContext) connect(secure *tls.Config, warn func(string)) (*client.Client, error) {
 	cfg := client.DefaultConfig()
-	cfg.Addresses, cfg.Token, cfg.TLS = to.Addresses, to.Token, secure
+	cfg.Addresses, cfg.Token, cfg.TLS, cfg.Warn = to.Addresses, to.Token, secure, warn
 	if to.CA != "" {
 		cfg.Roots = x509.NewCertPool()
 		cfg.Roots.AppendCertsFromPEM([]byte(to.CA)) // an empty pool rejects every server

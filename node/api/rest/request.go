@@ -46,6 +46,10 @@ type Request struct {
 
 	router *Router
 	detail string // see AuditDetail
+	// writes is set if the route may change the cluster's state. before is the state's index when
+	// the request began, and written that of the request's last command.
+	writes          bool
+	before, written state.Index
 }
 
 const (
@@ -116,6 +120,7 @@ func (c *Request) Reply(status int, body any) error {
 	if err := budget.From(c.R.Context()).Cover(2 * int64(len(raw))); err != nil {
 		return Dropped(err)
 	}
+	c.awaitWrites()
 	h := c.W.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -128,8 +133,28 @@ func (c *Request) Reply(status int, body any) error {
 
 // NoContent responds with 204.
 func (c *Request) NoContent() error {
+	c.awaitWrites()
 	c.W.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+// awaitWrites holds back the response to a write until the client can see the write through any
+// node. Some handlers write without [Request.Propose], so it also goes by this node's state.
+func (c *Request) awaitWrites() {
+	if !c.writes {
+		return
+	}
+	index := c.written
+	if now := c.router.Control.View().Index(); now != c.before {
+		index = max(index, now)
+	}
+	if index == 0 {
+		return
+	}
+	if behind := c.router.AwaitApplied(c.R.Context(), index); len(behind) > 0 {
+		c.W.Header().Set(wire.HeaderWarning, fmt.Sprintf("the change is committed, but has not reached %.200s yet; "+
+			"requests there may not see it, so run `covey doctor` if this lasts", strings.Join(behind, ", ")))
+	}
 }
 
 // View returns this node's latest state. With ?consistent=true, it waits for a state
@@ -163,6 +188,7 @@ func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	if err := state.Refused(result); err != nil {
 		return nil, err
 	}
+	c.written = state.Index(result.GetIndex())
 	c.W.Header().Set(wire.HeaderIndex, strconv.FormatUint(result.GetIndex(), 10))
 	return result, nil
 }

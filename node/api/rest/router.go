@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/httpserver"
@@ -84,8 +85,9 @@ func (rt Route) Pattern() string {
 type Router struct {
 	Control Control
 	Tokens  auth.Tokens
-	// Fresh is described in api.Config.
-	Fresh func(context.Context) error
+	// Fresh and AwaitApplied are described in api.Config.
+	Fresh        func(context.Context) error
+	AwaitApplied func(context.Context, state.Index) (behind []string)
 	// Services maps the name of an AWS service to the handler of requests signed for it.
 	Services map[string]http.Handler
 	// Unsupported refuses the other requests of AWS's clients.
@@ -215,6 +217,8 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	handled := err == nil
 	if handled {
 		w.Header().Set(wire.HeaderRequestID, c.ID)
+		c.writes = r.Method != http.MethodGet && (rt.Action == auth.Deploy || rt.Action == auth.Admin) && !rt.Unaudited
+		c.before = s.Control.View().Index()
 		err = rt.Handle(c)
 	}
 	c.audit(rt, handled, err) // net/http still buffers the response

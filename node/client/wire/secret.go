@@ -2,7 +2,8 @@ package wire
 
 import "time"
 
-// HeaderWarning says, in the response with a backup, what a restore would lose.
+// HeaderWarning qualifies a success. It names the nodes that have yet to apply a write, or what
+// the restore of a backup would lose.
 const HeaderWarning = "Covey-Warning"
 
 // Secret describes a secret, without its value.

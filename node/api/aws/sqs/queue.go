@@ -211,8 +211,6 @@ func (s service) propose(ctx context.Context, cmd *clusterpb.Command) error {
 	if err != nil {
 		return err
 	}
-	// Catch up, so that the client's next request sees the outcome. It stands either way.
-	_, _ = s.control.Consistent(ctx)
 	return state.Refused(result)
 }
 
