@@ -27,3 +27,13 @@ func TestRestoredDomainNeedsANewCertificate(t *testing.T) {
 		t.Errorf("restored %v", d)
 	}
 }
+
+func TestRestoredDomainIsNotRecreatedByALateRenewal(t *testing.T) {
+	t.Parallel()
+	l := newHarness(t)
+	l.ok(putDomain("shop.example"))
+	l.store.view.Store(l.view().ForNewCluster("new").WithSealed(l.view()))
+	d := l.view().Domain("shop.example")
+	l.ok(Delete(d))
+	l.no(PutAt(d, d.GetRevision()), codeNotFound, "no domain")
+}
