@@ -340,7 +340,7 @@ func connectNATS(o operator, bus *engine, js jetstream.JetStream) {
 	o.do("app limits capped --max-network example.com")
 	o.expect(false, "forbidden", "connection create capped/bus nats://%s", bus.addr)
 	o.do("%s --password-secret GOOD", create)
-	o.expect(false, "used by connection bus", "secret delete GOOD --yes")
+	o.expect(false, "used by connection/bus", "secret delete GOOD --yes")
 	if _, err := js.CreateStream(o.t.Context(), jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}}); err != nil {
 		o.t.Fatal(err)
 	}
