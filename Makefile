@@ -48,7 +48,7 @@ generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schem
 	$(GO) build -C internal/tools -o $(CURDIR)/build/tools/ ./protogen google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	PATH="$(CURDIR)/build/tools:$$PATH" protogen $$(git ls-files -co --exclude-standard '*.proto')
 	$(GO) run ./node/api/aws/gen
-	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger
+	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger ./node/appconfig
 	$(GO) run ./node/api/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./cmd/covey/cli/manifest ./cmd/covey/cli ./internal/repotest
 

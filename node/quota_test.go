@@ -28,7 +28,7 @@ func newTenant(t *testing.T) *tenant {
 	c := nodetest.Start(t, 1)
 	s := &tenant{Client: c.Client(), t: t, cluster: c}
 	t.Cleanup(s.Close)
-	s.must(s.PutLimits(t.Context(), "shop", wire.Limits{StorageBytes: 1 << 20, BodyBytes: 10}, 1))
+	s.must(s.PutLimits(t.Context(), "shop", wire.Limits{MaxStorageBytes: 1 << 20, MaxPayloadBytes: 10}, 1))
 	for _, kind := range []string{"bucket", "queue", "stream", "table"} {
 		_, err := s.PutSource(t.Context(), "shop", kind, "data", wire.SourceSpec{}, 0)
 		s.must(err)
@@ -104,9 +104,9 @@ func TestEveryKindOfDataCountsAndCanBeDeletedOverQuota(t *testing.T) {
 		if count < 9 || count > 10 && kind != "table" {
 			t.Errorf("%s: %d writes of 100 KiB fit in 1 MiB", kind, count)
 		}
-		s.must(s.PutLimits(t.Context(), "shop", wire.Limits{StorageBytes: 1}, 0))
+		s.must(s.PutLimits(t.Context(), "shop", wire.Limits{MaxStorageBytes: 1}, 0))
 		s.empty(kind, count)
-		s.must(s.PutLimits(t.Context(), "shop", wire.Limits{StorageBytes: 1 << 20}, 0))
+		s.must(s.PutLimits(t.Context(), "shop", wire.Limits{MaxStorageBytes: 1 << 20}, 0))
 	}
 	testenv.Eventually(t, "the table's change records are trimmed", func() error { return s.write("table", "again") })
 	s.fails(s.PutLimits(t.Context(), "shop", wire.Limits{}, 1), "someone else changed them")

@@ -66,6 +66,29 @@ func (s Setting) FileSchema() Schema {
 	return out
 }
 
+// GoFields returns the source of the settings' fields in a struct of the HTTP API.
+func (l List) GoFields() string {
+	var b strings.Builder
+	for _, s := range l {
+		name := strings.Replace(strings.ToUpper(s.Name[:1])+s.Name[1:], "Cors", "CORS", 1)
+		typ := fmt.Sprintf("%T", s.Get())
+		switch s.Type() {
+		case "duration":
+			name, typ = name+"MS", "uint64"
+		case "size":
+			name, typ = name+"Bytes", "uint64"
+		case "json":
+			typ = "json.RawMessage"
+		}
+		tag := fmt.Sprintf(`json:"%s,omitempty"`, s.Field())
+		if s.Choices != nil && typ == "string" {
+			tag += fmt.Sprintf(` enum:"%s"`, strings.Join(s.Choices, ","))
+		}
+		fmt.Fprintf(&b, "// %s\n%s %s `%s`\n", s.Sentence(), name, typ, tag)
+	}
+	return b.String()
+}
+
 // Suggest returns the end of an error message about an unknown word: the closest known
 // word, or all of them if none is close.
 func Suggest(word string, known []string) string {

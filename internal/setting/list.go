@@ -120,3 +120,16 @@ func (l List) CopyTo(pointer any) {
 		}
 	}
 }
+
+// Bind points the settings at the matching fields of a struct, and returns l.
+func (l List) Bind(pointer any) List {
+	fields := StructOf(pointer)
+	for i, s := range l {
+		field := fields[s.Field()].Addr()
+		if _, isText := s.Value.(Text); !isText {
+			field = field.Convert(reflect.TypeOf(s.Value))
+		}
+		l[i].Value = field.Interface()
+	}
+	return l
+}

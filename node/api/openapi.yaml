@@ -3065,57 +3065,50 @@ components:
     DeployRequest:
       description: DeployRequest is the body of a PUT on a function.
       properties:
-        affinity:
-          description: '`affinity` routes calls with the same key to the same node while it remains eligible.'
-          type: boolean
+        affinity: {description: Send calls with the same key to the same node., type: boolean}
         artifacts:
           description: '`artifacts` holds the code, at most one artifact per platform.'
           items: {$ref: '#/components/schemas/Artifact'}
           type: array
+        burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: '`concurrency` is the number of concurrent calls per instance. By default it is automatic for the runtimes "go" and "plugin", and 1 for the others.'
+          description: Number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, 80 for http, otherwise 1.
           minimum: 0
           type: integer
-        description: {type: string}
-        env:
-          additionalProperties: {type: string}
-          description: '`env` is the environment. Responses show its values as "(redacted)".'
-          type: object
+        description: {description: Free-form description., type: string}
+        env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         fail_on:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, which applies in addition to the app''s.'
           type: string
-        handler: {type: string}
-        idempotent:
-          description: '`idempotent` allows a call whose outcome is unknown to be run again.'
-          type: boolean
-        idle_ttl_ms:
-          description: '`idle_ttl_ms` is how long an unused instance is kept; default 600,000.'
-          minimum: 0
-          type: integer
+        handler:
+          description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
+          type: string
+        idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
+        idle_ttl_ms: {description: How long an idle instance is kept (default 10m)., minimum: 0, type: integer}
         job:
-          description: '`job` makes the version run only asynchronously, one call per instance.'
+          description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
         keep_live: {description: '`keep_live` leaves the alias "live" where it is.', type: boolean}
-        labels: {additionalProperties: {type: string}, type: object}
+        labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max:
-          description: '`min` and `max` bound the number of instances in the cluster. If `max` is 0, only memory limits it.'
+          description: Maximum number of instances across the cluster (default limited by memory).
           minimum: 0
           type: integer
         max_queued:
-          description: '`max_queued` limits waiting calls: across the cluster if `max` is set, otherwise per node. The default is 10,000; 0 disables queueing.'
+          description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
           minimum: 0
           type: integer
-        memory_bytes: {description: '`memory_bytes` limits one instance; default 256 MiB.', minimum: 0, type: integer}
-        min:
-          description: '`min` and `max` bound the number of instances in the cluster. If `max` is 0, only memory limits it.'
+        memory_bytes:
+          description: Memory limit of each instance (default 256MiB; at least 16MiB).
           minimum: 0
           type: integer
+        min: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
         min_sandbox:
-          description: '`min_sandbox` is the minimum sandbox level that a node must provide.'
-          minimum: 0
-          type: integer
+          description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, limited; default none).
+          enum: [none, hidden, isolated, limited]
+          type: string
         network:
-          description: '`network` lists what the function may connect to. If it is empty, the default of the app or the cluster applies, or else "internet".'
+          description: 'What the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another).'
           items: {type: string}
           type: array
         no_check:
@@ -3123,7 +3116,7 @@ components:
           type: boolean
         node_selector:
           additionalProperties: {type: string}
-          description: '`node_selector` lists the labels that a node must have to run the version.'
+          description: '`labels` that a node must have to run the function.'
           type: object
         permissions:
           description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
@@ -3133,25 +3126,26 @@ components:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
           type: array
-        rate:
-          $ref: '#/components/schemas/Rate'
-          description: '`rate` limits the function''s calls per entry node. As with `reserved`, the value in the "live" version applies.'
+        rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
         reserved:
-          description: '`reserved` limits the function''s concurrent calls across the cluster; 0 means no limit. The value in the "live" version applies to all versions.'
+          description: Maximum number of concurrent calls across the cluster (default unlimited).
           minimum: 0
           type: integer
-        runtime: {description: '`runtime` says how the code is hosted; default "go".', type: string}
+        runtime: {description: '`runtime` of the function.', type: string}
         secret_files:
-          description: '`secrets` and `secret_files` list secrets of the app, each as NAME or VARIABLE=NAME. The variable holds the value, or the path of a file with the value.'
+          description: '`secrets` to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME.'
           items: {type: string}
           type: array
         secrets:
-          description: '`secrets` and `secret_files` list secrets of the app, each as NAME or VARIABLE=NAME. The variable holds the value, or the path of a file with the value.'
+          description: '`secrets` of the app to set as variables, each as NAME or VARIABLE=NAME.'
           items: {type: string}
           type: array
-        start_timeout_ms: {description: '`start_timeout_ms` limits the start of an instance.', minimum: 0, type: integer}
+        start_timeout_ms:
+          description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+          minimum: 0
+          type: integer
         timeout_ms:
-          description: '`timeout_ms` limits one invocation; default 30,000, at most 900,000. For a job, the default is an hour and the limit a day.'
+          description: 'Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).'
           minimum: 0
           type: integer
       required: [artifacts]
@@ -3252,60 +3246,53 @@ components:
       required: [errorType, errorMessage]
       type: object
     FunctionSpec:
-      description: FunctionSpec defines a version. A zero field selects the default.
+      description: FunctionSpec defines a version. A zero field selects the default, and the default `runtime` is "go". Responses show the values of `env` as "(redacted)". `max_queued` applies across the cluster if `max` is set, and otherwise per node. The `reserved`, `rate` and `burst` of the "live" version apply to all versions.
       properties:
-        affinity:
-          description: '`affinity` routes calls with the same key to the same node while it remains eligible.'
-          type: boolean
+        affinity: {description: Send calls with the same key to the same node., type: boolean}
         artifacts:
           description: '`artifacts` holds the code, at most one artifact per platform.'
           items: {$ref: '#/components/schemas/Artifact'}
           type: array
+        burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: '`concurrency` is the number of concurrent calls per instance. By default it is automatic for the runtimes "go" and "plugin", and 1 for the others.'
+          description: Number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, 80 for http, otherwise 1.
           minimum: 0
           type: integer
-        description: {type: string}
-        env:
-          additionalProperties: {type: string}
-          description: '`env` is the environment. Responses show its values as "(redacted)".'
-          type: object
-        handler: {type: string}
-        idempotent:
-          description: '`idempotent` allows a call whose outcome is unknown to be run again.'
-          type: boolean
-        idle_ttl_ms:
-          description: '`idle_ttl_ms` is how long an unused instance is kept; default 600,000.'
-          minimum: 0
-          type: integer
+        description: {description: Free-form description., type: string}
+        env: {additionalProperties: {type: string}, description: Environment variables., type: object}
+        handler:
+          description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
+          type: string
+        idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
+        idle_ttl_ms: {description: How long an idle instance is kept (default 10m)., minimum: 0, type: integer}
         job:
-          description: '`job` makes the version run only asynchronously, one call per instance.'
+          description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
-        labels: {additionalProperties: {type: string}, type: object}
+        labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max:
-          description: '`min` and `max` bound the number of instances in the cluster. If `max` is 0, only memory limits it.'
+          description: Maximum number of instances across the cluster (default limited by memory).
           minimum: 0
           type: integer
         max_queued:
-          description: '`max_queued` limits waiting calls: across the cluster if `max` is set, otherwise per node. The default is 10,000; 0 disables queueing.'
+          description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
           minimum: 0
           type: integer
-        memory_bytes: {description: '`memory_bytes` limits one instance; default 256 MiB.', minimum: 0, type: integer}
-        min:
-          description: '`min` and `max` bound the number of instances in the cluster. If `max` is 0, only memory limits it.'
+        memory_bytes:
+          description: Memory limit of each instance (default 256MiB; at least 16MiB).
           minimum: 0
           type: integer
+        min: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
         min_sandbox:
-          description: '`min_sandbox` is the minimum sandbox level that a node must provide.'
-          minimum: 0
-          type: integer
+          description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, limited; default none).
+          enum: [none, hidden, isolated, limited]
+          type: string
         network:
-          description: '`network` lists what the function may connect to. If it is empty, the default of the app or the cluster applies, or else "internet".'
+          description: 'What the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another).'
           items: {type: string}
           type: array
         node_selector:
           additionalProperties: {type: string}
-          description: '`node_selector` lists the labels that a node must have to run the version.'
+          description: '`labels` that a node must have to run the function.'
           type: object
         permissions:
           description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
@@ -3315,25 +3302,26 @@ components:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
           type: array
-        rate:
-          $ref: '#/components/schemas/Rate'
-          description: '`rate` limits the function''s calls per entry node. As with `reserved`, the value in the "live" version applies.'
+        rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
         reserved:
-          description: '`reserved` limits the function''s concurrent calls across the cluster; 0 means no limit. The value in the "live" version applies to all versions.'
+          description: Maximum number of concurrent calls across the cluster (default unlimited).
           minimum: 0
           type: integer
-        runtime: {description: '`runtime` says how the code is hosted; default "go".', type: string}
+        runtime: {description: '`runtime` of the function.', type: string}
         secret_files:
-          description: '`secrets` and `secret_files` list secrets of the app, each as NAME or VARIABLE=NAME. The variable holds the value, or the path of a file with the value.'
+          description: '`secrets` to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME.'
           items: {type: string}
           type: array
         secrets:
-          description: '`secrets` and `secret_files` list secrets of the app, each as NAME or VARIABLE=NAME. The variable holds the value, or the path of a file with the value.'
+          description: '`secrets` of the app to set as variables, each as NAME or VARIABLE=NAME.'
           items: {type: string}
           type: array
-        start_timeout_ms: {description: '`start_timeout_ms` limits the start of an instance.', minimum: 0, type: integer}
+        start_timeout_ms:
+          description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+          minimum: 0
+          type: integer
         timeout_ms:
-          description: '`timeout_ms` limits one invocation; default 30,000, at most 900,000. For a job, the default is an hour and the limit a day.'
+          description: 'Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).'
           minimum: 0
           type: integer
       required: [artifacts]
@@ -3481,35 +3469,31 @@ components:
       required: [digest, size]
       type: object
     Limits:
-      description: Limits caps an app's resource use.
+      description: Limits caps an app's resource use. A zero field sets no limit, except that `max_storage_bytes` has a default. Budgets apply to calendar months in UTC.
       properties:
         advisories: {$ref: '#/components/schemas/AdvisoryPolicy'}
-        body_bytes: {minimum: 0, type: integer}
-        budget_calls:
-          description: '`budget_calls` and `budget_gb_seconds` are the budget for one calendar month in UTC. With `budget_stop`, calls are refused once either is used up.'
-          minimum: 0
-          type: integer
+        budget_calls: {description: Monthly budget of calls; Covey warns at 80% and 100%., minimum: 0, type: integer}
         budget_gb_seconds:
-          description: '`budget_calls` and `budget_gb_seconds` are the budget for one calendar month in UTC. With `budget_stop`, calls are refused once either is used up.'
+          description: Monthly budget of GB-seconds; Covey warns at 80% and 100%.
           minimum: 0
           type: integer
-        budget_stop:
-          description: '`budget_calls` and `budget_gb_seconds` are the budget for one calendar month in UTC. With `budget_stop`, calls are refused once either is used up.'
-          type: boolean
-        burst: {minimum: 0, type: integer}
-        concurrency: {minimum: 0, type: integer}
-        functions: {minimum: 0, type: integer}
-        invocations_per_second: {minimum: 0, type: integer}
-        memory_bytes: {minimum: 0, type: integer}
+        budget_stop: {description: Refuse calls once a monthly budget is used up., type: boolean}
+        burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
+        max_calls:
+          description: Maximum number of concurrent calls that each node accepts.
+          minimum: 0
+          type: integer
+        max_functions: {description: Maximum number of functions., minimum: 0, type: integer}
+        max_memory_bytes: {description: Largest memory limit that a function may request., minimum: 0, type: integer}
+        max_payload_bytes: {description: Largest request body of a call., minimum: 0, type: integer}
+        max_storage_bytes:
+          description: Storage quota for code, objects, queues, streams and tables.
+          minimum: 0
+          type: integer
+        max_timeout_ms: {description: Longest timeout that a function may request., minimum: 0, type: integer}
         network: {$ref: '#/components/schemas/NetworkRules'}
-        require_permissions:
-          description: '`require_permissions` refuses deploys without a list of permissions, and denies existing versions without one everything.'
-          type: boolean
-        storage_bytes:
-          description: '`storage_bytes` is the storage quota. 0 selects the default.'
-          minimum: 0
-          type: integer
-        timeout_ms: {minimum: 0, type: integer}
+        rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
+        require_permissions: {description: Allow a function nothing unless it has a list of permissions., type: boolean}
       type: object
     Load:
       description: Load is how busy one version is on one node.
@@ -3803,16 +3787,6 @@ components:
           description: '`releasing` is former quota that the node may still be using. It is reassigned once the node confirms the release or its calls must have timed out.'
           type: integer
       required: [node, name, quota]
-      type: object
-    Rate:
-      description: Rate limits a function's calls per entry node.
-      properties:
-        burst:
-          description: '`burst` is the maximum burst size. It is at least `per_second`.'
-          minimum: 0
-          type: integer
-        per_second: {minimum: 0, type: integer}
-      required: [per_second]
       type: object
     ReceiveRequest:
       description: ReceiveRequest asks a queue for messages.

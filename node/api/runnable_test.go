@@ -37,7 +37,7 @@ func TestDeployThatNoNodeCanRunSaysWhatEachLacks(t *testing.T) {
 				"install python3 (3.9 or newer) on a node and restart its daemon",
 		},
 		{
-			deployable("exec", `"min_sandbox":2,`),
+			deployable("exec", `"min_sandbox":"isolated",`),
 			"no node can run it; one: no exec, only go; three, two: sandbox level none, and the function wants isolated",
 		},
 		{

@@ -306,7 +306,7 @@ func testOtherCalls(t *testing.T, c *cluster, s site) {
 	}
 	s.expect(t, "GET", "env", nil, "200 true")
 	c.awaitSiteLog(t, "asked for the environment")
-	if err := cl.PutLimits(t.Context(), "shop", wire.Limits{BodyBytes: 10}, 0); err != nil {
+	if err := cl.PutLimits(t.Context(), "shop", wire.Limits{MaxPayloadBytes: 10}, 0); err != nil {
 		t.Fatal(err)
 	}
 	testenv.Until(t, "--max-payload applies to a body of unknown length", func() bool {

@@ -121,7 +121,8 @@ func fakeCluster() http.Handler {
 	when := time.Date(2026, 11, 23, 17, 0, 0, 0, time.UTC)
 	queue := uint32(128)
 	spec := wire.FunctionSpec{
-		Runtime: "go", MemoryBytes: 256 << 20, TimeoutMS: 30000, Concurrency: 1, MaxQueued: &queue, Env: map[string]string{"KEY": wire.Redacted},
+		Runtime: "go", MemoryBytes: 256 << 20, TimeoutMS: 30000, StartTimeoutMS: 10_000, IdleTTLMS: 600_000, Concurrency: 1,
+		MaxQueued: &queue, Env: map[string]string{"KEY": wire.Redacted},
 		Artifacts: []wire.Artifact{{OS: "linux", Arch: "amd64", Digest: "sha256:abc", Size: 3 << 20}},
 	}
 	version := wire.Version{App: "default", Function: "hello", Number: 2, Created: when, Aliases: []string{"live"}, Spec: spec}

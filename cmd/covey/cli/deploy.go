@@ -166,7 +166,7 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 
 // buildAndUpload returns the function's complete specification.
 func buildAndUpload(ctx context.Context, sess *session, c *client.Client, app string, src *build.Source, d *deployFlags) (wire.FunctionSpec, error) {
-	spec := src.Manifest.Spec()
+	spec := src.Manifest.FunctionSpec
 	dir, err := os.MkdirTemp("", "covey-deploy-")
 	if err != nil {
 		return spec, fmt.Errorf("build: %w", err)

@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -112,59 +111,15 @@ func (g functionCommands) showFunction(f *wire.Function) error {
 
 // specRows shows the settings of a version.
 func specRows(t *table, s *wire.FunctionSpec) {
-	maximum := "limited by memory"
-	if s.Max > 0 {
-		maximum = strconv.FormatUint(uint64(s.Max), 10)
-	}
-	t.row("runtime", s.Runtime)
-	if s.Handler != "" {
-		t.row("handler", s.Handler)
-	}
-	t.row("memory", size(s.MemoryBytes))
-	t.row("timeout", time.Duration(s.TimeoutMS)*time.Millisecond)
-	if s.Job {
-		t.row("job", true)
-	}
+	settingRows(t, appconfig.Function(new(clusterpb.VersionConfig)), s)
 	if s.Concurrency == 0 {
 		t.row("concurrency", "automatic")
-	} else {
-		t.row("concurrency", s.Concurrency)
-	}
-	t.row("instances", fmt.Sprintf("min %d, max %s", s.Min, maximum))
-	if s.Reserved > 0 {
-		t.row("reserved", fmt.Sprintf("%d concurrent calls across the cluster", s.Reserved))
 	}
 	for _, p := range s.Provisioned {
 		t.row("provisioned", windowText(p))
 	}
-	if r := s.Rate; r != nil {
-		t.row("rate", fmt.Sprintf("%d calls/s per node, burst %d", r.PerSecond, max(r.Burst, r.PerSecond)))
-	}
-	if s.MaxQueued != nil {
-		t.row("max queued", *s.MaxQueued)
-	}
-	t.row("idempotent", s.Idempotent)
 	if s.Permissions != nil {
 		t.row("permissions", cmp.Or(strings.Join(*s.Permissions, "; "), "none"))
-	}
-	if len(s.Network) > 0 {
-		t.row("network", strings.Join(s.Network, ", "))
-	}
-	t.row("min sandbox", sandbox.Level(s.MinSandbox))
-	if len(s.NodeSelector) > 0 {
-		t.row("node selector", labelText(s.NodeSelector))
-	}
-	if s.Affinity {
-		t.row("affinity", "calls with the same key go to the same node")
-	}
-	if len(s.Secrets) > 0 {
-		t.row("secrets", strings.Join(s.Secrets, ", "))
-	}
-	if len(s.SecretFiles) > 0 {
-		t.row("secret files", strings.Join(s.SecretFiles, ", "))
-	}
-	for _, name := range slices.Sorted(maps.Keys(s.Env)) {
-		t.row("env "+name, s.Env[name])
 	}
 	for _, artifact := range s.Artifacts {
 		machine := "(any platform)"

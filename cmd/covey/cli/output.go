@@ -135,8 +135,21 @@ func millis(d time.Duration) string {
 func settingRows(t *table, settings setting.List, spec any) {
 	fields := setting.StructOf(spec)
 	for _, s := range settings {
-		if fields.Has(s) && fields.Read(s) == nil {
-			t.row(strings.ReplaceAll(s.Flag(), "-", " "), s.Get())
+		if !fields.Has(s) || fields.Read(s) != nil {
+			continue
+		}
+		label := strings.ReplaceAll(s.Flag(), "-", " ")
+		switch value := s.Get().(type) {
+		case *uint32:
+			t.row(label, *value)
+		case []string:
+			t.row(label, strings.Join(value, ", "))
+		case map[string]string:
+			for _, name := range slices.Sorted(maps.Keys(value)) {
+				t.row(label+" "+name, value[name])
+			}
+		default:
+			t.row(label, value)
 		}
 	}
 }

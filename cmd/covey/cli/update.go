@@ -52,7 +52,10 @@ The next covey deploy replaces all settings, so also record lasting changes in c
 
 // specField returns the field of wire.FunctionSpec that holds a setting.
 func specField(s setting.Setting) string {
-	return cmp.Or(map[string]string{"command": "handler", "burst": "rate"}[s.Name], s.Field())
+	if s.Name == "command" {
+		return "handler"
+	}
+	return s.Field()
 }
 
 // updatable returns the settings that can change while the code stays the same.
@@ -69,7 +72,7 @@ func (f *functionFlags) patch(unset []string) (map[string]any, error) {
 		return nil, err
 	}
 	var values map[string]any
-	text, err := json.Marshal(m.Spec())
+	text, err := json.Marshal(m.FunctionSpec)
 	if err := cmp.Or(err, json.Unmarshal(text, &values)); err != nil {
 		return nil, err
 	}
@@ -85,8 +88,8 @@ func (f *functionFlags) patch(unset []string) (map[string]any, error) {
 		if i < 0 || isEntry != (settings[i].Type() == "map") {
 			return nil, usagef("--unset %s: want a setting, such as timeout, or an entry, such as env.DEBUG", item)
 		}
-		if name == "burst" {
-			key, isEntry = name, true
+		if name == "rate" {
+			patch["burst"] = nil
 		}
 		field := specField(settings[i])
 		if entries, ok := patch[field].(map[string]any); !isEntry {

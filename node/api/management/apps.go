@@ -3,14 +3,17 @@ package management
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -83,17 +86,12 @@ func (s *Apps) putLimits(c *rest.Request) error {
 		return err
 	}
 	policy, err := advisory.ParsePolicy(in.Advisories, time.Now())
-	if err != nil {
+	limits := &clusterpb.Limits{Advisories: policy, Network: networkRulesOf(in.Network)}
+	if err := errors.Join(err, appconfig.Limits(limits).Read(setting.StructOf(&in))); err != nil {
 		return rest.BadRequest(err.Error())
 	}
 	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{
-		App: c.R.PathValue("app"), ExpectedRevision: expected,
-		Limits: &clusterpb.Limits{
-			Advisories: policy, Functions: in.Functions, MemoryBytes: in.MemoryBytes, TimeoutMs: in.TimeoutMS,
-			InvocationsPerSecond: in.InvocationsPerSecond, Burst: in.Burst,
-			Concurrency: in.Concurrency, BodyBytes: in.BodyBytes, StorageBytes: in.StorageBytes, Network: networkRulesOf(in.Network),
-			RequirePermissions: in.RequirePermissions, BudgetCalls: in.BudgetCalls, BudgetGbSeconds: in.BudgetGBSeconds, BudgetStop: in.BudgetStop,
-		},
+		App: c.R.PathValue("app"), ExpectedRevision: expected, Limits: limits,
 	}}})
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -14,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/deploy"
 )
@@ -68,13 +70,11 @@ func (s *Functions) update(c *rest.Request) error {
 // fails if "live" has moved in the meantime.
 func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.DeployRequest, liveRevision uint64) error {
 	app, name := rest.AppOf(c.R), c.R.PathValue("name")
-	if err := checkProvisions(&in.FunctionSpec); err != nil {
-		return err
-	}
-	if err := state.CheckEnv(in.Env); err != nil {
+	cfg, err := appconfig.ConfigOf(&in.FunctionSpec)
+	if err := cmp.Or(state.CheckEnv(in.Env), err); err != nil {
 		return rest.BadRequest(err.Error())
 	}
-	cfg := view.WithNetworkRules(app, state.WithDefaults(configOf(&in.FunctionSpec)))
+	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))
 	out, err := s.Deployer.Deploy(c.R.Context(), view, deploy.Request{
 		Op:  &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, ExpectedLiveRevision: liveRevision},
 		Env: in.Env, Caller: c.Caller, FailOn: in.FailOn, NoCheck: in.NoCheck, Propose: c.Propose,
@@ -83,7 +83,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		return err
 	}
 	// Respond from the proposal, because the local state may lag.
-	out.App, out.Function, out.Created, out.Spec = string(app), name, s.Clock.Now().UTC(), specOf(cfg)
+	out.App, out.Function, out.Created, out.Spec = string(app), name, s.Clock.Now().UTC(), appconfig.SpecOf(cfg)
 	if before, err := view.Resolve(app, state.FunctionName(name), "", 1); err == nil {
 		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
 		out.Changes = changes(settingsOf(before.Config, env), settingsOf(cfg, in.Env))
@@ -96,7 +96,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 
 // settingsOf returns a configuration as a JSON object, with the values of its variables.
 func settingsOf(cfg *clusterpb.VersionConfig, env map[string]string) (settings map[string]any) {
-	spec := specOf(cfg)
+	spec := appconfig.SpecOf(cfg)
 	spec.Env = env
 	text, _ := json.Marshal(spec) // it holds only strings and numbers
 	_ = json.Unmarshal(text, &settings)

@@ -268,32 +268,6 @@ type Storage struct {
 	TableBytes  uint64 `json:"table_bytes"`
 }
 
-// Limits caps an app's resource use.
-type Limits struct {
-	Functions            uint32 `json:"functions,omitempty"`
-	MemoryBytes          uint64 `json:"memory_bytes,omitempty"`
-	TimeoutMS            uint64 `json:"timeout_ms,omitempty"`
-	InvocationsPerSecond uint32 `json:"invocations_per_second,omitempty"`
-	Burst                uint32 `json:"burst,omitempty"`
-	Concurrency          uint32 `json:"concurrency,omitempty"`
-	BodyBytes            uint64 `json:"body_bytes,omitempty"`
-	// StorageBytes is the storage quota. 0 selects the default.
-	StorageBytes uint64 `json:"storage_bytes,omitempty"`
-
-	// BudgetCalls and BudgetGBSeconds are the budget for one calendar month in UTC. With
-	// BudgetStop, calls are refused once either is used up.
-	BudgetCalls     uint32 `json:"budget_calls,omitempty"`
-	BudgetGBSeconds uint32 `json:"budget_gb_seconds,omitempty"`
-	BudgetStop      bool   `json:"budget_stop,omitempty"`
-
-	Advisories AdvisoryPolicy `json:"advisories,omitzero"`
-
-	Network NetworkRules `json:"network,omitzero"`
-	// RequirePermissions refuses deploys without a list of permissions, and denies existing
-	// versions without one everything.
-	RequirePermissions bool `json:"require_permissions,omitempty"`
-}
-
 // NetworkRules govern the network lists of an app's functions, or of all functions. An empty
 // list is not set, and a list has at most 64 items.
 type NetworkRules struct {

@@ -58,67 +58,6 @@ type Platform struct {
 	Nodes int `json:"nodes"`
 }
 
-// FunctionSpec defines a version. A zero field selects the default.
-type FunctionSpec struct {
-	// Runtime says how the code is hosted; default "go".
-	Runtime string `json:"runtime,omitempty"`
-	Handler string `json:"handler,omitempty"`
-	// MemoryBytes limits one instance; default 256 MiB.
-	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
-	// TimeoutMS limits one invocation; default 30,000, at most 900,000. For a job,
-	// the default is an hour and the limit a day.
-	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
-	// Job makes the version run only asynchronously, one call per instance.
-	Job bool `json:"job,omitempty"`
-	// StartTimeoutMS limits the start of an instance.
-	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
-	// Concurrency is the number of concurrent calls per instance. By default it is
-	// automatic for the runtimes "go" and "plugin", and 1 for the others.
-	Concurrency uint32 `json:"concurrency,omitempty"`
-	// MaxQueued limits waiting calls: across the cluster if Max is set, otherwise per
-	// node. The default is 10,000; 0 disables queueing.
-	MaxQueued *uint32 `json:"max_queued,omitempty"`
-	// Min and Max bound the number of instances in the cluster. If Max is 0, only
-	// memory limits it.
-	Min uint32 `json:"min,omitempty"`
-	Max uint32 `json:"max,omitempty"`
-	// Reserved limits the function's concurrent calls across the cluster; 0 means no
-	// limit. The value in the "live" version applies to all versions.
-	Reserved uint32 `json:"reserved,omitempty"`
-	// Provisioned keeps instances warm on a schedule.
-	Provisioned []Provision `json:"provisioned,omitempty"`
-	// Rate limits the function's calls per entry node. As with Reserved, the value in
-	// the "live" version applies.
-	Rate *Rate `json:"rate,omitempty"`
-	// IdleTTLMS is how long an unused instance is kept; default 600,000.
-	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
-	// Env is the environment. Responses show its values as [Redacted].
-	Env map[string]string `json:"env,omitempty"`
-	// Secrets and SecretFiles list secrets of the app, each as NAME or VARIABLE=NAME. The variable
-	// holds the value, or the path of a file with the value.
-	Secrets     []string `json:"secrets,omitempty"`
-	SecretFiles []string `json:"secret_files,omitempty"`
-	// Idempotent allows a call whose outcome is unknown to be run again.
-	Idempotent bool `json:"idempotent,omitempty"`
-	// Network lists what the function may connect to. If it is empty, the default of the app
-	// or the cluster applies, or else "internet".
-	Network []string `json:"network,omitempty"`
-	// Permissions lists what the function may do, such as "table/carts: [get, put]". If it is nil,
-	// the function may use its own app.
-	Permissions *[]string `json:"permissions,omitzero"`
-	// MinSandbox is the minimum sandbox level that a node must provide.
-	MinSandbox uint32 `json:"min_sandbox,omitempty"`
-	// NodeSelector lists the labels that a node must have to run the version.
-	NodeSelector map[string]string `json:"node_selector,omitempty"`
-	// Affinity routes calls with the same key to the same node while it remains
-	// eligible.
-	Affinity    bool              `json:"affinity,omitempty"`
-	Labels      map[string]string `json:"labels,omitempty"`
-	Description string            `json:"description,omitempty"`
-	// Artifacts holds the code, at most one artifact per platform.
-	Artifacts []Artifact `json:"artifacts"`
-}
-
 // DeployRequest is the body of a PUT on a function.
 type DeployRequest struct {
 	FunctionSpec

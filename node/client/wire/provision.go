@@ -23,13 +23,6 @@ type Provision struct {
 	Zone string `json:"zone,omitempty"`
 }
 
-// Rate limits a function's calls per entry node.
-type Rate struct {
-	PerSecond uint32 `json:"per_second"`
-	// Burst is the maximum burst size. It is at least PerSecond.
-	Burst uint32 `json:"burst,omitempty"`
-}
-
 // days are the names of the days, in Go's order.
 const days = "sun mon tue wed thu fri sat"
 

@@ -38,9 +38,8 @@ func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, HTT
 // documents each field.
 type Manifest struct {
 	Name, App string
-	// FunctionSpec lacks the artifacts and the rate limit; see Spec.
+	// FunctionSpec lacks the artifacts.
 	wire.FunctionSpec
-	RateLimit wire.Rate
 
 	// Image is a reference in a registry, or a path relative to the manifest's directory.
 	Image string
@@ -67,15 +66,6 @@ type Source struct {
 	Spec wire.SourceSpec
 	// Given names the settings in the file, including those that it sets to zero or false.
 	Given []string
-}
-
-// Spec returns the function's settings in the form that the API takes.
-func (m *Manifest) Spec() wire.FunctionSpec {
-	spec := m.FunctionSpec
-	if m.RateLimit.PerSecond > 0 {
-		spec.Rate = new(m.RateLimit)
-	}
-	return spec
 }
 
 // RouteDomains applies m.Domains to the routes that have none of their own. If no route
@@ -114,14 +104,13 @@ func (m *Manifest) Override(flags setting.Input) error {
 	if flags.Has(m.permissions()) {
 		m.Permissions = nil
 	}
-	for name, list := range map[string]*[]string{
-		"domains": &m.Domains, "layers": &m.Layers, "network": &m.Network, "secrets": &m.Secrets, "secretFiles": &m.SecretFiles,
-	} {
-		if flags.Has(setting.Setting{Name: name}) {
+	settings := m.Settings()
+	for _, s := range settings {
+		if list, ok := s.Value.(*[]string); ok && flags.Has(s) {
 			*list = nil
 		}
 	}
-	return cmp.Or(m.Settings().Read(flags), m.checkNodeSelector(), m.check())
+	return cmp.Or(settings.Read(flags), m.checkNodeSelector(), m.check())
 }
 
 // check validates the rules that involve several settings.
@@ -138,7 +127,7 @@ func (m *Manifest) check() error {
 	if len(m.Network) > 1 && slices.Contains(m.Network, netpolicy.None) {
 		return errors.New("network: none cannot be combined with other entries")
 	}
-	if m.RateLimit.Burst > 0 && m.RateLimit.PerSecond == 0 {
+	if m.Burst > 0 && m.Rate == 0 {
 		return errors.New("burst requires a rate")
 	}
 	return nil

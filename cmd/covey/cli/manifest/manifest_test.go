@@ -12,7 +12,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/covey-dev/covey/events/trigger"
-	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -77,13 +76,13 @@ func TestParse(t *testing.T) {
 	}
 	want := &Manifest{
 		Name: "resize", App: "shop", Build: "pip install -t vendor -r requirements.txt", Code: "dist",
-		Include: []string{"*.py", "vendor"}, Exclude: []string{"tests/"}, RateLimit: wire.Rate{PerSecond: 100, Burst: 200},
+		Include: []string{"*.py", "vendor"}, Exclude: []string{"tests/"},
 		FunctionSpec: wire.FunctionSpec{
 			Description: "makes pictures small", Runtime: Python, Handler: "main.handler",
 			MemoryBytes: 512 << 20, TimeoutMS: 90_000, StartTimeoutMS: 5000, IdleTTLMS: 600_000,
-			Concurrency: 4, MaxQueued: new(uint32), Min: 1, Max: 8, Reserved: 12,
+			Concurrency: 4, MaxQueued: new(uint32), Min: 1, Max: 8, Reserved: 12, Rate: 100, Burst: 200,
 			Provisioned: []wire.Provision{{Count: 4, From: "08:00", To: "18:00", Days: "mon-fri", Zone: "Europe/Berlin"}, {Count: 1}},
-			Idempotent:  true, MinSandbox: uint32(sandbox.LevelIsolated),
+			Idempotent:  true, MinSandbox: "isolated",
 			Env:          map[string]string{"LEVEL": "3", "DEBUG": "false", "NAME": "quail", "EMPTY": ""},
 			NodeSelector: map[string]string{"disk": "ssd", "rack": "7"}, Affinity: true, Labels: map[string]string{"team": "birds"},
 		},
@@ -155,7 +154,7 @@ covey.yaml:6: runtime: unknown value "pyton", did you mean "python"?
 covey.yaml:8: min: must be an integer, 0 or greater
 covey.yaml:9: maxQueued: must be an integer, 0 or greater
 covey.yaml:10: idempotent: must be true or false
-covey.yaml:11: minSandbox: unknown sandbox level "strong" (none, hidden, isolated, limited)
+covey.yaml:11: minSandbox: unknown value "strong"; choose from none, hidden, isolated, limited
 covey.yaml:14: "9" is not a valid variable name: use letters, digits and '_'
 covey.yaml:15: LIST must be a string; write "" for an empty one
 covey.yaml:16: code: "../x" is outside the function's directory
@@ -258,7 +257,7 @@ covey.yaml:6: provisioned window must be a mapping of keys to values`
 		t.Errorf("got\n%v\nwant\n%s", err, want)
 	}
 	m, err := Parse("covey.yaml", []byte("provisioned: 3\nrate: 10\n"))
-	if err != nil || len(m.Provisioned) != 1 || m.Provisioned[0].Count != 3 || m.Spec().Rate.PerSecond != 10 {
+	if err != nil || len(m.Provisioned) != 1 || m.Provisioned[0].Count != 3 || m.Rate != 10 {
 		t.Errorf("the short forms are %+v: %v", m, err)
 	}
 }

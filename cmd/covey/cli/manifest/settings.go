@@ -5,27 +5,26 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/executor/sandbox"
-	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Settings declares the settings of a function, bound to m. They are the top-level keys
-// of covey.yaml and, unless marked NoFlag, flags of `covey deploy` and `covey run`. The
-// cluster applies the defaults and the upper bounds.
+// Settings returns the settings of a function, bound to m. They are the top-level keys
+// of covey.yaml and, unless marked NoFlag, flags of `covey deploy` and `covey run`. Package
+// appconfig declares those that the cluster stores.
 func (m *Manifest) Settings() setting.List {
-	millis := func(d time.Duration) string { return setting.Millis(d.Milliseconds()).String() }
+	stored := appconfig.Function(new(clusterpb.VersionConfig)).Bind(&m.FunctionSpec)
+	// The API also takes other runtimes, and then says that no node has them.
+	stored[slices.IndexFunc(stored, func(s setting.Setting) bool { return s.Name == "runtime" })].Choices = Runtimes()
 	const hostName = `^([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*$`
-	return setting.List{
+	return slices.Concat(setting.List{
 		{
 			Name: "name", Value: &m.Name, NoFlag: true, Validate: checkName, Help: "name of the function",
 			Keywords: setting.Schema{"maxLength": 63, "pattern": "^[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?$"},
@@ -34,16 +33,12 @@ func (m *Manifest) Settings() setting.List {
 			Name: "app", Value: &m.App, NoFlag: true, Validate: checkApp, Help: "app that the function belongs to",
 			Keywords: setting.Schema{"maxLength": 63, "pattern": "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$"},
 		},
-		{Name: "description", Value: &m.Description, Help: "free-form description"},
-		{Name: "labels", Value: &m.Labels, Help: "labels for your own use"},
 		{
 			Name: "domains", Value: &m.Domains, Validate: state.CheckDomainName,
 			Keywords: setting.Schema{"pattern": hostName, "items": setting.Schema{"type": "string", "pattern": hostName}},
 			Help:     "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one",
 		},
 
-		{Name: "runtime", Value: &m.Runtime, Choices: Runtimes(), Help: "runtime of the function"},
-		{Name: "handler", Value: &m.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs"},
 		{Name: "command", Value: &m.Handler, Help: "command line to run for http, exec and plugin; another name for handler"},
 		{Name: "image", Value: &m.Image, Help: "container image to run: a reference in a registry, a docker save archive or an OCI layout"},
 		{Name: "build", Value: &m.Build, NoFlag: true, Max: 64 << 10, Help: "shell command to run in the directory before it is packaged"},
@@ -55,46 +50,7 @@ func (m *Manifest) Settings() setting.List {
 		{Name: "layers", Value: &m.Layers, Help: "Lambda layers, as zips or directories, to merge at /opt; later ones override earlier ones"},
 		{Name: "include", Value: &m.Include, NoFlag: true, Help: "files to package, as .gitignore patterns (default all)"},
 		{Name: "exclude", Value: &m.Exclude, NoFlag: true, Help: "files to leave out, in addition to those in .coveyignore"},
-		{
-			Name: "env", Value: &m.Env, Validate: checkVariable, Help: "environment variables",
-			Keywords: setting.Schema{"propertyNames": setting.Schema{"pattern": variable.String()}},
-		},
-		{Name: "secrets", Value: &m.Secrets, Help: "secrets of the app to set as variables, each as NAME or VARIABLE=NAME"},
-		{Name: "secretFiles", Value: &m.SecretFiles, Help: "secrets to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME"},
-		{
-			Name: "network", Value: &m.Network, Validate: netpolicy.CheckEntry,
-			Keywords: setting.Schema{"pattern": networkEntry, "items": setting.Schema{"pattern": networkEntry}},
-			Help:     "what the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another)",
-		},
-		m.permissions(),
-
-		{Name: "memory", Value: (*setting.Bytes)(&m.MemoryBytes), Min: state.MinMemory, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
-		{Name: "timeout", Value: (*setting.Millis)(&m.TimeoutMS), Max: uint64(state.MaxJobTimeout.Milliseconds()), Help: "maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h)"},
-		{Name: "job", Value: &m.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
-		{Name: "startTimeout", Value: (*setting.Millis)(&m.StartTimeoutMS), Help: "maximum time for an instance to start (default 10s, or 30s for http and lambda)"},
-		{Name: "idleTTL", Value: (*setting.Millis)(&m.IdleTTLMS), Default: millis(state.DefaultIdleTTL), Help: "how long an idle instance is kept"},
-		{Name: "idempotent", Value: &m.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
-
-		{Name: "concurrency", Value: &m.Concurrency, Min: 1, Help: "number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, 80 for http, otherwise 1"},
-		{Name: "min", Value: &m.Min, Help: "number of instances to keep warm across the cluster"},
-		{Name: "max", Value: &m.Max, Help: "maximum number of instances across the cluster (default limited by memory)"},
-		{Name: "maxQueued", Value: &m.MaxQueued, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
-		{Name: "reserved", Value: &m.Reserved, Help: "maximum number of concurrent calls across the cluster (default unlimited)"},
-		m.provisioned(),
-		{Name: "rate", Value: &m.RateLimit.PerSecond, Min: 1, Help: "maximum calls per second that each node accepts"},
-		{Name: "burst", Value: &m.RateLimit.Burst, Min: 1, Help: "number of calls that the rate limit admits at once"},
-
-		{Name: "minSandbox", Value: m.sandboxLevel(), Default: "none", Choices: []string{"none", "hidden", "isolated", "limited"}, Help: "minimum sandbox level of a node that runs the function"},
-		{
-			Name: "nodeSelector", Value: &m.NodeSelector, Help: "labels that a node must have to run the function",
-			Keywords: setting.Schema{
-				"maxProperties":        state.MaxNodeLabels,
-				"propertyNames":        setting.Schema{"pattern": "^[A-Za-z0-9_./-]{1,63}$"},
-				"additionalProperties": setting.Schema{"type": []string{"string", "number", "boolean"}, "pattern": "^[A-Za-z0-9_./-]{0,63}$"},
-			},
-		},
-		{Name: "affinity", Value: &m.Affinity, Help: "send calls with the same key to the same node"},
-	}
+	}, stored, setting.List{m.permissions(), m.provisioned()})
 }
 
 // aliasSetting is the one trigger key that exists only in covey.yaml.
@@ -155,17 +111,6 @@ func (m *Manifest) addPermission(text string) error {
 	return err
 }
 
-func (m *Manifest) sandboxLevel() setting.Text {
-	return setting.Text{
-		Get: func() string { return sandbox.Level(m.MinSandbox).String() },
-		Set: func(text string) error {
-			level, err := sandbox.ParseLevel(text)
-			m.MinSandbox = uint32(level)
-			return err
-		},
-	}
-}
-
 func (m *Manifest) checkNodeSelector() error {
 	if n := len(m.NodeSelector); n > state.MaxNodeLabels {
 		return fmt.Errorf("the node selector has %d labels; the limit is %d", n, state.MaxNodeLabels)
@@ -185,20 +130,6 @@ func checkApp(s string) error { return state.CheckAppName(state.AppName(s)) }
 func checkPath(s string) error {
 	if path.IsAbs(s) || slices.Contains(strings.Split(s, "/"), "..") {
 		return fmt.Errorf("%q is outside the function's directory", s)
-	}
-	return nil
-}
-
-// networkEntry approximates netpolicy.CheckEntry for editors: a name, or an IPv4 or IPv6
-// range, and a port.
-const networkEntry = `^((\*\.)?([\w-]+\.)*[0-9]*[A-Za-z_-][\w-]*\.?|([0-9]+\.){3}[0-9/]+|\[?[0-9A-Fa-f]*:[0-9A-Fa-f:./]+\]?)(:[0-9]+)?$`
-
-// variable matches portable environment variable names.
-var variable = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-
-func checkVariable(name string) error {
-	if !variable.MatchString(name) {
-		return fmt.Errorf("%q is not a valid variable name: use letters, digits and '_'", name)
 	}
 	return nil
 }

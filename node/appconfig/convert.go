@@ -1,0 +1,102 @@
+package appconfig
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// ConfigOf validates a specification and converts it to its stored form, with the declared
+// defaults. The caller applies state.WithDefaults and seals the variables.
+func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
+	cfg := &clusterpb.VersionConfig{Rate: new(clusterpb.Rate)}
+	settings := Function(cfg)
+	err := settings.Read(setting.StructOf(spec))
+	settings.SetDefaults()
+	cfg.Runtime = cmp.Or(cfg.Runtime, "go")
+	if spec.Rate == 0 && spec.Burst == 0 {
+		cfg.Rate = nil
+	}
+	if spec.Permissions != nil {
+		cfg.Permissions = &clusterpb.Permissions{Rules: *spec.Permissions}
+	}
+	for i, p := range spec.Provisioned {
+		// The state machine cannot check this, because the available time zones differ between machines.
+		if invalid := p.Check(); invalid != nil {
+			err = errors.Join(err, fmt.Errorf("provisioned[%d]: %w", i, invalid))
+		}
+		cfg.Provisioned = append(cfg.Provisioned, provisionOf(p))
+	}
+	for _, a := range spec.Artifacts {
+		cfg.Artifacts = append(cfg.Artifacts, &clusterpb.Artifact{Os: a.OS, Arch: a.Arch, Digest: a.Digest, Size: a.Size, Image: imageOf(a.Image)})
+	}
+	return cfg, err
+}
+
+// SpecOf converts a configuration to its API form, without the values of environment
+// variables. The result shares its lists and maps with cfg.
+func SpecOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
+	spec := wire.FunctionSpec{Artifacts: []wire.Artifact{}}
+	Function(cfg).CopyTo(&spec)
+	if p := cfg.GetPermissions(); p != nil {
+		spec.Permissions = new(append([]string{}, p.GetRules()...))
+	}
+	if env := cfg.GetEnvNames(); len(env) > 0 {
+		spec.Env = make(map[string]string, len(env))
+		for _, name := range env {
+			spec.Env[name] = wire.Redacted
+		}
+	}
+	for _, p := range cfg.GetProvisioned() {
+		spec.Provisioned = append(spec.Provisioned, provisionView(p))
+	}
+	for _, a := range cfg.GetArtifacts() {
+		spec.Artifacts = append(spec.Artifacts, wire.Artifact{OS: a.GetOs(), Arch: a.GetArch(), Digest: a.GetDigest(), Size: a.GetSize(), Image: imageView(a.GetImage())})
+	}
+	return spec
+}
+
+func imageOf(image *wire.Image) *clusterpb.Image {
+	if image == nil {
+		return nil
+	}
+	out := &clusterpb.Image{Reference: image.Reference}
+	for _, l := range image.Layers {
+		out.Layers = append(out.Layers, &clusterpb.Layer{Digest: l.Digest, Size: l.Size})
+	}
+	return out
+}
+
+func imageView(image *clusterpb.Image) *wire.Image {
+	if image == nil {
+		return nil
+	}
+	out := &wire.Image{Reference: image.GetReference()}
+	for _, l := range image.GetLayers() {
+		out.Layers = append(out.Layers, wire.Layer{Digest: l.GetDigest(), Size: l.GetSize()})
+	}
+	return out
+}
+
+// provisionOf is the inverse of provisionView. It ignores invalid fields.
+func provisionOf(p wire.Provision) *clusterpb.Provision {
+	days, _ := wire.DaySet(p.Days)
+	out := &clusterpb.Provision{Count: p.Count, Days: days, Zone: p.Zone}
+	if p.From != "" {
+		out.FromMinute, _ = wire.MinutesOfDay(p.From)
+		out.ToMinute, _ = wire.MinutesOfDay(p.To)
+	}
+	return out
+}
+
+func provisionView(p *clusterpb.Provision) wire.Provision {
+	out := wire.Provision{Count: p.GetCount(), Days: wire.DayNames(p.GetDays()), Zone: p.GetZone()}
+	if p.GetFromMinute() != p.GetToMinute() {
+		out.From, out.To = wire.TimeOfDay(p.GetFromMinute()), wire.TimeOfDay(p.GetToMinute())
+	}
+	return out
+}

@@ -1,0 +1,104 @@
+// Package appconfig declares the settings of functions and the limits of apps. Their flags,
+// covey.yaml keys, API fields, defaults, documentation and display all follow from the
+// declarations.
+//
+// It also converts between the API's types and those in the Raft log. They are separate
+// because the log's format must stay stable while the API evolves.
+package appconfig
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strconv"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/netpolicy"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+// Function declares the settings of a function, bound to c. The state machine checks the
+// rules that involve several of them, and state.WithDefaults supplies the defaults that
+// depend on others.
+func Function(c *clusterpb.VersionConfig) setting.List {
+	rate := cmp.Or(c.Rate, new(clusterpb.Rate))
+	return setting.List{
+		{Name: "description", Value: &c.Description, Help: "free-form description"},
+		{Name: "labels", Value: &c.Labels, Help: "labels for your own use"},
+		{Name: "runtime", Value: &c.Runtime, Help: "runtime of the function"},
+		{Name: "handler", Value: &c.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs"},
+		{
+			// c holds the variables only in sealed form.
+			Name: "env", Value: new(map[string]string), Validate: checkVariable, Help: "environment variables",
+			Keywords: setting.Schema{"propertyNames": setting.Schema{"pattern": variable.String()}},
+		},
+		{Name: "secrets", Value: &c.Secrets, Help: "secrets of the app to set as variables, each as NAME or VARIABLE=NAME"},
+		{Name: "secretFiles", Value: &c.SecretFiles, Help: "secrets to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME"},
+		{
+			Name: "network", Value: &c.Network, Validate: netpolicy.CheckEntry,
+			Keywords: setting.Schema{"pattern": networkEntry, "items": setting.Schema{"pattern": networkEntry}},
+			Help:     "what the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another)",
+		},
+
+		{Name: "memory", Value: (*setting.Bytes)(&c.MemoryBytes), Min: state.MinMemory, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
+		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: uint64(state.MaxJobTimeout.Milliseconds()), Help: "maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h)"},
+		{Name: "job", Value: &c.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
+		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Help: "maximum time for an instance to start (default 10s, or 30s for http and lambda)"},
+		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Default: setting.Millis(state.DefaultIdleTTL.Milliseconds()).String(), Help: "how long an idle instance is kept"},
+		{Name: "idempotent", Value: &c.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
+
+		{Name: "concurrency", Value: &c.Concurrency, Min: 1, Help: "number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, 80 for http, otherwise 1"},
+		{Name: "min", Value: &c.Min, Help: "number of instances to keep warm across the cluster"},
+		{Name: "max", Value: &c.Max, Help: "maximum number of instances across the cluster (default limited by memory)"},
+		{Name: "maxQueued", Value: &c.MaxQueued, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
+		{Name: "reserved", Value: &c.Reserved, Help: "maximum number of concurrent calls across the cluster (default unlimited)"},
+		{Name: "rate", Value: &rate.PerSecond, Min: 1, Help: "maximum calls per second that each node accepts"},
+		{Name: "burst", Value: &rate.Burst, Min: 1, Help: "number of calls that the rate limit admits at once"},
+
+		{
+			Name: "minSandbox", Value: sandboxLevel(&c.MinSandbox), Default: "none", Choices: []string{"none", "hidden", "isolated", "limited"},
+			Help: "minimum sandbox level of a node that runs the function",
+		},
+		{
+			Name: "nodeSelector", Value: &c.NodeSelector, Help: "labels that a node must have to run the function",
+			Keywords: setting.Schema{
+				"maxProperties":        state.MaxNodeLabels,
+				"propertyNames":        setting.Schema{"pattern": "^[A-Za-z0-9_./-]{1,63}$"},
+				"additionalProperties": setting.Schema{"type": []string{"string", "number", "boolean"}, "pattern": "^[A-Za-z0-9_./-]{0,63}$"},
+			},
+		},
+		{Name: "affinity", Value: &c.Affinity, Help: "send calls with the same key to the same node"},
+	}
+}
+
+func sandboxLevel(stored *uint32) setting.Text {
+	return setting.Text{
+		Get: func() string {
+			if *stored == 0 {
+				return ""
+			}
+			return sandbox.Level(*stored).String()
+		},
+		Set: func(text string) error {
+			level, err := sandbox.ParseLevel(text)
+			*stored = uint32(level)
+			return err
+		},
+	}
+}
+
+// networkEntry approximates netpolicy.CheckEntry for editors: a name, or an IPv4 or IPv6
+// range, and a port.
+const networkEntry = `^((\*\.)?([\w-]+\.)*[0-9]*[A-Za-z_-][\w-]*\.?|([0-9]+\.){3}[0-9/]+|\[?[0-9A-Fa-f]*:[0-9A-Fa-f:./]+\]?)(:[0-9]+)?$`
+
+// variable matches portable environment variable names.
+var variable = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+
+func checkVariable(name string) error {
+	if !variable.MatchString(name) {
+		return fmt.Errorf("%q is not a valid variable name: use letters, digits and '_'", name)
+	}
+	return nil
+}

@@ -1,0 +1,42 @@
+package appconfig
+
+import (
+	"go/format"
+	"testing"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// TestGeneratedClientTypes generates the API's structs, so that the client does not have
+// to import this package.
+func TestGeneratedClientTypes(t *testing.T) {
+	t.Parallel()
+	source, err := format.Source([]byte(`// Code generated from the settings in node/appconfig by make generate. DO NOT EDIT.
+
+package wire
+
+// FunctionSpec defines a version. A zero field selects the default, and the default Runtime is
+// "go". Responses show the values of Env as [Redacted]. MaxQueued applies across the cluster
+// if Max is set, and otherwise per node. The Reserved, Rate and Burst of the "live"
+// version apply to all versions.
+type FunctionSpec struct {
+` + Function(new(clusterpb.VersionConfig)).GoFields() + `// Provisioned keeps instances warm on a schedule.
+Provisioned []Provision ` + "`json:\"provisioned,omitempty\"`" + `
+// Permissions lists what the function may do, such as "table/carts: [get, put]". If it is nil,
+// the function may use its own app.
+Permissions *[]string ` + "`json:\"permissions,omitzero\"`" + `
+// Artifacts holds the code, at most one artifact per platform.
+Artifacts []Artifact ` + "`json:\"artifacts\"`" + `
+}
+
+// Limits caps an app's resource use. A zero field sets no limit, except that MaxStorageBytes
+// has a default. Budgets apply to calendar months in UTC.
+type Limits struct {
+` + Limits(new(clusterpb.Limits)).GoFields() + "Advisories AdvisoryPolicy `json:\"advisories,omitzero\"`\n" +
+		"Network NetworkRules `json:\"network,omitzero\"`\n}\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	testenv.Generated(t, "../client/wire/appconfig_gen.go", string(source))
+}

@@ -1,0 +1,24 @@
+package appconfig
+
+import (
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+// Limits declares the limits of an app, bound to l.
+func Limits(l *clusterpb.Limits) setting.List {
+	return setting.List{
+		{Name: "maxFunctions", Value: &l.Functions, Help: "maximum number of functions"},
+		{Name: "maxMemory", Value: (*setting.Bytes)(&l.MemoryBytes), Help: "largest memory limit that a function may request"},
+		{Name: "maxTimeout", Value: (*setting.Millis)(&l.TimeoutMs), Help: "longest timeout that a function may request"},
+		{Name: "maxPayload", Value: (*setting.Bytes)(&l.BodyBytes), Help: "largest request body of a call"},
+		{Name: "maxStorage", Value: (*setting.Bytes)(&l.StorageBytes), Help: "storage quota for code, objects, queues, streams and tables"},
+		{Name: "maxCalls", Value: &l.Concurrency, Help: "maximum number of concurrent calls that each node accepts"},
+		{Name: "rate", Value: &l.InvocationsPerSecond, Help: "maximum calls per second that each node accepts"},
+		{Name: "burst", Value: &l.Burst, Help: "number of calls that the rate limit admits at once"},
+		{Name: "budgetCalls", Value: &l.BudgetCalls, Help: "monthly budget of calls; Covey warns at 80% and 100%"},
+		{Name: "budgetGbSeconds", Value: &l.BudgetGbSeconds, Help: "monthly budget of GB-seconds; Covey warns at 80% and 100%"},
+		{Name: "budgetStop", Value: &l.BudgetStop, Help: "refuse calls once a monthly budget is used up"},
+		{Name: "requirePermissions", Value: &l.RequirePermissions, Help: "allow a function nothing unless it has a list of permissions"},
+	}
+}

@@ -1,0 +1,96 @@
+// Code generated from the settings in node/appconfig by make generate. DO NOT EDIT.
+
+package wire
+
+// FunctionSpec defines a version. A zero field selects the default, and the default Runtime is
+// "go". Responses show the values of Env as [Redacted]. MaxQueued applies across the cluster
+// if Max is set, and otherwise per node. The Reserved, Rate and Burst of the "live"
+// version apply to all versions.
+type FunctionSpec struct {
+	// Free-form description.
+	Description string `json:"description,omitempty"`
+	// Labels for your own use.
+	Labels map[string]string `json:"labels,omitempty"`
+	// Runtime of the function.
+	Runtime string `json:"runtime,omitempty"`
+	// Entry point: module.function for python and lambda, file.export for nodejs.
+	Handler string `json:"handler,omitempty"`
+	// Environment variables.
+	Env map[string]string `json:"env,omitempty"`
+	// Secrets of the app to set as variables, each as NAME or VARIABLE=NAME.
+	Secrets []string `json:"secrets,omitempty"`
+	// Secrets to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME.
+	SecretFiles []string `json:"secret_files,omitempty"`
+	// What the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another).
+	Network []string `json:"network,omitempty"`
+	// Memory limit of each instance (default 256MiB; at least 16MiB).
+	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
+	// Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).
+	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
+	// Run every call in the background, in an instance of its own, for up to 24 hours.
+	Job bool `json:"job,omitempty"`
+	// Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
+	// How long an idle instance is kept (default 10m).
+	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
+	// Allow a call to be retried when its outcome is unknown.
+	Idempotent bool `json:"idempotent,omitempty"`
+	// Number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, 80 for http, otherwise 1.
+	Concurrency uint32 `json:"concurrency,omitempty"`
+	// Number of instances to keep warm across the cluster.
+	Min uint32 `json:"min,omitempty"`
+	// Maximum number of instances across the cluster (default limited by memory).
+	Max uint32 `json:"max,omitempty"`
+	// Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
+	MaxQueued *uint32 `json:"max_queued,omitempty"`
+	// Maximum number of concurrent calls across the cluster (default unlimited).
+	Reserved uint32 `json:"reserved,omitempty"`
+	// Maximum calls per second that each node accepts.
+	Rate uint32 `json:"rate,omitempty"`
+	// Number of calls that the rate limit admits at once.
+	Burst uint32 `json:"burst,omitempty"`
+	// Minimum sandbox level of a node that runs the function (none, hidden, isolated, limited; default none).
+	MinSandbox string `json:"min_sandbox,omitempty" enum:"none,hidden,isolated,limited"`
+	// Labels that a node must have to run the function.
+	NodeSelector map[string]string `json:"node_selector,omitempty"`
+	// Send calls with the same key to the same node.
+	Affinity bool `json:"affinity,omitempty"`
+	// Provisioned keeps instances warm on a schedule.
+	Provisioned []Provision `json:"provisioned,omitempty"`
+	// Permissions lists what the function may do, such as "table/carts: [get, put]". If it is nil,
+	// the function may use its own app.
+	Permissions *[]string `json:"permissions,omitzero"`
+	// Artifacts holds the code, at most one artifact per platform.
+	Artifacts []Artifact `json:"artifacts"`
+}
+
+// Limits caps an app's resource use. A zero field sets no limit, except that MaxStorageBytes
+// has a default. Budgets apply to calendar months in UTC.
+type Limits struct {
+	// Maximum number of functions.
+	MaxFunctions uint32 `json:"max_functions,omitempty"`
+	// Largest memory limit that a function may request.
+	MaxMemoryBytes uint64 `json:"max_memory_bytes,omitempty"`
+	// Longest timeout that a function may request.
+	MaxTimeoutMS uint64 `json:"max_timeout_ms,omitempty"`
+	// Largest request body of a call.
+	MaxPayloadBytes uint64 `json:"max_payload_bytes,omitempty"`
+	// Storage quota for code, objects, queues, streams and tables.
+	MaxStorageBytes uint64 `json:"max_storage_bytes,omitempty"`
+	// Maximum number of concurrent calls that each node accepts.
+	MaxCalls uint32 `json:"max_calls,omitempty"`
+	// Maximum calls per second that each node accepts.
+	Rate uint32 `json:"rate,omitempty"`
+	// Number of calls that the rate limit admits at once.
+	Burst uint32 `json:"burst,omitempty"`
+	// Monthly budget of calls; Covey warns at 80% and 100%.
+	BudgetCalls uint32 `json:"budget_calls,omitempty"`
+	// Monthly budget of GB-seconds; Covey warns at 80% and 100%.
+	BudgetGbSeconds uint32 `json:"budget_gb_seconds,omitempty"`
+	// Refuse calls once a monthly budget is used up.
+	BudgetStop bool `json:"budget_stop,omitempty"`
+	// Allow a function nothing unless it has a list of permissions.
+	RequirePermissions bool           `json:"require_permissions,omitempty"`
+	Advisories         AdvisoryPolicy `json:"advisories,omitzero"`
+	Network            NetworkRules   `json:"network,omitzero"`
+}
