@@ -49,9 +49,9 @@ type Config struct {
 	// the first instance and when the queue is full. If nil, the executor always scales
 	// up.
 	Scale func(capacity.ScaleInput) bool
-	// Share returns this node's current share of a function's reserved concurrency, or
+	// Share returns this node's current share of a function's concurrency limit, or
 	// an error wrapping plugins.ErrNotStarted if no call may start. It applies to
-	// functions with Spec.Reserved. It runs under a lock, so it must be fast and must
+	// functions with Spec.Capped. It runs under a lock, so it must be fast and must
 	// not call the executor. If nil, such functions cannot run.
 	Share func(app, function string) (int, error)
 	// OnWarm is called when a version gains its first ready instance or loses its last.
@@ -184,8 +184,8 @@ type Spec struct {
 	// Min is the number of instances kept warm even when idle.
 	Min int
 
-	// Reserved limits concurrent calls, across all versions, to Config.Share.
-	Reserved bool
+	// Capped limits concurrent calls, across all versions, to Config.Share.
+	Capped bool
 
 	// Env is the function's environment if Config.Unseal is nil.
 	Env map[string]string

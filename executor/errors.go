@@ -19,9 +19,9 @@ var (
 	// memory for one, even after evicting idle instances.
 	ErrNoCapacity = fmt.Errorf("no memory for another instance: %w", plugins.ErrNotStarted)
 
-	// ErrReserved means that this node's share of the function's reserved concurrency
+	// ErrMaxConcurrency means that this node's share of the function's concurrency limit
 	// is in use. Retry later or on another node.
-	ErrReserved = fmt.Errorf("this node's share of the reserved concurrency (--reserved) is in use: %w", plugins.ErrNotStarted)
+	ErrMaxConcurrency = fmt.Errorf("this node's share of the concurrency limit (--max-concurrency) is in use: %w", plugins.ErrNotStarted)
 
 	// ErrDraining means that the node is draining and accepts no new calls.
 	ErrDraining = fmt.Errorf("executor is draining: %w", plugins.ErrNotStarted)

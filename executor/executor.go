@@ -394,7 +394,7 @@ func (e *Executor) Load(key Key) capacity.Load {
 	}
 	l := p.load()
 	l.Busy = e.cpuDemand.cpus()
-	if p.spec.Load().Reserved {
+	if p.spec.Load().Capped {
 		g := e.functionLimiters.of(e, key)
 		l.Entered, l.Waiting = int(g.running.Load()), int(g.waiting.Load())
 	}

@@ -14,7 +14,7 @@ import (
 // function identifies a function across all its versions.
 type function struct{ app, name string }
 
-// functionLimiters holds the limiters for reserved concurrency. A limiter is created on
+// functionLimiters holds the limiters for the concurrency limit. A limiter is created on
 // first use and never removed: it is small, and its count must outlive any call in
 // flight.
 type functionLimiters struct {
@@ -50,7 +50,7 @@ func (gs *functionLimiters) list() []*functionLimiter {
 }
 
 // functionLimiter limits a function's running calls to this node's share of its
-// reserved concurrency. An admitted call counts until its slot is released, which after
+// concurrency limit. An admitted call counts until its slot is released, which after
 // a timeout is when the instance is gone.
 type functionLimiter struct {
 	e  *Executor
@@ -68,7 +68,7 @@ type functionLimiter struct {
 // release the share between this read and the admission based on it.
 func (g *functionLimiter) shareLocked() (int, error) {
 	if g.e.cfg.Share == nil {
-		return 0, ErrReserved
+		return 0, ErrMaxConcurrency
 	}
 	return g.e.cfg.Share(g.fn.app, g.fn.name)
 }
@@ -100,8 +100,8 @@ func (g *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 		return nil
 	case share == 0 || len(g.queue) >= spec.Queue || len(g.queue) > 0 && g.bytes+payload > maxQueueBytes:
 		g.mu.Unlock()
-		g.refuse("reserved")
-		return ErrReserved
+		g.refuse("max_concurrency")
+		return ErrMaxConcurrency
 	}
 	turn := make(chan error, 1)
 	g.queue = append(g.queue, turn)
@@ -144,11 +144,11 @@ func (g *functionLimiter) await(ctx context.Context, deadline time.Time, limit t
 		g.leave()
 	}
 	if err == nil {
-		g.refuse("reserved")
-		return ErrReserved
+		g.refuse("max_concurrency")
+		return ErrMaxConcurrency
 	}
 	g.refuse("caller_gone")
-	return fmt.Errorf("wait for reserved concurrency of %s/%s: %w: %w", g.fn.app, g.fn.name, err, plugins.ErrNotStarted)
+	return fmt.Errorf("wait for the concurrency limit of %s/%s: %w: %w", g.fn.app, g.fn.name, err, plugins.ErrNotStarted)
 }
 
 // confirm rechecks the share once an admitted call has a slot, because the share may
@@ -165,8 +165,8 @@ func (g *functionLimiter) confirm() error {
 	case err != nil:
 		g.refuse("no_leader")
 	case over:
-		g.refuse("reserved")
-		err = ErrReserved
+		g.refuse("max_concurrency")
+		err = ErrMaxConcurrency
 	}
 	return err
 }
@@ -193,7 +193,7 @@ func (g *functionLimiter) serve() {
 	share, err := g.shareLocked()
 	reason := "no_leader"
 	if err == nil && share == 0 {
-		err, reason = ErrReserved, "reserved"
+		err, reason = ErrMaxConcurrency, "max_concurrency"
 	}
 	for len(g.queue) > 0 && (err != nil || int(g.running.Load()) < share) {
 		if err == nil {
@@ -211,10 +211,10 @@ func (g *functionLimiter) refuse(reason string) {
 	g.e.m.refused.WithLabelValues(g.fn.app+"/"+g.fn.name, reason).Inc()
 }
 
-// enter admits a call under reserved concurrency. It returns a nil limiter if the
+// enter admits a call under the concurrency limit. It returns a nil limiter if the
 // function has no reservation.
 func (e *Executor) enter(ctx context.Context, spec *Spec, req *plugins.Call) (*functionLimiter, error) {
-	if !spec.Reserved {
+	if !spec.Capped {
 		return nil, nil
 	}
 	g := e.functionLimiters.of(e, spec.Key)
@@ -230,9 +230,9 @@ func (e *Executor) serveLimiters() {
 	}
 }
 
-// Reserved returns the number of a function's calls admitted under reserved
-// concurrency. Any later admission is based on a fresh result from Config.Share.
-func (e *Executor) Reserved(app, name string) int {
+// Admitted returns the number of a function's calls admitted under the
+// concurrency limit. Any later admission is based on a fresh result from Config.Share.
+func (e *Executor) Admitted(app, name string) int {
 	g := e.functionLimiters.of(e, Key{App: app, Function: name})
 	g.mu.Lock()
 	defer g.mu.Unlock()

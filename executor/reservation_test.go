@@ -34,8 +34,8 @@ func withShare(n int32, s *shares, b *barrier) func(*Config, *fakeLauncher) {
 	}
 }
 
-func reserved(change ...func(*Spec)) *Spec {
-	return testSpec(append([]func(*Spec){func(s *Spec) { s.Reserved = true }}, change...)...)
+func capped(change ...func(*Spec)) *Spec {
+	return testSpec(append([]func(*Spec){func(s *Spec) { s.Capped = true }}, change...)...)
 }
 
 // start makes a call in the background and sends its result.
@@ -50,8 +50,8 @@ func TestShareCountsAllVersionsAndSlots(t *testing.T) {
 	var s shares
 	var b *barrier
 	onFakes(t, func(c *Config, l *fakeLauncher) { b = newBarrier(); withShare(3, &s, b)(c, l) }, func(t *testing.T, r *rig) {
-		one := reserved(func(s *Spec) { s.Concurrency = 8 })
-		two := reserved(func(s *Spec) { s.Version, s.Concurrency = 2, 8 })
+		one := capped(func(s *Spec) { s.Concurrency = 8 })
+		two := capped(func(s *Spec) { s.Version, s.Concurrency = 2, 8 })
 		var calls []<-chan error
 		for i := range 10 {
 			calls = append(calls, r.start(t.Context(), []*Spec{one, two}[i%2], fmt.Sprint(i)))
@@ -59,7 +59,7 @@ func TestShareCountsAllVersionsAndSlots(t *testing.T) {
 		if got := b.held(); got != 3 {
 			t.Errorf("%d calls run, the share is 3", got)
 		}
-		if l := r.Load(one.Key); l.Entered != 3 || l.Waiting != 7 || r.Reserved("default", "hello") != 3 {
+		if l := r.Load(one.Key); l.Entered != 3 || l.Waiting != 7 || r.Admitted("default", "hello") != 3 {
 			t.Errorf("load is %+v", l)
 		}
 		// A larger share takes effect immediately.
@@ -75,7 +75,7 @@ func TestShareCountsAllVersionsAndSlots(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if n := r.Reserved("default", "hello"); n != 0 {
+		if n := r.Admitted("default", "hello"); n != 0 {
 			t.Errorf("%d calls are still counted after all have finished", n)
 		}
 	})
@@ -85,15 +85,15 @@ func TestShareRefusesBeyondTheQueue(t *testing.T) {
 	var s shares
 	var b *barrier
 	onFakes(t, func(c *Config, l *fakeLauncher) { b = newBarrier(); withShare(1, &s, b)(c, l) }, func(t *testing.T, r *rig) {
-		spec := reserved(func(s *Spec) { s.Queue = 1 })
+		spec := capped(func(s *Spec) { s.Queue = 1 })
 		first, second := r.start(t.Context(), spec, "1"), r.start(t.Context(), spec, "2")
-		if err := <-r.start(t.Context(), spec, "3"); !errors.Is(err, ErrReserved) || !errors.Is(err, plugins.ErrNotStarted) {
+		if err := <-r.start(t.Context(), spec, "3"); !errors.Is(err, ErrMaxConcurrency) || !errors.Is(err, plugins.ErrNotStarted) {
 			t.Errorf("beyond the queue: %v", err)
 		}
 		// A cancelled call frees its place in the queue.
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := <-r.start(ctx, spec, "4"); !errors.Is(err, ErrReserved) {
+		if err := <-r.start(ctx, spec, "4"); !errors.Is(err, ErrMaxConcurrency) {
 			t.Errorf("a full queue: %v", err)
 		}
 		close(b.open)
@@ -105,18 +105,18 @@ func TestShareRefusesBeyondTheQueue(t *testing.T) {
 	})
 }
 
-func TestReservedCallsNeedALeader(t *testing.T) {
+func TestCappedCallsNeedALeader(t *testing.T) {
 	var s shares
 	var b *barrier
 	onFakes(t, func(c *Config, l *fakeLauncher) { b = newBarrier(); withShare(1, &s, b)(c, l) }, func(t *testing.T, r *rig) {
-		running := r.start(t.Context(), reserved(), "1")
-		waiting := r.start(t.Context(), reserved(), "2")
+		running := r.start(t.Context(), capped(), "1")
+		waiting := r.start(t.Context(), capped(), "2")
 		other := r.start(t.Context(), testSpec(func(s *Spec) { s.Function = "free" }), "3")
 		s.Store(-1)
-		if err := <-r.start(t.Context(), reserved(), "4"); !errors.Is(err, errNoLeader) {
+		if err := <-r.start(t.Context(), capped(), "4"); !errors.Is(err, errNoLeader) {
 			t.Errorf("a call without a leader: %v", err)
 		}
-		r.Reconcile([]Spec{*reserved()})
+		r.Reconcile([]Spec{*capped()})
 		if err := <-waiting; !errors.Is(err, errNoLeader) {
 			t.Errorf("a call that waited: %v", err)
 		}
@@ -135,7 +135,7 @@ func TestShareIsRecheckedAfterStart(t *testing.T) {
 	for name, tc := range map[string]struct {
 		share int32
 		want  error
-	}{"no leader": {-1, errNoLeader}, "a lower share": {1, ErrReserved}} {
+	}{"no leader": {-1, errNoLeader}, "a lower share": {1, ErrMaxConcurrency}} {
 		t.Run(name, func(t *testing.T) {
 			var s shares
 			var ran atomic.Int32
@@ -147,7 +147,7 @@ func TestShareIsRecheckedAfterStart(t *testing.T) {
 					return echo(ctx, f, call)
 				}
 			}, func(t *testing.T, r *rig) {
-				calls := []<-chan error{r.start(t.Context(), reserved(), "1"), r.start(t.Context(), reserved(), "2")}
+				calls := []<-chan error{r.start(t.Context(), capped(), "1"), r.start(t.Context(), capped(), "2")}
 				s.Store(tc.share)
 				refused := 0
 				for _, c := range calls {
@@ -160,7 +160,7 @@ func TestShareIsRecheckedAfterStart(t *testing.T) {
 				if most := max(int(tc.share), 0); int(ran.Load()) > most || refused < 2-most {
 					t.Errorf("%d calls ran, %d were refused, the share is %d", ran.Load(), refused, tc.share)
 				}
-				if n := r.Reserved("default", "hello"); n != 0 {
+				if n := r.Admitted("default", "hello"); n != 0 {
 					t.Errorf("%d calls are still counted after all have finished", n)
 				}
 			})
@@ -171,7 +171,7 @@ func TestShareIsRecheckedAfterStart(t *testing.T) {
 func TestShareIsHeldUntilATimedOutInstanceIsGone(t *testing.T) {
 	var s shares
 	onFakes(t, func(c *Config, l *fakeLauncher) { withShare(1, &s, newBarrier())(c, l); l.handler = hang }, func(t *testing.T, r *rig) {
-		spec := reserved(func(s *Spec) { s.Timeout = time.Second })
+		spec := capped(func(s *Spec) { s.Timeout = time.Second })
 		first := r.start(t.Context(), spec, "1")
 		second := r.start(t.Context(), spec, "2")
 		if n := r.l.living(); n != 1 {
@@ -182,7 +182,7 @@ func TestShareIsHeldUntilATimedOutInstanceIsGone(t *testing.T) {
 				t.Errorf("got %v", err)
 			}
 		}
-		if n := r.Reserved("default", "hello"); n != 0 || r.l.living() != 0 {
+		if n := r.Admitted("default", "hello"); n != 0 || r.l.living() != 0 {
 			t.Errorf("%d calls are counted, %d instances live", n, r.l.living())
 		}
 	})
@@ -192,13 +192,13 @@ func TestWaitForAShareEndsWithTheCaller(t *testing.T) {
 	var s shares
 	var b *barrier
 	onFakes(t, func(c *Config, l *fakeLauncher) { b = newBarrier(); withShare(1, &s, b)(c, l) }, func(t *testing.T, r *rig) {
-		first := r.start(t.Context(), reserved(), "1")
+		first := r.start(t.Context(), capped(), "1")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := <-r.start(ctx, reserved(), "2"); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, plugins.ErrNotStarted) {
+		if err := <-r.start(ctx, capped(), "2"); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, plugins.ErrNotStarted) {
 			t.Errorf("got %v", err)
 		}
-		if l := r.Load(reserved().Key); l.Waiting != 0 || l.Entered != 1 {
+		if l := r.Load(capped().Key); l.Waiting != 0 || l.Entered != 1 {
 			t.Errorf("load is %+v", l)
 		}
 		close(b.open)
@@ -247,7 +247,7 @@ func TestShareHoldsUnderStress(t *testing.T) {
 	onFakes(t, func(c *Config, l *fakeLauncher) { withShare(4, &s, newBarrier())(c, l); l.handler = handle }, func(t *testing.T, r *rig) {
 		var wg sync.WaitGroup
 		for i := range 400 {
-			spec := reserved(func(s *Spec) { s.Version, s.Timeout = uint64(i%2+1), 20*time.Millisecond })
+			spec := capped(func(s *Spec) { s.Version, s.Timeout = uint64(i%2+1), 20*time.Millisecond })
 			wg.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+i%50)*10*time.Millisecond)
 				defer cancel()
@@ -261,10 +261,10 @@ func TestShareHoldsUnderStress(t *testing.T) {
 		wg.Wait()
 		s.Store(4)
 		time.Sleep(time.Minute) // crash loop backoffs have expired
-		if n := r.Reserved("default", "hello"); n != 0 {
+		if n := r.Admitted("default", "hello"); n != 0 {
 			t.Errorf("%d calls are still counted after all have finished", n)
 		}
-		if err := r.call(t.Context(), reserved(), "e"); err != nil {
+		if err := r.call(t.Context(), capped(), "e"); err != nil {
 			t.Errorf("afterwards: %v", err)
 		}
 	})

@@ -359,7 +359,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 }
 
 func (n *Node) openPlanner(context.Context) (err error) {
-	n.lease = assign.NewLease(n.cluster, func(app, function string) int { return n.exec.Reserved(app, function) }, n.log)
+	n.lease = assign.NewLease(n.cluster, func(app, function string) int { return n.exec.Admitted(app, function) }, n.log)
 	n.contacts = assign.NewContacts(n.lease)
 	n.planner, err = assign.New(assign.Config{
 		Cluster: n.cluster, Self: n.cluster.ID(), Contacts: n.contacts.Snapshot, Settled: n.contacts.HasReleased, Logger: n.cfg.Logger, Registerer: n.registry,

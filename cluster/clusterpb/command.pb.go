@@ -1383,7 +1383,7 @@ func (x *PutAssignments) GetDrop() []*VersionRef {
 	return nil
 }
 
-// PutReservations redistributes reserved concurrency. Each change is revalidated when
+// PutReservations redistributes the concurrency limit. Each change is revalidated when
 // applied; stale ones are skipped and listed in the result.
 type PutReservations struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`

@@ -733,10 +733,10 @@ type VersionConfig struct {
 	StartTimeoutMs uint64 `protobuf:"varint,16,opt,name=start_timeout_ms,json=startTimeoutMs,proto3" json:"start_timeout_ms,omitempty"`
 	// Cluster-wide limit on the function's concurrent executions; 0 means unlimited. The
 	// value of the "live" version applies.
-	Reserved uint32 `protobuf:"varint,17,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	MaxConcurrency uint32 `protobuf:"varint,17,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
 	// Instances kept warm on a schedule; see also min.
 	Provisioned []*Provision `protobuf:"bytes,18,rep,name=provisioned,proto3" json:"provisioned,omitempty"`
-	// Rate limit per entry node. As with reserved, the value of the "live" version
+	// Rate limit per entry node. As with max_concurrency, the value of the "live" version
 	// applies.
 	Rate *Rate `protobuf:"bytes,19,opt,name=rate,proto3" json:"rate,omitempty"`
 	// Labels that a node must have, with these values, to run this version.
@@ -923,9 +923,9 @@ func (x *VersionConfig) GetStartTimeoutMs() uint64 {
 	return 0
 }
 
-func (x *VersionConfig) GetReserved() uint32 {
+func (x *VersionConfig) GetMaxConcurrency() uint32 {
 	if x != nil {
-		return x.Reserved
+		return x.MaxConcurrency
 	}
 	return 0
 }
@@ -1517,7 +1517,7 @@ type Limits struct {
 	// Enforced by the invocation path, per node.
 	InvocationsPerSecond uint32 `protobuf:"varint,4,opt,name=invocations_per_second,json=invocationsPerSecond,proto3" json:"invocations_per_second,omitempty"`
 	Burst                uint32 `protobuf:"varint,5,opt,name=burst,proto3" json:"burst,omitempty"`
-	Concurrency          uint32 `protobuf:"varint,6,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
+	MaxConcurrency       uint32 `protobuf:"varint,6,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
 	BodyBytes            uint64 `protobuf:"varint,7,opt,name=body_bytes,json=bodyBytes,proto3" json:"body_bytes,omitempty"`
 	// The storage quota. 0 means the default, which depends on the disk.
 	StorageBytes uint64          `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
@@ -1599,9 +1599,9 @@ func (x *Limits) GetBurst() uint32 {
 	return 0
 }
 
-func (x *Limits) GetConcurrency() uint32 {
+func (x *Limits) GetMaxConcurrency() uint32 {
 	if x != nil {
-		return x.Concurrency
+		return x.MaxConcurrency
 	}
 	return 0
 }
@@ -2300,7 +2300,7 @@ func (x *Usage) GetNetworkBytesOut() uint64 {
 	return 0
 }
 
-// Reservation divides a function's reserved concurrency into per-node shares.
+// Reservation divides a function's concurrency limit into per-node shares.
 type Reservation struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -2771,7 +2771,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
 	"\x05Layer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\x8d\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\x9a\n" +
 	"\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
@@ -2798,8 +2798,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x06labels\x18\r \x03(\v2+.covey.cluster.v1.VersionConfig.LabelsEntryR\x06labels\x128\n" +
 	"\tartifacts\x18\x0e \x03(\v2\x1a.covey.cluster.v1.ArtifactR\tartifacts\x12 \n" +
 	"\vdescription\x18\x0f \x01(\tR\vdescription\x12(\n" +
-	"\x10start_timeout_ms\x18\x10 \x01(\x04R\x0estartTimeoutMs\x12\x1a\n" +
-	"\breserved\x18\x11 \x01(\rR\breserved\x12=\n" +
+	"\x10start_timeout_ms\x18\x10 \x01(\x04R\x0estartTimeoutMs\x12'\n" +
+	"\x0fmax_concurrency\x18\x11 \x01(\rR\x0emaxConcurrency\x12=\n" +
 	"\vprovisioned\x18\x12 \x03(\v2\x1b.covey.cluster.v1.ProvisionR\vprovisioned\x12*\n" +
 	"\x04rate\x18\x13 \x01(\v2\x16.covey.cluster.v1.RateR\x04rate\x12V\n" +
 	"\rnode_selector\x18\x14 \x03(\v21.covey.cluster.v1.VersionConfig.NodeSelectorEntryR\fnodeSelector\x12\x1a\n" +
@@ -2855,15 +2855,15 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aaliases\x18\x04 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliases\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x05 \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x06 \x01(\x03R\rupdatedUnixMs\x12!\n" +
-	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xbc\x04\n" +
+	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xc3\x04\n" +
 	"\x06Limits\x12\x1c\n" +
 	"\tfunctions\x18\x01 \x01(\rR\tfunctions\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\x124\n" +
 	"\x16invocations_per_second\x18\x04 \x01(\rR\x14invocationsPerSecond\x12\x14\n" +
-	"\x05burst\x18\x05 \x01(\rR\x05burst\x12 \n" +
-	"\vconcurrency\x18\x06 \x01(\rR\vconcurrency\x12\x1d\n" +
+	"\x05burst\x18\x05 \x01(\rR\x05burst\x12'\n" +
+	"\x0fmax_concurrency\x18\x06 \x01(\rR\x0emaxConcurrency\x12\x1d\n" +
 	"\n" +
 	"body_bytes\x18\a \x01(\x04R\tbodyBytes\x12#\n" +
 	"\rstorage_bytes\x18\b \x01(\x04R\fstorageBytes\x12A\n" +

@@ -414,7 +414,7 @@ func TestGuaranteesAreBounded(t *testing.T) {
 	}
 	l.ok(deploy("f", window(func(*clusterpb.Provision) {})))
 	for words, change := range map[string]func(*clusterpb.VersionConfig){
-		"reserved":                func(c *clusterpb.VersionConfig) { c.Reserved = maxReserved + 1 },
+		"max_concurrency":         func(c *clusterpb.VersionConfig) { c.MaxConcurrency = maxClusterCalls + 1 },
 		"rate.per_second":         func(c *clusterpb.VersionConfig) { c.Rate = &clusterpb.Rate{Burst: 3} },
 		"rate.burst":              func(c *clusterpb.VersionConfig) { c.Rate = &clusterpb.Rate{PerSecond: 1, Burst: maxRate + 1} },
 		"at most 32":              func(c *clusterpb.VersionConfig) { c.Provisioned = make([]*clusterpb.Provision, maxProvisions+1) },

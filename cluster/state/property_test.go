@@ -81,7 +81,7 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 	case 16:
 		cmd = &clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: "t-" + node}}}
 	case 17:
-		cmd = deploy(fn, func(c *clusterpb.VersionConfig) { c.Reserved, c.TimeoutMs = small, 1000*number+1 })
+		cmd = deploy(fn, func(c *clusterpb.VersionConfig) { c.MaxConcurrency, c.TimeoutMs = small, 1000*number+1 })
 	case 18:
 		cmd = putReservation(fn, ShareChange{NodeID(node), int(small), Index(number * 4)})
 	default:
@@ -302,8 +302,8 @@ func TestInvariantsHoldAfterAnyLog(t *testing.T) {
 func checkReservations(t *rapid.T, v *View) {
 	for _, f := range v.Functions("") {
 		r := v.Reservation(f.Key())
-		if (r != nil) != (f.Reserved() > 0) {
-			t.Fatalf("%s reserves %d, its reservation is %+v", f.Key(), f.Reserved(), r)
+		if (r != nil) != (f.MaxConcurrency() > 0) {
+			t.Fatalf("%s allows %d, its reservation is %+v", f.Key(), f.MaxConcurrency(), r)
 		}
 		if r == nil {
 			continue
@@ -315,8 +315,8 @@ func checkReservations(t *rapid.T, v *View) {
 				t.Fatalf("%s has the place %+v", f.Key(), p)
 			}
 		}
-		if shares > f.Reserved() {
-			t.Fatalf("%s has shares of %d, reserved are %d", f.Key(), shares, f.Reserved())
+		if shares > f.MaxConcurrency() {
+			t.Fatalf("%s has shares of %d, the limit is %d", f.Key(), shares, f.MaxConcurrency())
 		}
 	}
 	for _, r := range v.Reservations() {

@@ -38,10 +38,10 @@ func movedBy(before, after map[NodeID]int) (moved int) {
 	return moved
 }
 
-// reservedFunction returns a function with one version.
-func reservedFunction(total uint32) *Function {
+// cappedFunction returns a function with one version.
+func cappedFunction(total uint32) *Function {
 	key := FunctionKey{"shop", "till"}
-	v := newVersion(key, &clusterpb.Version{Number: 1, Config: config(func(c *clusterpb.VersionConfig) { c.Reserved = total })})
+	v := newVersion(key, &clusterpb.Version{Number: 1, Config: config(func(c *clusterpb.VersionConfig) { c.MaxConcurrency = total })})
 	return &Function{App: key.App, Name: key.Name, Versions: []*Version{v}, Aliases: []*Alias{{Name: Live, Version: 1}}}
 }
 
@@ -82,12 +82,12 @@ func TestRebalancingMovesNoMoreThanItMust(t *testing.T) {
 	})
 }
 
-// The same holds for reserved concurrency.
-func TestReservedSharesMoveNoMoreThanTheyMust(t *testing.T) {
+// The same holds for the concurrency limit.
+func TestConcurrencySharesMoveNoMoreThanTheyMust(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		total := rapid.Uint32Range(1, 40).Draw(t, "total")
-		f := reservedFunction(total)
+		f := cappedFunction(total)
 		r := &Reservation{Function: f.Key()}
 		nodes := map[NodeID]bool{}
 		for i := range rapid.IntRange(1, 30).Draw(t, "changes") {
@@ -105,7 +105,7 @@ func TestReservedSharesMoveNoMoreThanTheyMust(t *testing.T) {
 			slices.Sort(list)
 			before := r.shares()
 			for range 2 { // once to release, once to reassign
-				changes := SplitReserved(f, r, list, func(ReservedPlace) bool { return true })
+				changes := SplitConcurrency(f, r, list, func(ReservedPlace) bool { return true })
 				next, reason := r.with(changes, int(total), Index(i+1))
 				if reason != "" {
 					t.Fatal(reason)

@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// Reservation divides a function's reserved concurrency into per-node shares, and
+// Reservation divides a function's concurrency limit into per-node shares, and
 // tracks capacity that is still being released. A node never starts calls beyond its
 // share, and stops starting them some time after losing contact with the leader. The
 // sum of the bounds therefore limits total concurrency. A Reservation is shared and
@@ -56,10 +56,10 @@ func (r *Reservation) Place(node NodeID) ReservedPlace {
 	return r.Places[i]
 }
 
-// Reserved returns the function's cluster-wide concurrency limit, or 0 for none. The
+// MaxConcurrency returns the function's cluster-wide concurrency limit, or 0 for none. The
 // Live version's setting applies to all versions, so calling an old one cannot bypass
 // it.
-func (f *Function) Reserved() int { return int(f.live().Config.GetReserved()) }
+func (f *Function) MaxConcurrency() int { return int(f.live().Config.GetMaxConcurrency()) }
 
 // Rate returns the rate limit per entry node, or nil.
 func (f *Function) Rate() *clusterpb.Rate { return f.live().Config.GetRate() }
@@ -82,7 +82,7 @@ func (v *View) Runners(f *Function, members []*Member) []NodeID {
 	return ids
 }
 
-// SplitReserved returns the changes that move a reservation as close to even shares as
+// SplitConcurrency returns the changes that move a reservation as close to even shares as
 // releasing capacity allows. r may be nil. settled reports whether a node has stopped
 // using the capacity it is releasing.
 //
@@ -90,8 +90,8 @@ func (v *View) Runners(f *Function, members []*Member) []NodeID {
 // A share is lowered immediately, and the difference becomes Releasing. It is raised
 // immediately up to the node's own bound, and further only while the sum of all bounds
 // stays within the total.
-func SplitReserved(f *Function, r *Reservation, nodes []NodeID, settled func(ReservedPlace) bool) []ShareChange {
-	total := f.Reserved()
+func SplitConcurrency(f *Function, r *Reservation, nodes []NodeID, settled func(ReservedPlace) bool) []ShareChange {
+	total := f.MaxConcurrency()
 	want := evenShares(f, r, nodes, total)
 	var changes []ShareChange
 	free := total
@@ -196,9 +196,9 @@ func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Rese
 	}
 	switch {
 	case raised && shares > total:
-		return nil, "more shares than reserved"
+		return nil, "more shares than the limit"
 	case risen && bounds > total:
-		return nil, "the reserved capacity may still be in use elsewhere"
+		return nil, "the capacity may still be in use elsewhere"
 	}
 	return &next, ""
 }
@@ -261,8 +261,8 @@ func (tx txn) putReservations(op *clusterpb.PutReservations, res *clusterpb.Resu
 // changeReservation applies a change and returns "", or the reason it is invalid.
 func (tx txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 	f := tx.Function(key.App, key.Name)
-	if f == nil || f.Reserved() == 0 {
-		return "nothing is reserved"
+	if f == nil || f.MaxConcurrency() == 0 {
+		return "the function has no concurrency limit"
 	}
 	r := tx.reservationOf(f)
 	seen := make(map[NodeID]bool, len(shares))
@@ -276,7 +276,7 @@ func (tx txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 		}
 		seen[c.Node] = true
 	}
-	next, reason := r.with(shares, f.Reserved(), tx.index)
+	next, reason := r.with(shares, f.MaxConcurrency(), tx.index)
 	if reason == "" {
 		tx.setReservation(next)
 	}
@@ -285,11 +285,11 @@ func (tx txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 
 // fitReservation makes the reservation changes that cannot wait for the planner. It
 // gives a new function initial shares, enforces a lowered limit, and drops the
-// reservation if nothing is reserved. The planner, which knows about liveness, does the
+// reservation without a limit. The planner, which knows about liveness, does the
 // rest.
 func (tx txn) fitReservation(f *Function) {
 	key := f.Key()
-	if f.Reserved() == 0 {
+	if f.MaxConcurrency() == 0 {
 		tx.dropReservation(key)
 		return
 	}
@@ -304,10 +304,10 @@ func (tx txn) fitReservation(f *Function) {
 	if shares == 0 {
 		holders = tx.Runners(f, slices.Collect(tx.activeMembers))
 	}
-	if shares == 0 || shares > f.Reserved() {
-		changes := SplitReserved(f, r, holders, func(ReservedPlace) bool { return false })
-		// SplitReserved follows the same rules, so this should always succeed.
-		if next, reason := r.with(changes, f.Reserved(), tx.index); reason == "" {
+	if shares == 0 || shares > f.MaxConcurrency() {
+		changes := SplitConcurrency(f, r, holders, func(ReservedPlace) bool { return false })
+		// SplitConcurrency follows the same rules, so this should always succeed.
+		if next, reason := r.with(changes, f.MaxConcurrency(), tx.index); reason == "" {
 			r = next
 		}
 	}

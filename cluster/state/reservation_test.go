@@ -9,19 +9,19 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// reservedHarness returns a cluster whose function "till" reserves total executions.
-func reservedHarness(t *testing.T, total uint32, nodes ...string) *harness {
+// cappedHarness returns a cluster whose function "till" allows total concurrent calls.
+func cappedHarness(t *testing.T, total uint32, nodes ...string) *harness {
 	t.Helper()
 	l := newHarness(t)
 	for _, n := range nodes {
 		l.ok(member(n))
 	}
-	l.ok(deployReserved(total))
+	l.ok(deployCapped(total))
 	return l
 }
 
-func deployReserved(total uint32, change ...func(*clusterpb.VersionConfig)) *clusterpb.Command {
-	return deploy("till", append(change, func(c *clusterpb.VersionConfig) { c.Reserved = total })...)
+func deployCapped(total uint32, change ...func(*clusterpb.VersionConfig)) *clusterpb.Command {
+	return deploy("till", append(change, func(c *clusterpb.VersionConfig) { c.MaxConcurrency = total })...)
 }
 
 var till = FunctionKey{App: "shop", Name: "till"}
@@ -55,23 +55,23 @@ func (l *harness) wantPlaces(want string) {
 func (l *harness) split(settled bool, nodes ...NodeID) {
 	l.t.Helper()
 	v := l.view()
-	changes := SplitReserved(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return settled })
+	changes := SplitConcurrency(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return settled })
 	res := l.ok(putReservation("till", changes...))
 	if len(res.GetSkipped()) > 0 {
 		l.t.Fatalf("skipped %q", res.GetSkipped())
 	}
 	v = l.view()
-	if again := SplitReserved(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return false }); len(again) > 0 {
+	if again := SplitConcurrency(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return false }); len(again) > 0 {
 		l.t.Fatalf("cutting again changes %+v", again)
 	}
 }
 
 func TestFirstDeploySplitsReservation(t *testing.T) {
 	t.Parallel()
-	l := reservedHarness(t, 6, "n1", "n2", "n3")
+	l := cappedHarness(t, 6, "n1", "n2", "n3")
 	l.wantPlaces("n1:2 n2:2 n3:2")
 	l.ok(draining("n3", true))
-	l.ok(deploy("other", func(c *clusterpb.VersionConfig) { c.Reserved = 1 }))
+	l.ok(deploy("other", func(c *clusterpb.VersionConfig) { c.MaxConcurrency = 1 }))
 	if r := l.view().Reservation(FunctionKey{"shop", "other"}); len(r.Places) != 1 || r.Places[0].Node == "n3" {
 		t.Fatalf("one execution is cut into %+v", r.Places)
 	}
@@ -81,7 +81,7 @@ func TestFirstDeploySplitsReservation(t *testing.T) {
 
 func TestShareIsNotReassignedUntilSettled(t *testing.T) {
 	t.Parallel()
-	l := reservedHarness(t, 6, "n1", "n2", "n3")
+	l := cappedHarness(t, 6, "n1", "n2", "n3")
 	l.split(false, "n1", "n2")
 	l.wantPlaces("n1:2 n2:2 n3:0+2")
 	since := l.view().Reservation(till).Place("n3").Since
@@ -91,7 +91,7 @@ func TestShareIsNotReassignedUntilSettled(t *testing.T) {
 	for words, shares := range map[string][]ShareChange{
 		"may still be in use elsewhere": {{Node: "n1", Share: 3}},
 		"has changed":                   {{Node: "n3", Settled: since - 1}},
-		"more shares than reserved":     {{Node: "n1", Share: 9}},
+		"more shares than the limit":    {{Node: "n1", Share: 9}},
 		"two changes for node n1":       {{Node: "n1", Share: 1}, {Node: "n1", Share: 0}},
 		"not a member":                  {{Node: "n7", Share: 1}},
 	} {
@@ -105,7 +105,7 @@ func TestShareIsNotReassignedUntilSettled(t *testing.T) {
 
 func TestReturningNodeRegainsShareImmediately(t *testing.T) {
 	t.Parallel()
-	l := reservedHarness(t, 6, "n1", "n2", "n3")
+	l := cappedHarness(t, 6, "n1", "n2", "n3")
 	l.split(false, "n1", "n2")
 	l.split(false, "n1", "n2", "n3")
 	l.wantPlaces("n1:2 n2:2 n3:2")
@@ -113,7 +113,7 @@ func TestReturningNodeRegainsShareImmediately(t *testing.T) {
 
 func TestSharesGrowWithTheClusterAndMoveOneByOne(t *testing.T) {
 	t.Parallel()
-	l := reservedHarness(t, 6, "n1", "n2")
+	l := cappedHarness(t, 6, "n1", "n2")
 	l.wantPlaces("n1:3 n2:3")
 	l.ok(member("n3"))
 	l.split(false, "n1", "n2", "n3")
@@ -122,15 +122,15 @@ func TestSharesGrowWithTheClusterAndMoveOneByOne(t *testing.T) {
 	l.wantPlaces("n1:2 n2:2 n3:2")
 }
 
-func TestLiveVersionDecidesWhatIsReserved(t *testing.T) {
+func TestLiveVersionDecidesTheConcurrencyLimit(t *testing.T) {
 	t.Parallel()
-	l := reservedHarness(t, 6, "n1", "n2")
-	l.ok(deployReserved(4))
+	l := cappedHarness(t, 6, "n1", "n2")
+	l.ok(deployCapped(4))
 	l.wantPlaces("n1:2+1 n2:2+1") // immediately, though running calls continue
 	l.ok(putAlias("till", &clusterpb.Alias{Name: "live", Version: 1}, 0))
 	l.split(false, "n1", "n2")
 	l.wantPlaces("n1:3 n2:3")
-	l.ok(deployReserved(0))
+	l.ok(deployCapped(0))
 	l.wantPlaces("none")
 	l.ok(putAlias("till", &clusterpb.Alias{Name: "live", Version: 2}, 0))
 	l.wantPlaces("n1:2 n2:2")
@@ -138,9 +138,9 @@ func TestLiveVersionDecidesWhatIsReserved(t *testing.T) {
 
 func TestLongestTimeoutOutlivesItsVersion(t *testing.T) {
 	t.Parallel()
-	l := reservedHarness(t, 2, "n1")
-	l.ok(deployReserved(2, func(c *clusterpb.VersionConfig) { c.TimeoutMs = 300_000 }))
-	l.ok(deployReserved(2))
+	l := cappedHarness(t, 2, "n1")
+	l.ok(deployCapped(2, func(c *clusterpb.VersionConfig) { c.TimeoutMs = 300_000 }))
+	l.ok(deployCapped(2))
 	l.ok(&clusterpb.Command{Op: &clusterpb.Command_DeleteVersion{DeleteVersion: &clusterpb.DeleteVersion{Version: key("till", 2).Ref()}}})
 	if got := l.view().Reservation(till).Longest; got != 5*time.Minute {
 		t.Fatalf("longest is %v, a call of the deleted version may run for 5m", got)
@@ -149,8 +149,8 @@ func TestLongestTimeoutOutlivesItsVersion(t *testing.T) {
 
 func TestReservationFollowsMax(t *testing.T) {
 	t.Parallel()
-	l := reservedHarness(t, 0, "n1", "n2", "n3")
-	l.ok(deployReserved(6, limited(1, 2)))
+	l := cappedHarness(t, 0, "n1", "n2", "n3")
+	l.ok(deployCapped(6, limited(1, 2)))
 	r, a := l.view().Reservation(till), l.view().Assignment(key("till", 2))
 	if len(r.Places) != 1 || len(a.Places) != 1 || r.Places[0].Node != a.Places[0].Node || r.Places[0].Share != 6 {
 		t.Fatalf("shares %+v, while the version may run at %+v", r.Places, a.Places)

@@ -45,7 +45,7 @@ func goldenHarness(t testing.TB) *harness {
 	l.ok(accessKey("CVKAGOLDEN0000000001", hour, func(k *clusterpb.Token) { k.App, k.Description = "shop", "ci" }))
 	l.ok(touchToken("CVKAGOLDEN0000000001", l.now))
 	l.ok(deploy("till", func(c *clusterpb.VersionConfig) {
-		c.Reserved, c.Rate = 5, &clusterpb.Rate{PerSecond: 100, Burst: 200}
+		c.MaxConcurrency, c.Rate = 5, &clusterpb.Rate{PerSecond: 100, Burst: 200}
 		c.Provisioned = []*clusterpb.Provision{{Count: 4, FromMinute: 480, ToMinute: 1080, Days: 62, Zone: "Europe/Berlin"}}
 	}))
 	l.ok(putReservation("till", ShareChange{Node: "n1", Share: 1}))

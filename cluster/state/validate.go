@@ -247,16 +247,16 @@ func (p *problems) add(err error) {
 }
 
 const (
-	maxReserved   = 1_000_000
-	maxRate       = 1_000_000
-	maxProvisions = 32
-	minutesOfDay  = 24 * 60
-	everyDay      = 1<<7 - 1
+	maxClusterCalls = 1_000_000
+	maxRate         = 1_000_000
+	maxProvisions   = 32
+	minutesOfDay    = 24 * 60
+	everyDay        = 1<<7 - 1
 )
 
-// guarantees validates reserved concurrency, provisioned instances and the rate limit.
+// guarantees validates a concurrency limit, provisioned instances and the rate limit.
 func (p *problems) guarantees(cfg *clusterpb.VersionConfig) {
-	between(p, "reserved", cfg.GetReserved(), 0, maxReserved)
+	between(p, "max_concurrency", cfg.GetMaxConcurrency(), 0, maxClusterCalls)
 	p.check(len(cfg.GetProvisioned()) <= maxProvisions,
 		"provisioned: %d, at most %d are allowed", len(cfg.GetProvisioned()), maxProvisions)
 	for _, w := range cfg.GetProvisioned() {

@@ -37,7 +37,7 @@ type View struct {
 	// retired holds the last version numbers of deleted functions.
 	retired     *iradix.Tree[*deletedFunction]
 	assignments *iradix.Tree[*Assignment]
-	// reservations has an entry for each function with reserved concurrency.
+	// reservations has an entry for each function with a concurrency limit.
 	reservations *iradix.Tree[*Reservation]
 	resources    resourceTrees
 	// bound indexes triggers by source and by function; see bindings.

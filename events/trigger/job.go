@@ -47,7 +47,7 @@ func jobSlots(view *state.View, v *state.Version, node state.NodeID) int {
 	if share.Max > 0 {
 		slots = min(slots, share.Max)
 	}
-	if v.Config.GetReserved() > 0 {
+	if v.Config.GetMaxConcurrency() > 0 {
 		slots = min(slots, view.Reservation(v.Key.FunctionKey()).Place(node).Share)
 	}
 	return slots

@@ -103,7 +103,7 @@ func defaultInFlight(view *state.View, t *clusterpb.Trigger) int {
 		capacity = min(capacity, limit)
 	}
 	capacity *= max(int(v.Config.GetConcurrency()), 1)
-	if limit := int(v.Config.GetReserved()); limit > 0 {
+	if limit := int(v.Config.GetMaxConcurrency()); limit > 0 {
 		capacity = min(capacity, limit)
 	}
 	return min(max(capacity, 1)*prefetch, nodes*maxPerNode) * batch

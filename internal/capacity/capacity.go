@@ -27,8 +27,8 @@ type Load struct {
 	// Max and Queue are the node's limits on instances and queued calls. If Max is zero, only
 	// memory limits the instances.
 	Max, Queue int
-	// Entered counts the calls, across versions, that hold part of the function's reserved
-	// concurrency, and Waiting those that wait for it. Both are zero without a reservation.
+	// Entered counts the calls, across versions, that hold part of the function's concurrency
+	// limit, and Waiting those that wait for it. Both are zero without a reservation.
 	Entered, Waiting int
 }
 

@@ -304,11 +304,11 @@ func TestLimitsAndLists(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	s := newServer(t, n)
-	if w := do(s, "PUT", "/v1/apps/billing/limits", n.admin, `{"max_calls":5}`); w.Code != http.StatusNoContent {
+	if w := do(s, "PUT", "/v1/apps/billing/limits", n.admin, `{"max_concurrency":5}`); w.Code != http.StatusNoContent {
 		t.Fatalf("limits: %d %s", w.Code, w.Body)
 	}
 	apps := into[wire.List[wire.App]](t, do(s, "GET", "/v1/apps", n.reader, ""), http.StatusOK)
-	if len(apps.Items) != 2 || apps.Items[0].Name != "billing" || apps.Items[0].Limits.MaxCalls != 5 {
+	if len(apps.Items) != 2 || apps.Items[0].Name != "billing" || apps.Items[0].Limits.MaxConcurrency != 5 {
 		t.Errorf("apps %+v", apps.Items)
 	}
 	functions := into[wire.List[wire.Function]](t, do(s, "GET", "/v1/apps/default/functions", n.reader, ""), http.StatusOK)

@@ -3094,6 +3094,10 @@ components:
           description: Maximum number of instances across the cluster (default limited by memory).
           minimum: 0
           type: integer
+        max_concurrency:
+          description: Maximum number of concurrent calls across the cluster (default unlimited).
+          minimum: 0
+          type: integer
         max_queued:
           description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
           minimum: 0
@@ -3127,10 +3131,6 @@ components:
           items: {$ref: '#/components/schemas/Provision'}
           type: array
         rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
-        reserved:
-          description: Maximum number of concurrent calls across the cluster (default unlimited).
-          minimum: 0
-          type: integer
         runtime: {description: '`runtime` of the function.', type: string}
         secret_files:
           description: '`secrets` to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME.'
@@ -3230,7 +3230,7 @@ components:
           items: {$ref: '#/components/schemas/Placement'}
           type: array
         quotas:
-          description: '`quotas` divide the reserved concurrency among nodes. Lists omit them.'
+          description: '`quotas` divide the concurrency limit among nodes. Lists omit them.'
           items: {$ref: '#/components/schemas/Quota'}
           type: array
         updated: {format: date-time, type: string}
@@ -3246,7 +3246,7 @@ components:
       required: [errorType, errorMessage]
       type: object
     FunctionSpec:
-      description: FunctionSpec defines a version. A zero field selects the default, and the default `runtime` is "go". Responses show the values of `env` as "(redacted)". `max_queued` applies across the cluster if `max` is set, and otherwise per node. The `reserved`, `rate` and `burst` of the "live" version apply to all versions.
+      description: FunctionSpec defines a version. A zero field selects the default, and the default `runtime` is "go". Responses show the values of `env` as "(redacted)". `max_queued` applies across the cluster if `max` is set, and otherwise per node. The `max_concurrency`, `rate` and `burst` of the "live" version apply to all versions.
       properties:
         affinity: {description: Send calls with the same key to the same node., type: boolean}
         artifacts:
@@ -3271,6 +3271,10 @@ components:
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max:
           description: Maximum number of instances across the cluster (default limited by memory).
+          minimum: 0
+          type: integer
+        max_concurrency:
+          description: Maximum number of concurrent calls across the cluster (default unlimited).
           minimum: 0
           type: integer
         max_queued:
@@ -3303,10 +3307,6 @@ components:
           items: {$ref: '#/components/schemas/Provision'}
           type: array
         rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
-        reserved:
-          description: Maximum number of concurrent calls across the cluster (default unlimited).
-          minimum: 0
-          type: integer
         runtime: {description: '`runtime` of the function.', type: string}
         secret_files:
           description: '`secrets` to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME.'
@@ -3479,7 +3479,7 @@ components:
           type: integer
         budget_stop: {description: Refuse calls once a monthly budget is used up., type: boolean}
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
-        max_calls:
+        max_concurrency:
           description: Maximum number of concurrent calls that each node accepts.
           minimum: 0
           type: integer
@@ -3778,7 +3778,7 @@ components:
       required: [kind, name, ready, delayed, leased, dead, bytes]
       type: object
     Quota:
-      description: Quota is a node's part of a function's reserved concurrency.
+      description: Quota is a node's part of a function's concurrency limit.
       properties:
         name: {type: string}
         node: {type: string}

@@ -18,7 +18,7 @@ package wire
 
 // FunctionSpec defines a version. A zero field selects the default, and the default Runtime is
 // "go". Responses show the values of Env as [Redacted]. MaxQueued applies across the cluster
-// if Max is set, and otherwise per node. The Reserved, Rate and Burst of the "live"
+// if Max is set, and otherwise per node. The MaxConcurrency, Rate and Burst of the "live"
 // version apply to all versions.
 type FunctionSpec struct {
 ` + Function(new(clusterpb.VersionConfig)).GoFields() + `// Provisioned keeps instances warm on a schedule.

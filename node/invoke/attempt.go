@@ -284,11 +284,11 @@ func (p *Path) load(t *target) capacity.Load {
 	}
 	load := p.cfg.Local.Load(t.spec.Key)
 	load.Full = full(&load, t.spec)
-	if t.spec.Reserved {
+	if t.spec.Capped {
 		// The function's other versions use the same share.
-		load.Free = max(min(load.Free, t.reserved-load.Entered), 0)
+		load.Free = max(min(load.Free, t.callShare-load.Entered), 0)
 		load.Queued += load.Waiting
-		load.Full = load.Full || (load.Entered >= t.reserved && load.Waiting >= t.spec.Queue)
+		load.Full = load.Full || (load.Entered >= t.callShare && load.Waiting >= t.spec.Queue)
 	}
 	return load
 }

@@ -467,7 +467,7 @@ func TestAppLimitsBound(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
-	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "default", Limits: &clusterpb.Limits{Concurrency: 1}}}})
+	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "default", Limits: &clusterpb.Limits{MaxConcurrency: 1}}}})
 	first, err := w.path.Invoke(t.Context(), &plugins.Call{Invoke: frame.Invoke{App: "default", Function: "f"}})
 	if err != nil {
 		t.Fatal(err)

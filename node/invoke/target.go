@@ -30,9 +30,9 @@ type target struct {
 	spec *executor.Spec
 	// cpus is this node's CPU count.
 	cpus int
-	// reserved is this node's share of the function's reserved concurrency, if it has
+	// callShare is this node's share of the function's concurrency limit, if it has
 	// any.
-	reserved int
+	callShare int
 	// counts holds the version's traffic counters.
 	counts *counters
 }
@@ -77,7 +77,7 @@ func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target 
 	if spec, ok := SpecOn(view, self, ver); ok {
 		t.spec = &spec
 		t.cpus = view.Member(self).CPUs
-		t.reserved = view.Reservation(ver.Key.FunctionKey()).Place(self).Share
+		t.callShare = view.Reservation(ver.Key.FunctionKey()).Place(self).Share
 	}
 	return t
 }
@@ -90,15 +90,15 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 	if !assigned || !able {
 		return executor.Spec{}, false
 	}
-	reserved := reservedFor(view, ver)
-	if reserved {
+	limited := isCapped(view, ver)
+	if limited {
 		entered := view.Reservation(ver.Key.FunctionKey()).Place(node).Share
 		if entered == 0 {
 			return executor.Spec{}, false
 		}
 		share = capped(share, entered, ver.Config)
 	}
-	spec.Queue, spec.Max, spec.Min, spec.Reserved = share.Queue, share.Max, share.Provisioned, reserved
+	spec.Queue, spec.Max, spec.Min, spec.Capped = share.Queue, share.Max, share.Provisioned, limited
 	if ver.Config.GetJob() {
 		spec.Queue = 0 // jobs wait in the broker, where any node can take them
 	}
@@ -132,13 +132,13 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 	}, true
 }
 
-// reservedFor reports whether the version's function has reserved concurrency.
-func reservedFor(view *state.View, ver *state.Version) bool {
+// isCapped reports whether the version's function has a concurrency limit.
+func isCapped(view *state.View, ver *state.Version) bool {
 	f := view.Function(ver.Key.App, ver.Key.Function)
-	return f != nil && f.Reserved() > 0
+	return f != nil && f.MaxConcurrency() > 0
 }
 
-// capped limits a node to the number of instances that its reserved share can keep
+// capped limits a node to the number of instances that its share of calls can keep
 // busy.
 func capped(p state.NodeShare, share int, cfg *clusterpb.VersionConfig) state.NodeShare {
 	slots := max(int(cfg.GetConcurrency()), 1)
@@ -150,10 +150,10 @@ func capped(p state.NodeShare, share int, cfg *clusterpb.VersionConfig) state.No
 	return p
 }
 
-// assignmentOf returns the nodes that may receive the version's calls. With reserved
-// concurrency, a node needs a share of both the assignment and the reservation.
+// assignmentOf returns the nodes that may receive the version's calls. With a
+// concurrency limit, a node needs a share of both the assignment and the reservation.
 func assignmentOf(view *state.View, ver *state.Version) *state.Assignment {
-	if !reservedFor(view, ver) {
+	if !isCapped(view, ver) {
 		return view.Assignment(ver.Key)
 	}
 	a := &state.Assignment{Version: ver.Key}
@@ -236,16 +236,16 @@ func newBucket(perSecond, burst uint32) *rate.Limiter {
 // enter admits one call under its app's limits. It returns a function that releases the
 // slot, or nil if none was taken.
 func (l *limits) enter(app *state.App, function string) (func(), error) {
-	if app == nil || app.Limits == nil || (app.Limits.GetInvocationsPerSecond() == 0 && app.Limits.GetConcurrency() == 0) {
+	if app == nil || app.Limits == nil || (app.Limits.GetInvocationsPerSecond() == 0 && app.Limits.GetMaxConcurrency() == 0) {
 		return nil, nil
 	}
 	a := l.of(app)
 	if a.rate != nil && !a.rate.Allow() {
 		return nil, limitReached(function, "the app's rate limit", app.Limits.GetInvocationsPerSecond(), "covey app limits --rate")
 	}
-	if most := int64(app.Limits.GetConcurrency()); most > 0 && a.running.Add(1) > most {
+	if most := int64(app.Limits.GetMaxConcurrency()); most > 0 && a.running.Add(1) > most {
 		a.running.Add(-1)
-		return nil, limitReached(function, "the app's concurrency limit", app.Limits.GetConcurrency(), "covey app limits --max-calls")
+		return nil, limitReached(function, "the app's concurrency limit", app.Limits.GetMaxConcurrency(), "covey app limits --max-concurrency")
 	} else if most == 0 {
 		return nil, nil
 	}

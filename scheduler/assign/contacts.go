@@ -29,7 +29,7 @@ type Contacts struct {
 
 	mu   sync.Mutex
 	last map[state.NodeID]time.Time // guarded by mu
-	// settled holds the shares of reserved concurrency that each node last reported as
+	// settled holds the shares of concurrency limits that each node last reported as
 	// released.
 	settled map[state.NodeID][]settledShare // guarded by mu
 }

@@ -16,7 +16,7 @@
 //     according to the leader's clock.
 //   - A version without an alias has no provisioned instances, so old versions do not
 //     stay warm forever.
-//   - Reserved concurrency is split evenly among the live members that may run the
+//   - A concurrency limit is split evenly among the live members that may run the
 //     function. Capacity taken from a node is reassigned once the node confirms its
 //     release, or once its calls must have finished; see ReserveLease.
 //   - A member that the leader has not heard from for 15s loses its shares, unless no

@@ -20,12 +20,12 @@ const (
 	leaseTimeout = 3 * time.Second
 )
 
-// errNoLease refuses a call with reserved concurrency on a node whose shares may be
+// errNoLease refuses a call with a concurrency limit on a node whose shares may be
 // stale.
-var errNoLease = fmt.Errorf("this node has not heard from the cluster's leader for %v, and the function has reserved concurrency: %w",
+var errNoLease = fmt.Errorf("this node has not heard from the cluster's leader for %v, and the function has a concurrency limit: %w",
 	ReserveLease, plugins.ErrNotStarted)
 
-// Lease tracks how long this node may rely on its shares of reserved concurrency. Each
+// Lease tracks how long this node may rely on its shares of the concurrency limit. Each
 // renewal confirms that the local view includes everything that the leader had
 // committed. It uses only the monotonic clock and is safe for concurrent use.
 type Lease struct {
@@ -81,9 +81,9 @@ func (l *Lease) Run(ctx context.Context) error {
 		if valid := l.valid(); valid != held && ctx.Err() == nil {
 			held = valid
 			if valid {
-				l.log.Info().Msg("contact with the leader restored: calls with reserved concurrency resume")
+				l.log.Info().Msg("contact with the leader restored: calls with a concurrency limit resume")
 			} else {
-				l.log.Warn().Err(err).Msg("lost contact with the leader: refusing calls with reserved concurrency")
+				l.log.Warn().Err(err).Msg("lost contact with the leader: refusing calls with a concurrency limit")
 			}
 		}
 		select {

@@ -44,7 +44,7 @@ type Config struct {
 	// Contacts returns the local time at which this node last heard directly from each
 	// member. It may omit members and must not block.
 	Contacts func() map[state.NodeID]time.Time
-	// Settled reports whether a node has confirmed releasing the reserved concurrency
+	// Settled reports whether a node has confirmed releasing the share
 	// taken from it at index since. If it is nil, the loop waits for the timeout.
 	Settled func(fn state.FunctionKey, node state.NodeID, since state.Index) bool
 	Logger  zerolog.Logger
@@ -178,7 +178,7 @@ func (r *run) once(ctx context.Context) error {
 	}
 	if len(reservations) > 0 {
 		r.metrics.shares.Add(float64(len(reservations)))
-		r.log.Info().Int("changes", len(reservations)).Uint64("index", uint64(view.Index())).Msg("shares of reserved concurrency changed")
+		r.log.Info().Int("changes", len(reservations)).Uint64("index", uint64(view.Index())).Msg("shares of the concurrency limit changed")
 	}
 	r.planned, r.unreachable, r.windowed, r.minute = view, unreachable, windowed(view), minute
 	return nil
@@ -249,7 +249,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	m := &metrics{
 		plans:    counter("plans_total", "Plans computed while this node was the leader."),
 		changes:  counter("changes_total", "Assignments written or deleted."),
-		shares:   counter("reservation_changes_total", "Functions whose shares of reserved concurrency were changed."),
+		shares:   counter("reservation_changes_total", "Functions whose shares of the concurrency limit were changed."),
 		failures: counter("failures_total", "Assignment proposals that failed or were stale."),
 	}
 	if reg == nil {

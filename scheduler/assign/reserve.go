@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// ReserveLease is how long a node may keep starting calls under reserved
-	// concurrency after it last confirmed the leader's state. A shorter lease would
+	// ReserveLease is how long a node may keep starting calls under the
+	// concurrency limit after it last confirmed the leader's state. A shorter lease would
 	// stall such functions during elections, and a longer one leaves a dead node's
 	// share unused for longer.
 	ReserveLease = 10 * time.Second
@@ -17,7 +17,7 @@ const (
 	reserveGrace = 2 * time.Second
 )
 
-// ReservationChange lists changes to one function's shares of reserved concurrency.
+// ReservationChange lists changes to one function's shares of the concurrency limit.
 type ReservationChange struct {
 	Function state.FunctionKey
 	Shares   []state.ShareChange
@@ -27,7 +27,7 @@ type ReservationChange struct {
 // releasing.
 type Settled func(fn *state.Reservation, place state.ReservedPlace) bool
 
-// PlanReservations returns the required changes to reserved concurrency, sorted by
+// PlanReservations returns the required changes to the concurrency limit, sorted by
 // function. It spreads shares evenly over the live members that may run a function, as
 // far as releasing capacity allows. If there are no such members, the shares stay
 // unchanged.
@@ -35,14 +35,14 @@ func PlanReservations(view *state.View, live map[state.NodeID]Liveness, now time
 	var members []*state.Member
 	var changes []ReservationChange
 	for _, f := range view.Functions("") {
-		if f.Reserved() == 0 {
+		if f.MaxConcurrency() == 0 {
 			continue
 		}
 		if members == nil {
 			members = liveMembers(view, live, now)
 		}
 		r := view.Reservation(f.Key())
-		shares := state.SplitReserved(f, r, view.Runners(f, members),
+		shares := state.SplitConcurrency(f, r, view.Runners(f, members),
 			func(p state.ReservedPlace) bool { return settled(r, p) })
 		if len(shares) > 0 {
 			changes = append(changes, ReservationChange{f.Key(), shares})

@@ -30,7 +30,7 @@ const reserveTimeout = state.DefaultTimeout
 func (w *worker) sync(s *scenario) {
 	view := s.store.View()
 	w.synced, w.index = s.now, view.Index()
-	w.share = view.Reservation(reservedFn).Place(state.NodeID(w.id)).Share
+	w.share = view.Reservation(cappedFn).Place(state.NodeID(w.id)).Share
 }
 
 // begin fills the node's share.
@@ -45,15 +45,15 @@ func (w *worker) expire(now time.Time) {
 	w.begun = slices.DeleteFunc(w.begun, func(at time.Time) bool { return now.Sub(at) > reserveTimeout })
 }
 
-var reservedFn = state.FunctionKey{App: "shop", Name: "till"}
+var cappedFn = state.FunctionKey{App: "shop", Name: "till"}
 
 // Running calls must stay within the reservation despite lagging nodes and leader
 // changes.
-func TestReservedIsNeverExceeded(t *testing.T) {
+func TestMaxConcurrencyIsNeverExceeded(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		s := newScenario()
-		reserved := rapid.Uint32Range(1, 9).Draw(t, "reserved")
+		maxConcurrency := rapid.Uint32Range(1, 9).Draw(t, "maxConcurrency")
 		workers := make([]*worker, rapid.IntRange(1, 5).Draw(t, "nodes"))
 		for i := range workers {
 			workers[i] = &worker{id: fmt.Sprint("n", i+1)}
@@ -62,7 +62,7 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 			}
 		}
 		deploy := func() {
-			if err := s.deployWith("till", "", 0, 1, 0, reserved); err != nil {
+			if err := s.deployWith("till", "", 0, 1, 0, maxConcurrency); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -76,7 +76,7 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 			case 2:
 				w.begun = w.begun[rapid.IntRange(0, len(w.begun)).Draw(t, "ended"):]
 			case 3:
-				if p := s.store.View().Reservation(reservedFn).Place(state.NodeID(w.id)); w.index >= p.Since && len(w.begun) <= p.Share {
+				if p := s.store.View().Reservation(cappedFn).Place(state.NodeID(w.id)); w.index >= p.Since && len(w.begun) <= p.Share {
 					s.confirmRelease(w.id)
 				}
 			case 4, 5, 6:
@@ -105,8 +105,8 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 			for _, w := range workers {
 				running += len(w.begun)
 			}
-			if running > int(reserved) {
-				t.Fatalf("%d calls running, %d reserved: %s", running, reserved, s.shares())
+			if running > int(maxConcurrency) {
+				t.Fatalf("%d calls running, %d allowed: %s", running, maxConcurrency, s.shares())
 			}
 		}
 	})
@@ -119,7 +119,7 @@ func TestReservationIsFullyAssigned(t *testing.T) {
 		s := newScenario()
 		for range rapid.IntRange(1, 20).Draw(t, "steps") {
 			drawStep(t, s)
-			_ = s.deployWith("till", "", 0, 1, 0, rapid.Uint32Range(0, 20).Draw(t, "reserved"))
+			_ = s.deployWith("till", "", 0, 1, 0, rapid.Uint32Range(0, 20).Draw(t, "maxConcurrency"))
 			s.reserve(t)
 		}
 		for range 2 { // shares of unreachable nodes are released first and reassigned later
@@ -127,7 +127,7 @@ func TestReservationIsFullyAssigned(t *testing.T) {
 			s.reserve(t)
 		}
 		view := s.store.View()
-		f, r := view.Function("shop", "till"), view.Reservation(reservedFn)
+		f, r := view.Function("shop", "till"), view.Reservation(cappedFn)
 		able := 0
 		if f != nil {
 			able = len(view.Runners(f, liveMembers(view, s.live(), s.now)))
@@ -142,8 +142,8 @@ func TestReservationIsFullyAssigned(t *testing.T) {
 		for _, p := range r.Places {
 			sum, minimum, maximum = sum+p.Share, min(minimum, p.Share), max(maximum, p.Share)
 		}
-		if sum != f.Reserved() || maximum-minimum > 1 {
-			t.Fatalf("%d reserved over %d nodes: %s", f.Reserved(), able, s.shares())
+		if sum != f.MaxConcurrency() || maximum-minimum > 1 {
+			t.Fatalf("%d allowed over %d nodes: %s", f.MaxConcurrency(), able, s.shares())
 		}
 	})
 }

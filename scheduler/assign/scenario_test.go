@@ -88,8 +88,8 @@ func (s *scenario) node(id string, arch string, runtimes ...string) error {
 	return err
 }
 
-// planReserved plans the shares of reserved concurrency.
-func (s *scenario) planReserved() []ReservationChange {
+// planShares plans the shares of the concurrency limit.
+func (s *scenario) planShares() []ReservationChange {
 	view := s.store.View()
 	s.waits.observe(view, s.now)
 	return PlanReservations(view, s.live(), s.now, func(r *state.Reservation, p state.ReservedPlace) bool {
@@ -100,7 +100,7 @@ func (s *scenario) planReserved() []ReservationChange {
 // reserve plans and commits until nothing changes, then formats the shares.
 func (s *scenario) reserve(t require) string {
 	for range 3 {
-		changes := s.planReserved()
+		changes := s.planShares()
 		for _, cmd := range ReservationCommands(changes) {
 			res, err := s.do(cmd)
 			if err != nil || len(res.GetSkipped()) > 0 {
@@ -111,7 +111,7 @@ func (s *scenario) reserve(t require) string {
 			return s.shares()
 		}
 	}
-	t.Fatalf("plans of shares do not come to an end: %+v", s.planReserved())
+	t.Fatalf("plans of shares do not come to an end: %+v", s.planShares())
 	return ""
 }
 
@@ -153,9 +153,9 @@ func (s *scenario) deploy(name, arch string, limit, queue, minimum uint32) error
 	return s.deployWith(name, arch, limit, queue, minimum, 0)
 }
 
-func (s *scenario) deployWith(name, arch string, limit, queue, minimum, reserved uint32) error {
+func (s *scenario) deployWith(name, arch string, limit, queue, minimum, maxConcurrency uint32) error {
 	cfg := state.WithDefaults(&clusterpb.VersionConfig{
-		Runtime: "go", Max: limit, MaxQueued: proto.Uint32(queue), Min: minimum, Reserved: reserved,
+		Runtime: "go", Max: limit, MaxQueued: proto.Uint32(queue), Min: minimum, MaxConcurrency: maxConcurrency,
 		Artifacts: []*clusterpb.Artifact{{Arch: arch, Digest: digestOfTests}},
 	})
 	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "shop", Name: name, Config: cfg}}})
@@ -231,7 +231,7 @@ func (s *scenario) step(t *testing.T, line string) string {
 		}
 	case "deploy":
 		err = s.deployWith(args[0], options["arch"], number("max", 0), number("queue", state.DefaultQueue), number("min", 0),
-			number("reserved", 0))
+			number("maxConcurrency", 0))
 	case "alias":
 		err = s.alias(args[0], args[1], uint64(number("version", 0)))
 	case "delete":

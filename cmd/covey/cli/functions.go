@@ -186,7 +186,7 @@ func (g functionCommands) deleteCommand() *cobra.Command {
 	return g.destructive(cmd, "delete function %s")
 }
 
-// showQuotas prints how reserved concurrency is divided among the nodes.
+// showQuotas prints how the concurrency limit is divided among the nodes.
 func (g functionCommands) showQuotas(quotas []wire.Quota) error {
 	if len(quotas) == 0 {
 		return nil

@@ -220,7 +220,7 @@ func (w *localFunction) update(ctx context.Context) error {
 	}
 	c, m := w.runner.Client, src.Manifest
 	w.builds = m.Build != ""
-	m.NodeSelector, m.Provisioned, m.Min, m.Reserved = nil, nil, 0, 0 // they describe the real cluster
+	m.NodeSelector, m.Provisioned, m.Min, m.MaxConcurrency = nil, nil, 0, 0 // they describe the real cluster
 	for name, t := range m.Triggers {
 		if t.Domains, t.Function = nil, ""; t.Schedule == "" {
 			m.Triggers[name] = t

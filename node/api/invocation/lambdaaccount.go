@@ -30,7 +30,7 @@ func (s *Handler) getAccountSettings(w http.ResponseWriter, r *http.Request) {
 	view, limit, usage := s.Control.View(), &out.AccountLimit, &out.AccountUsage
 	limit.CodeSizeUnzipped = archive.MaxBytes
 	if app := view.App(in.app); app != nil {
-		limit.TotalCodeSize, limit.ConcurrentExecutions = app.Limits.GetStorageBytes(), uint64(app.Limits.GetConcurrency())
+		limit.TotalCodeSize, limit.ConcurrentExecutions = app.Limits.GetStorageBytes(), uint64(app.Limits.GetMaxConcurrency())
 	}
 	for _, f := range view.Functions(in.app) {
 		usage.FunctionCount++

@@ -48,7 +48,7 @@ func functionOf(f *state.Function) wire.Function {
 	return out
 }
 
-// sharesOf returns the per-node quotas of a function's reserved concurrency.
+// sharesOf returns the per-node quotas of a function's concurrency limit.
 func sharesOf(view *state.View, f *state.Function) []wire.Quota {
 	r := view.Reservation(f.Key())
 	if r == nil {

@@ -4,7 +4,7 @@ package wire
 
 // FunctionSpec defines a version. A zero field selects the default, and the default Runtime is
 // "go". Responses show the values of Env as [Redacted]. MaxQueued applies across the cluster
-// if Max is set, and otherwise per node. The Reserved, Rate and Burst of the "live"
+// if Max is set, and otherwise per node. The MaxConcurrency, Rate and Burst of the "live"
 // version apply to all versions.
 type FunctionSpec struct {
 	// Free-form description.
@@ -44,7 +44,7 @@ type FunctionSpec struct {
 	// Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
 	MaxQueued *uint32 `json:"max_queued,omitempty"`
 	// Maximum number of concurrent calls across the cluster (default unlimited).
-	Reserved uint32 `json:"reserved,omitempty"`
+	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Maximum calls per second that each node accepts.
 	Rate uint32 `json:"rate,omitempty"`
 	// Number of calls that the rate limit admits at once.
@@ -78,7 +78,7 @@ type Limits struct {
 	// Storage quota for code, objects, queues, streams and tables.
 	MaxStorageBytes uint64 `json:"max_storage_bytes,omitempty"`
 	// Maximum number of concurrent calls that each node accepts.
-	MaxCalls uint32 `json:"max_calls,omitempty"`
+	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Maximum calls per second that each node accepts.
 	Rate uint32 `json:"rate,omitempty"`
 	// Number of calls that the rate limit admits at once.

@@ -188,11 +188,11 @@ type Function struct {
 	Current *Version `json:"current,omitempty"`
 	// Placements are the nodes that have instances. Lists omit them.
 	Placements []Placement `json:"placements,omitempty"`
-	// Quotas divide the reserved concurrency among nodes. Lists omit them.
+	// Quotas divide the concurrency limit among nodes. Lists omit them.
 	Quotas []Quota `json:"quotas,omitempty"`
 }
 
-// Quota is a node's part of a function's reserved concurrency.
+// Quota is a node's part of a function's concurrency limit.
 type Quota struct {
 	Node string `json:"node"`
 	Name string `json:"name"`

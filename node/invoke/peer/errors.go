@@ -69,22 +69,22 @@ func (e *RemoteError) Error() string { return "other node (" + e.Code + "): " + 
 
 // The wire codes of errors. Their meanings never change.
 const (
-	codeQueueFull  = "queue_full"
-	codeNoCapacity = "no_capacity"
-	codeReserved   = "reserved"
-	codeDraining   = frame.RefusedDraining
-	codeNotRunning = "not_running"
-	codeUnknown    = "unknown_version"
-	codeHops       = "hops"
-	codeCrowded    = "crowded"
-	codeNowhere    = "nowhere"
-	codeStart      = "start_failed"
-	codeCrashLoop  = "crash_loop"
-	codeNotStarted = "not_started"
-	codeTimeout    = "timeout"
-	codeExit       = "exit"
-	codeCancelled  = "cancelled"
-	codeInternal   = "internal"
+	codeQueueFull      = "queue_full"
+	codeNoCapacity     = "no_capacity"
+	codeMaxConcurrency = "max_concurrency"
+	codeDraining       = frame.RefusedDraining
+	codeNotRunning     = "not_running"
+	codeUnknown        = "unknown_version"
+	codeHops           = "hops"
+	codeCrowded        = "crowded"
+	codeNowhere        = "nowhere"
+	codeStart          = "start_failed"
+	codeCrashLoop      = "crash_loop"
+	codeNotStarted     = "not_started"
+	codeTimeout        = "timeout"
+	codeExit           = "exit"
+	codeCancelled      = "cancelled"
+	codeInternal       = "internal"
 	// codeTrailer is not an error. It ends a stream successfully, with HTTP trailers.
 	codeTrailer = "trailer"
 )
@@ -107,7 +107,7 @@ var refusals = [...]struct {
 }{
 	{executor.ErrQueueFull, codeQueueFull},
 	{executor.ErrNoCapacity, codeNoCapacity},
-	{executor.ErrReserved, codeReserved},
+	{executor.ErrMaxConcurrency, codeMaxConcurrency},
 	{executor.ErrDraining, codeDraining},
 	{executor.ErrClosed, codeNotRunning},
 	{ErrDraining, codeDraining},

@@ -32,7 +32,7 @@ concurrency: 4
 maxQueued: 0
 min: 1
 max: 8
-reserved: 12
+maxConcurrency: 12
 provisioned:
   - {count: 4, from: "08:00", to: "18:00", days: mon-fri, zone: Europe/Berlin}
   - count: 1
@@ -80,7 +80,7 @@ func TestParse(t *testing.T) {
 		FunctionSpec: wire.FunctionSpec{
 			Description: "makes pictures small", Runtime: Python, Handler: "main.handler",
 			MemoryBytes: 512 << 20, TimeoutMS: 90_000, StartTimeoutMS: 5000, IdleTTLMS: 600_000,
-			Concurrency: 4, MaxQueued: new(uint32), Min: 1, Max: 8, Reserved: 12, Rate: 100, Burst: 200,
+			Concurrency: 4, MaxQueued: new(uint32), Min: 1, Max: 8, MaxConcurrency: 12, Rate: 100, Burst: 200,
 			Provisioned: []wire.Provision{{Count: 4, From: "08:00", To: "18:00", Days: "mon-fri", Zone: "Europe/Berlin"}, {Count: 1}},
 			Idempotent:  true, MinSandbox: "isolated",
 			Env:          map[string]string{"LEVEL": "3", "DEBUG": "false", "NAME": "quail", "EMPTY": ""},
@@ -162,7 +162,7 @@ covey.yaml:17: duplicate key "name", first used on line 1
 covey.yaml:18: handler has no value: add one or delete the line
 covey.yaml:19: include: an item must be a string: write "5", with the quotes
 covey.yaml:20: description: must be a string: write "2026", with the quotes
-covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code, command, concurrency, description, domains, env, exclude, handler, idempotent, idleTTL, image, include, job, labels, layers, max, maxQueued, memory, min, minSandbox, name, network, noInstall, nodeSelector, permissions, provisioned, rate, reserved, runtime, secretFiles, secrets, sources, startTimeout, timeout, triggers`
+covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code, command, concurrency, description, domains, env, exclude, handler, idempotent, idleTTL, image, include, job, labels, layers, max, maxConcurrency, maxQueued, memory, min, minSandbox, name, network, noInstall, nodeSelector, permissions, provisioned, rate, runtime, secretFiles, secrets, sources, startTimeout, timeout, triggers`
 	if err == nil {
 		t.Fatal("Parse succeeded, want an error")
 	}

@@ -19,14 +19,14 @@ func (w *fixture) version() *state.Version {
 	return w.store.View().Function("default", "f").Newest()
 }
 
-func TestReservedFunctionRunsOnlyWhereItHasAShare(t *testing.T) {
+func TestCappedFunctionRunsOnlyWhereItHasAShare(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, &clusterpb.VersionConfig{Reserved: 1})
+	w := newFixture(t, &clusterpb.VersionConfig{MaxConcurrency: 1})
 	view := w.store.View()
 	holder := view.Reservation(fKey).Places[0].Node
 	for _, m := range view.Members() {
 		spec, ok := SpecOn(view, m.ID, w.version())
-		if ok != (m.ID == holder) || (ok && (!spec.Reserved || spec.Max != 1)) {
+		if ok != (m.ID == holder) || (ok && (!spec.Capped || spec.Max != 1)) {
 			t.Errorf("on %s: %v %+v, the share is on %s", m.ID, ok, spec, holder)
 		}
 	}
@@ -45,7 +45,7 @@ func TestReservedFunctionRunsOnlyWhereItHasAShare(t *testing.T) {
 
 func TestInstancesAreNoMoreThanTheShareFills(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, &clusterpb.VersionConfig{Reserved: 9, Concurrency: 2, Max: 6})
+	w := newFixture(t, &clusterpb.VersionConfig{MaxConcurrency: 9, Concurrency: 2, Max: 6})
 	spec, ok := SpecOn(w.store.View(), self, w.version())
 	if !ok || spec.Max != 2 {
 		t.Errorf("a share of 3 with 2 calls an instance has %d instances, max allows 2: %v", spec.Max, ok)
@@ -58,14 +58,14 @@ func TestInstancesAreNoMoreThanTheShareFills(t *testing.T) {
 
 func TestFullSharesAreRefusedAsBusy(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, &clusterpb.VersionConfig{Reserved: 3})
-	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrReserved }
+	w := newFixture(t, &clusterpb.VersionConfig{MaxConcurrency: 3})
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrMaxConcurrency }
 	w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) {
-		return &plugins.Result{Load: &capacity.Load{Full: true}}, executor.ErrReserved
+		return &plugins.Result{Load: &capacity.Load{Full: true}}, executor.ErrMaxConcurrency
 	}
 	_, err := w.invoke(&plugins.Call{})
 	busy, ok := errors.AsType[*plugins.BusyError](err)
-	if !ok || busy.RetryAfter <= 0 || !strings.Contains(busy.Error(), "reserved concurrency") {
+	if !ok || busy.RetryAfter <= 0 || !strings.Contains(busy.Error(), "--max-concurrency") {
 		t.Errorf("got %v", err)
 	}
 	if len(w.asked) != 3 {
@@ -75,7 +75,7 @@ func TestFullSharesAreRefusedAsBusy(t *testing.T) {
 
 func TestLoadLeavesOutWhatTheShareDoesNotAllow(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, &clusterpb.VersionConfig{Reserved: 6, Concurrency: 8})
+	w := newFixture(t, &clusterpb.VersionConfig{MaxConcurrency: 6, Concurrency: 8})
 	at := w.path.tables.find(w.store.View(), w.version())
 	for _, tc := range []struct {
 		has  capacity.Load

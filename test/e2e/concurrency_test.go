@@ -19,14 +19,14 @@ import (
 // for abandoned calls.
 const stay = 300 * time.Millisecond
 
-// TestReservedIsNeverExceeded overloads a function through all nodes during a deploy, a
+// TestMaxConcurrencyIsNeverExceeded overloads a function through all nodes during a deploy, a
 // rollback, a drain and a leader crash. The executions' own start times must show that
 // concurrency never exceeded the reservation.
-func TestReservedIsNeverExceeded(t *testing.T) {
+func TestMaxConcurrencyIsNeverExceeded(t *testing.T) {
 	t.Parallel()
-	const reserved = 4
+	const maxConcurrency = 4
 	c := newCluster(t, 3)
-	spec := wire.FunctionSpec{Reserved: reserved, TimeoutMS: 3000, MaxQueued: new(uint32), Concurrency: 2}
+	spec := wire.FunctionSpec{MaxConcurrency: maxConcurrency, TimeoutMS: 3000, MaxQueued: new(uint32), Concurrency: 2}
 	c.deploy("till", spec)
 	c.awaitHealthy(3, formTime)
 	b := watchExecutions(t, c.nodes...)
@@ -49,17 +49,17 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 
 	drained := c.nodes[1]
 	c.covey("node", "drain", drained.name, "--data-dir", c.nodes[0].dir)
-	await(t, time.Minute, "the share of "+drained.name+" is with the others", func() error { return c.sharesOn(reserved, ids, drained) })
+	await(t, time.Minute, "the share of "+drained.name+" is with the others", func() error { return c.sharesOn(maxConcurrency, ids, drained) })
 	c.covey("node", "resume", drained.name, "--data-dir", c.nodes[0].dir)
-	await(t, time.Minute, drained.name+" has a share again", func() error { return c.sharesOn(reserved, ids) })
+	await(t, time.Minute, drained.name+" has a share again", func() error { return c.sharesOn(maxConcurrency, ids) })
 
 	victim := c.leader()
 	k := killing{node: victim, id: ids[victim], begun: time.Now()}
 	b.killKeeping(victim)
 	k.end = time.Now()
-	await(t, 2*time.Minute, "the share of "+victim.name+" is with the others", func() error { return c.sharesOn(reserved, ids, victim) })
+	await(t, 2*time.Minute, "the share of "+victim.name+" is with the others", func() error { return c.sharesOn(maxConcurrency, ids, victim) })
 	victim.start()
-	await(t, 2*time.Minute, victim.name+" has a share again", func() error { return c.sharesOn(reserved, ids) })
+	await(t, 2*time.Minute, victim.name+" has a share again", func() error { return c.sharesOn(maxConcurrency, ids) })
 	back := time.Now()
 	await(t, time.Minute, victim.name+" is used again", func() error { return l.ranOn(ids[victim], back) })
 
@@ -81,8 +81,8 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 		}
 	}
 	t.Logf("%d calls, %d refused, at most %d at once", len(entries), refused, most)
-	if most > reserved {
-		t.Errorf("%d executions at once, reserved are %d", most, reserved)
+	if most > maxConcurrency {
+		t.Errorf("%d executions at once, the limit is %d", most, maxConcurrency)
 	}
 	if refused == 0 {
 		t.Error("no call was refused: the load was too small to show anything")
@@ -91,7 +91,7 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 
 // sharesOn checks that the nodes' shares add up to the reservation and that the
 // excluded nodes have none.
-func (c *cluster) sharesOn(reserved int, ids map[*node]string, without ...*node) error {
+func (c *cluster) sharesOn(maxConcurrency int, ids map[*node]string, without ...*node) error {
 	up := c.others(without...)
 	f, err := c.client(up...).Function(c.t.Context(), "default", "till")
 	if err != nil {
@@ -104,7 +104,7 @@ func (c *cluster) sharesOn(reserved int, ids map[*node]string, without ...*node)
 			return fmt.Errorf("shares are %+v", f.Quotas)
 		}
 	}
-	if sum != reserved || len(f.Quotas) != len(up) {
+	if sum != maxConcurrency || len(f.Quotas) != len(up) {
 		return fmt.Errorf("shares are %+v", f.Quotas)
 	}
 	return nil
@@ -147,13 +147,13 @@ func (b *executionLog) overlap(kills ...killing) (most int) {
 	return most
 }
 
-// TestReservedFailsClosedWithoutALeader stops two of three nodes. After a while, the
-// survivor must reject calls to a function with reserved concurrency until the others
+// TestMaxConcurrencyFailsClosedWithoutALeader stops two of three nodes. After a while, the
+// survivor must reject calls to a function with a concurrency limit until the others
 // return. Other functions are unaffected.
-func TestReservedFailsClosedWithoutALeader(t *testing.T) {
+func TestMaxConcurrencyFailsClosedWithoutALeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.deploy("till", wire.FunctionSpec{Reserved: 9, TimeoutMS: 3000})
+	c.deploy("till", wire.FunctionSpec{MaxConcurrency: 9, TimeoutMS: 3000})
 	free := c.deploy("free", wire.FunctionSpec{TimeoutMS: 3000})
 	c.awaitHealthy(3, formTime)
 	last := c.nodes[2]
