@@ -73,6 +73,8 @@ func sdkAdvice(text string) string {
 // start. The executor does not retry them; the caller decides whether to.
 type StartError struct {
 	Key Key
+	// Type is the type of the error that the function reported, if any.
+	Type string
 	// Reason is one line for the function's author.
 	Reason string
 	// Log is the tail of the instance's output.
@@ -130,8 +132,8 @@ type CrashLoopError struct {
 	Until time.Time
 	// Failures is the number of consecutive failures.
 	Failures int
-	// Reason describes the last failure.
-	Reason string
+	// Type and Reason describe the last failure, as in [StartError].
+	Type, Reason string
 }
 
 // Error includes the failure count and the last reason.

@@ -173,6 +173,17 @@ func (e *Exit) Error() string {
 	}
 }
 
+// ExitCode returns the code that a shell would report, or 0 if the executor stopped the instance.
+func (e *Exit) ExitCode() int {
+	switch {
+	case e.Reason != "" && !e.OOM:
+		return 0
+	case e.Signal != 0:
+		return 128 + int(e.Signal)
+	}
+	return e.Code
+}
+
 // stopLocked takes the instance out of service and asks its supervisor to stop it. Only
 // the first request has any effect.
 func (p *pool) stopLocked(in *instance, how stopMode, why string) {
@@ -298,7 +309,7 @@ func (in *instance) removeDead(cause error) {
 	case in.state == StateStarting:
 		p.starting.Add(-1)
 	case in.exit != nil && (in.stopReason == "" || in.exit.OOM) && in.calls == 0:
-		p.failing.fail(time.Now(), in.requestedAt, in.exit.Error())
+		p.failing.fail(time.Now(), in.requestedAt, "", in.exit.Error())
 	}
 	in.state = StateDead
 	p.countPrewarmLocked(in, false)

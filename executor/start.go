@@ -122,10 +122,14 @@ func (in *instance) startFailed(err error) error {
 		if cause.Reason = in.exit.Error(); !in.exit.OOM {
 			cause.Reason += " before it was ready"
 		}
+		if e := in.exit; e.Code == 0 && e.Signal == 0 && e.Reason == "" && !e.OOM {
+			cause.Reason += ". A Go function must call covey.Serve or covey.ServeJSON. For a program that runs once per call, use --runtime exec"
+		}
 		cause.Err = &plugins.ExitError{Cause: in.exit}
 	}
 	message := "start failed: " + cause.Reason
 	if initErr, ok := errors.AsType[*plugins.InitError](err); ok {
+		cause.Type = strings.ToValidUTF8(initErr.Type[:min(len(initErr.Type), maxErrorType)], "\uFFFD")
 		cause.Reason = strings.ToValidUTF8(initErr.Type+": "+initErr.Message, "\uFFFD")
 		stack := strings.ToValidUTF8(initErr.Stack, "\uFFFD")
 		merged, _ := mergeReason(stack, cause.Reason)
@@ -138,7 +142,7 @@ func (in *instance) startFailed(err error) error {
 	advice := sdkAdvice(cause.Reason + cause.Log)
 	cause.Reason, message = cause.Reason+advice, message+advice
 	p.mu.Lock()
-	p.failing.fail(time.Now(), in.requestedAt, cause.Reason)
+	p.failing.fail(time.Now(), in.requestedAt, cause.Type, cause.Reason)
 	failures, until := p.failing.failures, p.failing.until
 	p.mu.Unlock()
 	p.m.starts.WithLabelValues("failed").Inc()
@@ -159,22 +163,24 @@ const (
 	freeFailures = 3
 	backoffBase  = 500 * time.Millisecond
 	backoffMax   = 30 * time.Second
+	// maxErrorType bounds a type that the function chose, which travels in a frame's head.
+	maxErrorType = 256
 )
 
 // crashLoop counts consecutive instances that exited before their first call, and
 // computes the start backoff. It is guarded by pool.mu.
 type crashLoop struct {
-	failures int
-	last     time.Time // when the last counted failure occurred
-	until    time.Time
-	reason   string
+	failures          int
+	last              time.Time // when the last counted failure occurred
+	until             time.Time
+	errorType, reason string // of the last failure
 }
 
 // fail records the failure of an instance requested at the given time. Instances that
 // start together tend to fail together, so one requested before the last counted
 // failure is not counted again.
-func (b *crashLoop) fail(now, asked time.Time, reason string) {
-	b.reason = reason
+func (b *crashLoop) fail(now, asked time.Time, errorType, reason string) {
+	b.errorType, b.reason = errorType, reason
 	if !b.last.IsZero() && asked.Before(b.last) {
 		return
 	}
@@ -200,5 +206,5 @@ func (b *crashLoop) active(now time.Time) bool { return now.Before(b.until) }
 
 // err returns the error that calls get during the backoff.
 func (b *crashLoop) err(key Key) error {
-	return &CrashLoopError{Key: key, Until: b.until.Round(0), Failures: b.failures, Reason: b.reason}
+	return &CrashLoopError{Key: key, Until: b.until.Round(0), Failures: b.failures, Type: b.errorType, Reason: b.reason}
 }

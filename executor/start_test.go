@@ -30,6 +30,10 @@ func TestFailedStartFailsQueuedCalls(t *testing.T) {
 			f.exit(stateOf(4))
 			return nil
 		}, "instance exited with code 4 before it was ready"},
+		{"returns without serving", func(_ context.Context, _ int, f *fakeInstance) error {
+			f.exit(stateOf(0))
+			return nil
+		}, "must call covey.Serve"},
 		{"hangs in launch", func(ctx context.Context, _ int, _ *fakeInstance) error {
 			<-ctx.Done()
 			return context.Cause(ctx)
@@ -157,7 +161,7 @@ func TestBackoffGrowsToItsLimit(t *testing.T) {
 	now := time.Now()
 	var last time.Duration
 	for i := 1; i <= 20; i++ {
-		b.fail(now, now, "boom")
+		b.fail(now, now, "", "boom")
 		delay := b.until.Sub(now)
 		switch {
 		case i < freeFailures && b.active(now):
@@ -186,7 +190,7 @@ func TestFailuresOfOneBurstCountOnce(t *testing.T) {
 	var b crashLoop
 	asked := time.Now()
 	for range 50 {
-		b.fail(asked.Add(time.Second), asked, "boom")
+		b.fail(asked.Add(time.Second), asked, "", "boom")
 	}
 	if b.failures != 1 {
 		t.Errorf("50 instances started together count as %d failures", b.failures)

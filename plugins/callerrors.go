@@ -42,6 +42,8 @@ func (e *BusyError) Error() string {
 // or no node can run it. The call did not start.
 type StartError struct {
 	Function string
+	// Type is the type of the error that the function reported, if any.
+	Type string
 	// Reason explains the failure to the function's author, and includes what the function printed.
 	Reason string
 }

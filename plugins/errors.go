@@ -29,6 +29,22 @@ type FunctionError struct {
 	Stack string
 	// Unhandled is true for a panic and false for a returned error.
 	Unhandled bool
+	// ExitCode is not 0 if a process exited: its status, or 128 plus the signal that killed it.
+	ExitCode int
+}
+
+// FunctionErrorOf converts a failure from its wire form.
+func FunctionErrorOf(f *frame.Failure) *FunctionError {
+	return &FunctionError{Type: f.Type, Message: f.Message, Stack: f.Stack, Unhandled: f.Kind != frame.KindFunction, ExitCode: f.ExitCode}
+}
+
+// Failure is the inverse of [FunctionErrorOf].
+func (e *FunctionError) Failure() *frame.Failure {
+	kind := frame.KindFunction
+	if e.Unhandled {
+		kind = frame.KindUnhandled
+	}
+	return &frame.Failure{Kind: kind, Type: e.Type, Message: e.Message, Stack: e.Stack, ExitCode: e.ExitCode}
 }
 
 // Error returns the type and the message.
@@ -82,13 +98,9 @@ func replyError(a *frame.Reply, result *frame.Result) error {
 		if err := f.Parse(a.Body); err != nil {
 			return fmt.Errorf("read error: %w", err)
 		}
-		return functionError(&f)
+		return FunctionErrorOf(&f)
 	}
 	return fmt.Errorf("%w: unexpected %s in reply to a call", frame.ErrProtocol, a.Type)
-}
-
-func functionError(f *frame.Failure) *FunctionError {
-	return &FunctionError{Type: f.Type, Message: f.Message, Stack: f.Stack, Unhandled: f.Kind != frame.KindFunction}
 }
 
 // callError classifies the error of a call that got no reply.
@@ -118,11 +130,7 @@ func failure(err error) *frame.Failure {
 	case errors.As(err, &f):
 		return f
 	case errors.As(err, &function):
-		kind := frame.KindFunction
-		if function.Unhandled {
-			kind = frame.KindUnhandled
-		}
-		return &frame.Failure{Kind: kind, Type: function.Type, Message: function.Message, Stack: function.Stack}
+		return function.Failure()
 	}
 	return &frame.Failure{Kind: frame.KindPlatform, Type: "HostCallFailed", Message: err.Error()}
 }
@@ -144,7 +152,7 @@ func (s *replyStream) Read(p []byte) (int, error) {
 	var f *frame.Failure
 	switch {
 	case errors.As(err, &f):
-		return n, functionError(f)
+		return n, FunctionErrorOf(f)
 	case errors.Is(err, frame.ErrClosed) && !s.conn.closed.Load():
 		return n, &ExitError{Cause: withoutClosed(err)}
 	}

@@ -1,9 +1,7 @@
 package dispatch
 
 import (
-	"regexp"
 	"slices"
-	"strconv"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/plugins"
@@ -33,26 +31,14 @@ func (d *Dispatcher) Jobs() (jobs []string) {
 	return jobs
 }
 
-// exitPattern matches how the runtimes and the executor report an exit. Both plugin protocols
-// carry an error only as its type and message.
-var exitPattern = regexp.MustCompile(`^(?:ExitCode|Signal|Runtime\.ExitError) .*?(exit status|exited with code|killed by signal) (\d+)`)
-
 // exitCode returns the exit code of a job, as a shell would report it. It returns nil if the
 // job failed without exiting.
 func (o *outcome) exitCode() *int {
 	if o.kind == succeeded {
 		return new(0)
 	}
-	if o.response == nil || o.response.failure == nil {
+	if o.response == nil || o.response.failure == nil || o.response.failure.ExitCode == 0 {
 		return nil
 	}
-	m := exitPattern.FindStringSubmatch(o.response.failure.Type + " " + o.response.failure.Message)
-	if m == nil {
-		return nil
-	}
-	code, _ := strconv.Atoi(m[2]) // the pattern admits only digits
-	if m[1] == "killed by signal" {
-		code += 128
-	}
-	return &code
+	return &o.response.failure.ExitCode
 }

@@ -309,7 +309,11 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 	t.counts.ranHere(err)
 	if exit, ok := errors.AsType[*plugins.ExitError](err); ok && !t.idempotent && !errors.Is(err, plugins.ErrNotStarted) {
 		// The call cannot be retried, so report the instance's exit like a panic.
-		err = &plugins.FunctionError{Type: "Runtime.ExitError", Message: exit.Cause.Error(), Unhandled: true}
+		failure := &plugins.FunctionError{Type: "Runtime.ExitError", Message: exit.Cause.Error(), Unhandled: true}
+		if process, ok := errors.AsType[*executor.Exit](exit); ok {
+			failure.ExitCode = process.ExitCode()
+		}
+		err = failure
 	}
 	resp, err = classify(resp, err)
 	if err == nil && call.WantLogs && p.cfg.Logs != nil {

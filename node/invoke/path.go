@@ -270,9 +270,9 @@ func (r *run) callerError(ctx context.Context, err error) error {
 	crash, crashing := errors.AsType[*executor.CrashLoopError](err)
 	switch {
 	case notUp:
-		return &plugins.StartError{Function: r.target.name, Reason: start.Explain()}
+		return &plugins.StartError{Function: r.target.name, Type: start.Type, Reason: start.Explain()}
 	case crashing:
-		return &plugins.StartError{Function: r.target.name, Reason: crash.Error()}
+		return &plugins.StartError{Function: r.target.name, Type: crash.Type, Reason: crash.Error()}
 	case errors.Is(err, plugins.ErrTimeout), !r.abandoned(ctx):
 		return err
 	case errors.Is(ctx.Err(), context.Canceled):

@@ -141,6 +141,8 @@ type Failure struct {
 	Message string
 	// Stack is empty unless the function panicked or supplied one.
 	Stack string
+	// ExitCode is not 0 if a process exited: its status, or 128 plus the signal that killed it.
+	ExitCode int
 }
 
 var _ Appender = (*Failure)(nil)
@@ -161,7 +163,11 @@ func (m *Failure) AppendTo(b []byte) []byte {
 	b = AppendUint(b, uint64(m.Kind))
 	b = AppendString(b, cut(m.Type))
 	b = AppendString(b, cut(m.Message))
-	return AppendString(b, cut(m.Stack))
+	b = AppendString(b, cut(m.Stack))
+	if m.ExitCode > 0 {
+		b = AppendUint(b, uint64(m.ExitCode))
+	}
+	return b
 }
 
 // Parse decodes body into m.
@@ -171,6 +177,7 @@ func (m *Failure) Parse(body []byte) error {
 	m.Type = d.String()
 	m.Message = d.String()
 	m.Stack = d.String()
+	m.ExitCode = int(min(d.Uint(), math.MaxInt32))
 	return d.Err()
 }
 

@@ -27,7 +27,7 @@ func messages() map[string][2]message {
 			ContentType: "text/plain", Status: 418, Attributes: attributes,
 			Stats: Stats{Run: time.Second, Init: time.Microsecond, CPU: time.Minute, PeakMemory: 1 << 33},
 		}, new(Result)},
-		"failure":  {&Failure{Kind: KindUnhandled, Type: "Panic", Message: "boom", Stack: "main.go:1"}, new(Failure)},
+		"failure":  {&Failure{Kind: KindUnhandled, Type: "Panic", Message: "boom", Stack: "main.go:1", ExitCode: 139}, new(Failure)},
 		"refusal":  {&Refusal{Code: RefusedBusy, Message: "full", RetryAfter: time.Second}, new(Refusal)},
 		"greeting": {&Greeting{MinVersion: 1, MaxVersion: 2, Window: 1 << 20, MaxBody: 6 << 20, Agent: "test", Attributes: attributes}, new(Greeting)},
 		"host request": {&HostRequest{

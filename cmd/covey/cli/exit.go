@@ -146,7 +146,6 @@ func startAdvice(output string) string {
 		{`No module named`, "If that is a package, list it in requirements.txt or pyproject.toml."},
 		{`Cannot find (module|package) '[^./]`, `List that package under "dependencies" in package.json; "devDependencies" are not installed.`},
 		{`(?i)read-only file system`, "A function's code is read-only. Write to /tmp instead."},
-		{`exited with code 0 before`, "A Go function must call covey.Serve or covey.ServeJSON. For a program that runs once per call, use --runtime exec."},
 	} {
 		if regexp.MustCompile(known[0]).MatchString(output) {
 			return known[1] + "\n"

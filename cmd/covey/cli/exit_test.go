@@ -15,7 +15,6 @@ func TestFailedStartComesWithAdvice(t *testing.T) {
 		"Error: Cannot find module 'left-pad'":                 "package.json",
 		"Error: Cannot find module './db'":                     "",
 		"OSError: [Errno 30] Read-only file system: 'log.txt'": "/tmp",
-		"instance exited with code 0 before it was ready":      "covey.Serve",
 	} {
 		if got := startAdvice(output); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: got %q, want %q", output, got, want)

@@ -7,10 +7,10 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"io"
 	"net/http"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -21,10 +21,6 @@ import (
 
 // streamingSuffix ends the path of InvokeWithResponseStream.
 const streamingSuffix = "/response-streaming-invocations"
-
-// initErrorType finds the error's type in the reason for a failed start, which crosses
-// nodes only as text.
-var initErrorType = regexp.MustCompile(`\b(Runtime\.\w+|\w+(?:Error|Exception)): `)
 
 // runLambda is invoke, but it turns a failure into a function error if the function caused
 // it or may have run. AWS's clients would repeat the call after a 5xx status.
@@ -61,13 +57,14 @@ func asFunctionError(err error) *plugins.FunctionError {
 	}
 	o := rest.FailureOf(err)
 	e := &plugins.FunctionError{Type: "Sandbox.Failure", Message: o.Detail}
+	start, notStarted := errors.AsType[*plugins.StartError](err)
 	switch exit, exited := errors.AsType[*plugins.ExitError](err); {
 	case o.Code == wire.CodeTimeout:
-		e.Type, e.Message = "Sandbox.Timedout", "Task timed out"+strings.TrimPrefix(o.Detail, plugins.ErrTimeout.Error())
+		e.Type, e.Message = "Sandbox.Timedout", fmt.Sprintf("Task timed out (%s)", o.Detail)
 	case o.Code == wire.CodeTooLarge:
 		e.Type = tooLarge
-	case o.Code == wire.CodeStartFailed:
-		e.Type = cmp.Or(strings.TrimSuffix(initErrorType.FindString(o.Detail), ": "), "Runtime.Unknown")
+	case notStarted:
+		e.Type = cmp.Or(start.Type, "Runtime.Unknown")
 	case exited:
 		e.Type, e.Message = "Runtime.ExitError", exit.Cause.Error()
 	}

@@ -95,6 +95,7 @@ const (
 	detailUntil    = "until_ms"
 	detailFailures = "failures"
 	detailVersion  = "version"
+	detailType     = "type"
 )
 
 // logMax keeps an error within the size limit of a frame header.
@@ -128,17 +129,14 @@ type wireError struct {
 // a failure otherwise.
 func encodeError(err error) wireError {
 	if fe, ok := errors.AsType[*plugins.FunctionError](err); ok {
-		kind := frame.KindFunction
-		if fe.Unhandled {
-			kind = frame.KindUnhandled
-		}
-		return wireError{failure: &frame.Failure{Kind: kind, Type: fe.Type, Message: fe.Message, Stack: fe.Stack}}
+		return wireError{failure: fe.Failure()}
 	}
 	if loop, ok := errors.AsType[*executor.CrashLoopError](err); ok {
 		return wireError{
 			refusal: &frame.Refusal{Code: codeCrashLoop, Message: loop.Reason, RetryAfter: max(time.Until(loop.Until), 0)},
 			details: frame.Attributes{
 				{Name: detailVersion, Value: loop.Key.String()},
+				{Name: detailType, Value: loop.Type},
 				{Name: detailUntil, Value: strconv.FormatInt(loop.Until.UnixMilli(), 10)},
 				{Name: detailFailures, Value: strconv.Itoa(loop.Failures)},
 			},
@@ -149,6 +147,7 @@ func encodeError(err error) wireError {
 			refusal: &frame.Refusal{Code: codeStart, Message: start.Reason},
 			details: frame.Attributes{
 				{Name: detailVersion, Value: start.Key.String()},
+				{Name: detailType, Value: start.Type},
 				{Name: detailLog, Value: start.Log[max(0, len(start.Log)-logMax):]},
 			},
 		}
@@ -197,14 +196,14 @@ func decodeRefusal(r *frame.Refusal, details frame.Attributes) error {
 		return fmt.Errorf("%w: %s: %w", ErrTooLarge, r.Message, ErrNotStarted)
 	case codeStart:
 		return &executor.StartError{
-			Key: parseKey(details.Get(detailVersion)), Reason: r.Message, Log: details.Get(detailLog),
+			Key: parseKey(details.Get(detailVersion)), Type: details.Get(detailType), Reason: r.Message, Log: details.Get(detailLog),
 			Err: &RefusedError{Code: r.Code, Message: r.Message},
 		}
 	case codeCrashLoop:
 		until, _ := strconv.ParseInt(details.Get(detailUntil), 10, 64)
 		failures, _ := strconv.Atoi(details.Get(detailFailures))
 		return &executor.CrashLoopError{
-			Key: parseKey(details.Get(detailVersion)), Until: time.UnixMilli(until), Failures: failures, Reason: r.Message,
+			Key: parseKey(details.Get(detailVersion)), Type: details.Get(detailType), Until: time.UnixMilli(until), Failures: failures, Reason: r.Message,
 		}
 	}
 	for _, known := range refusals {
@@ -219,9 +218,7 @@ func decodeRefusal(r *frame.Refusal, details frame.Attributes) error {
 func decodeFailure(f *frame.Failure) error {
 	switch f.Kind {
 	case frame.KindFunction, frame.KindUnhandled:
-		return &plugins.FunctionError{
-			Type: f.Type, Message: f.Message, Stack: f.Stack, Unhandled: f.Kind == frame.KindUnhandled,
-		}
+		return plugins.FunctionErrorOf(f)
 	}
 	remote := &RemoteError{Code: f.Type, Message: f.Message}
 	switch f.Type {

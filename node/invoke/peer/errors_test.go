@@ -73,18 +73,18 @@ func TestSentinelsSurviveTheWire(t *testing.T) {
 
 func TestErrorsWithDataSurviveTheWire(t *testing.T) {
 	t.Parallel()
-	function := &plugins.FunctionError{Type: "Bad", Message: "m", Stack: "s", Unhandled: true}
+	function := &plugins.FunctionError{Type: "Bad", Message: "m", Stack: "s", Unhandled: true, ExitCode: 3}
 	if got, ok := errors.AsType[*plugins.FunctionError](overWire(t, function)); !ok || !cmp.Equal(function, got) {
 		t.Errorf("function error became %v", got)
 	}
 
 	key := executor.Key{App: "shop", Function: "pay", Version: 7}
-	start, ok := errors.AsType[*executor.StartError](overWire(t, &executor.StartError{Key: key, Reason: "no such file", Log: "tail", Err: errors.New("x")}))
-	if !ok || start.Key != key || start.Reason != "no such file" || start.Log != "tail" || !errors.Is(start, ErrNotStarted) {
+	start, ok := errors.AsType[*executor.StartError](overWire(t, &executor.StartError{Key: key, Type: "OSError", Reason: "no such file", Log: "tail", Err: errors.New("x")}))
+	if !ok || start.Key != key || start.Type != "OSError" || start.Reason != "no such file" || start.Log != "tail" || !errors.Is(start, ErrNotStarted) {
 		t.Errorf("start error became %+v", start)
 	}
 
-	loop := &executor.CrashLoopError{Key: key, Until: time.UnixMilli(1_900_000_000_000), Failures: 4, Reason: "exit 1"}
+	loop := &executor.CrashLoopError{Key: key, Until: time.UnixMilli(1_900_000_000_000), Failures: 4, Type: "OSError", Reason: "exit 1"}
 	gotLoop, ok := errors.AsType[*executor.CrashLoopError](overWire(t, loop))
 	if !ok || !cmp.Equal(loop, gotLoop, cmp.AllowUnexported(key)) {
 		t.Errorf("crash loop became %+v", gotLoop)

@@ -93,9 +93,11 @@ func (r *run) outcome(ctx context.Context, p *process, copyErr error) error {
 		r.stderr.Flush()
 		return fmt.Errorf("forward output: %w", copyErr)
 	case p.status.Signaled():
-		return r.stderr.Failure("Signal", fmt.Sprintf("killed by signal %d (%v)", p.status.Signal(), p.status.Signal()))
+		e := r.stderr.Failure("Signal", fmt.Sprintf("killed by signal %d (%v)", p.status.Signal(), p.status.Signal()))
+		e.ExitCode = 128 + int(p.status.Signal())
+		return e
 	case p.status.ExitStatus() != 0:
-		return r.stderr.Failure("ExitCode", fmt.Sprintf("exit status %d", p.status.ExitStatus()))
+		return r.stderr.Exited(p.status.ExitStatus())
 	}
 	r.stderr.Flush()
 	return nil

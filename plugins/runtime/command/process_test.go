@@ -115,12 +115,13 @@ func TestErrorsOfPrograms(t *testing.T) {
 	for _, c := range []struct {
 		name, script       string
 		typ, message       string
+		exitCode           int
 		unhandled, succeed bool
 	}{
-		{name: "status", script: "echo one >&2; echo two >&2; exit 3", typ: "ExitCode", message: "exit status 3: one\ntwo", unhandled: true},
-		{name: "signal", script: "kill -SEGV $$", typ: "Signal", message: "signal 11", unhandled: true},
-		{name: "typed", script: `echo '{"errorType":"NotFound","errorMessage":"no worm"}' >&2; exit 1`, typ: "NotFound", message: "no worm"},
-		{name: "not a program", script: "exec /dev/null", typ: "ExitCode", message: "exit status 126", unhandled: true},
+		{name: "status", script: "echo one >&2; echo two >&2; exit 3", typ: "ExitCode", message: "exit status 3: one\ntwo", exitCode: 3, unhandled: true},
+		{name: "signal", script: "kill -SEGV $$", typ: "Signal", message: "signal 11", exitCode: 139, unhandled: true},
+		{name: "typed", script: `echo '{"errorType":"NotFound","errorMessage":"no worm"}' >&2; exit 1`, typ: "NotFound", message: "no worm", exitCode: 1},
+		{name: "not a program", script: "exec /dev/null", typ: "ExitCode", message: "exit status 126", exitCode: 126, unhandled: true},
 		{name: "no error without a status", script: `echo '{"errorType":"NotFound"}' >&2`, succeed: true},
 	} {
 		_, err := invoke(t.Context(), shell(t, c.script), "")
@@ -129,7 +130,7 @@ func TestErrorsOfPrograms(t *testing.T) {
 		case c.succeed && err == nil:
 		case !errors.As(err, &failed):
 			t.Errorf("%s: got %v", c.name, err)
-		case failed.Type != c.typ || !strings.Contains(failed.Message, c.message) || failed.Unhandled != c.unhandled:
+		case failed.Type != c.typ || !strings.Contains(failed.Message, c.message) || failed.Unhandled != c.unhandled || failed.ExitCode != c.exitCode:
 			t.Errorf("%s: got %+v", c.name, failed)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"sync"
@@ -119,6 +120,13 @@ func (s *Stderr) Failure(typ, what string) *covey.Error {
 	if lines := lastLines(e.Stack, tailLines); lines != "" {
 		e.Message += ": " + lines
 	}
+	return e
+}
+
+// Exited is [Stderr.Failure] for a program that exited with a status other than 0.
+func (s *Stderr) Exited(status int) *covey.Error {
+	e := s.Failure("ExitCode", fmt.Sprintf("exit status %d", status))
+	e.ExitCode = status
 	return e
 }
 

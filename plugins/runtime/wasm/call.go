@@ -100,7 +100,7 @@ func (c *call) outcome(err error) error {
 		c.stderr.Flush()
 		return typed
 	case exit != nil:
-		return c.stderr.Failure("ExitCode", fmt.Sprintf("exit status %d", exit.ExitCode()))
+		return c.stderr.Exited(int(exit.ExitCode()))
 	}
 	message, stack, _ := strings.Cut(err.Error(), "\n")
 	failure := c.stderr.Failure("Trap", message)

@@ -39,6 +39,9 @@ type Error struct {
 	// Unhandled is true if the function panicked or threw instead of returning the
 	// error.
 	Unhandled bool
+	// ExitCode is the status of a program that the handler ran, if that is why it failed. A job
+	// reports it as its own.
+	ExitCode int
 }
 
 // Errorf returns an *Error with a formatted message.
@@ -81,7 +84,7 @@ func failureOf(err error) *frame.Failure {
 		if typed.Unhandled {
 			kind = frame.KindUnhandled
 		}
-		return &frame.Failure{Kind: kind, Type: typed.Type, Message: message, Stack: typed.Stack}
+		return &frame.Failure{Kind: kind, Type: typed.Type, Message: message, Stack: typed.Stack, ExitCode: typed.ExitCode}
 	}
 	return &frame.Failure{Type: typeName(err), Message: err.Error()}
 }

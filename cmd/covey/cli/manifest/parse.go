@@ -201,10 +201,15 @@ func (p *parser) source(key, value *yaml.Node) {
 	p.m.Sources[key.Value] = source
 }
 
-// badEntry reports each line of a joined error as its own problem.
+// badEntry reports each part of a joined error as its own problem.
 func (p *parser) badEntry(key *yaml.Node, what string, err error) {
-	for line := range strings.SplitSeq(err.Error(), "\n") {
-		p.bad(key, "%s %s: %s", what, key.Value, line)
+	joined, ok := err.(interface{ Unwrap() []error })
+	if !ok {
+		p.bad(key, "%s %s: %v", what, key.Value, err)
+		return
+	}
+	for _, part := range joined.Unwrap() {
+		p.badEntry(key, what, part)
 	}
 }
 
