@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
@@ -14,34 +15,18 @@ var (
 	// ErrNoLeader means that no leader was found before the context was done: the
 	// control plane has no quorum, or this node is isolated. The command was not
 	// proposed. Deployed functions keep running.
-	ErrNoLeader = errors.New("control plane has no leader")
-
-	// ErrOutcomeUnknown means that a command was in flight when the context was done,
-	// and may still be applied. Check the state, or retry with the same ID.
-	ErrOutcomeUnknown = errors.New("outcome of the command is unknown")
-
-	// ErrOverloaded means that too many commands are in flight. Nothing was
-	// changed; retry after a moment.
-	ErrOverloaded = errors.New("control plane is overloaded")
-
-	// ErrDiskFull means that the leader's free disk space is below the watermark.
-	// Nothing was changed; free some space first.
-	ErrDiskFull = errors.New("control plane leader is almost out of disk space")
-
-	// ErrTooLarge means that a command exceeds the size limit for log entries. Nothing
-	// was changed.
-	ErrTooLarge = errors.New("command is too large")
+	ErrNoLeader = errdefs.New(errdefs.ErrNoLeader, "control plane has no leader")
 
 	// ErrRemoved means that the node was removed from the cluster and its ID is
 	// retired. Wipe its data directory and join again.
-	ErrRemoved = errors.New("node was removed from the cluster")
+	ErrRemoved = errdefs.New(errdefs.ErrConflict, "node was removed from the cluster")
 
 	// ErrWouldLoseQuorum means that a node was not removed because too few of the
 	// remaining voters are alive. Restore one of them first.
-	ErrWouldLoseQuorum = errors.New("the remaining voters would have no quorum")
+	ErrWouldLoseQuorum = errdefs.New(errdefs.ErrConflict, "the remaining voters would have no quorum")
 
 	// ErrUnknownNode means that no member has that id.
-	ErrUnknownNode = errors.New("no such node")
+	ErrUnknownNode = errdefs.New(errdefs.ErrNotFound, "no such node")
 
 	// ErrUnreachable means that the node could not be reached at any known address.
 	ErrUnreachable = errors.New("node is unreachable")
@@ -88,15 +73,15 @@ var (
 func errorCodec() rpcerr.Codec {
 	return rpcerr.Codec{Domain: "covey.cluster", Kinds: []rpcerr.Kind{
 		{Reason: rpcerr.NotLeader, Code: codes.FailedPrecondition},
-		{Reason: "OVERLOADED", Code: codes.ResourceExhausted, Err: ErrOverloaded},
-		{Reason: "OUTCOME_UNKNOWN", Code: codes.Aborted, Err: ErrOutcomeUnknown},
-		{Reason: "DISK_FULL", Code: codes.ResourceExhausted, Err: ErrDiskFull},
+		{Reason: "OVERLOADED", Code: codes.ResourceExhausted, Err: errdefs.ErrOverloaded},
+		{Reason: "OUTCOME_UNKNOWN", Code: codes.Aborted, Err: errdefs.ErrOutcomeUnknown},
+		{Reason: "DISK_FULL", Code: codes.ResourceExhausted, Err: errdefs.ErrDiskFull},
 		{Reason: "REMOVED", Code: codes.PermissionDenied, Err: ErrRemoved},
 		{Reason: "NOT_HERE", Code: codes.FailedPrecondition, Err: ErrTryAnother},
 		{Reason: "BAD_CREDENTIAL", Code: codes.Unauthenticated, Err: ErrBadCredential},
 		{Reason: "DENIED", Code: codes.PermissionDenied, Err: ErrDenied},
 		{Reason: "NO_LEADER", Code: codes.Unavailable, Err: ErrNoLeader},
-		{Reason: "TOO_LARGE", Code: codes.InvalidArgument, Err: ErrTooLarge},
+		{Reason: "TOO_LARGE", Code: codes.InvalidArgument, Err: errdefs.ErrTooLarge},
 		// A closed node did nothing, so its peers treat it as having no leader.
 		{Reason: "NO_LEADER", Code: codes.Unavailable, Err: ErrClosed},
 	}}
@@ -124,16 +109,8 @@ func fromGroup(err error) error {
 	if e, ok := errors.AsType[*raftgroup.NotLeaderError](err); ok {
 		return &rpcerr.NotLeaderError{Leader: string(e.ID)}
 	}
-	for _, k := range []struct{ from, to error }{
-		{raftgroup.ErrOutcomeUnknown, ErrOutcomeUnknown},
-		{raftgroup.ErrOverloaded, ErrOverloaded},
-		{raftgroup.ErrDiskLow, ErrDiskFull},
-		{raftgroup.ErrTooLarge, ErrTooLarge},
-		{raftgroup.ErrClosed, ErrClosed},
-	} {
-		if errors.Is(err, k.from) {
-			return rpcerr.WithMessage(k.to, err.Error())
-		}
+	if errors.Is(err, raftgroup.ErrClosed) && !errors.Is(err, errdefs.ErrOutcomeUnknown) {
+		return errdefs.New(ErrClosed, err.Error())
 	}
 	return err
 }

@@ -23,8 +23,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
@@ -136,10 +136,10 @@ func TestOutcomeOfAFailedProposal(t *testing.T) {
 		retry, sent bool
 	}{
 		{"not leader", &rpcerr.NotLeaderError{}, true, false},
-		{"lost on the way", fromGroup(fmt.Errorf("x: %w", raftgroup.ErrOutcomeUnknown)), true, true},
-		{"overloaded", fromGroup(raftgroup.ErrOverloaded), false, false},
-		{"disk full", fromGroup(raftgroup.ErrDiskLow), false, false},
-		{"too large", fromGroup(raftgroup.ErrTooLarge), false, false},
+		{"lost on the way", fromGroup(fmt.Errorf("x: %w", errdefs.ErrOutcomeUnknown)), true, true},
+		{"overloaded", fromGroup(errdefs.ErrOverloaded), false, false},
+		{"disk full", fromGroup(errdefs.ErrDiskFull), false, false},
+		{"too large", fromGroup(errdefs.ErrTooLarge), false, false},
 		{"connection refused", fmt.Errorf("x: %w", ErrUnreachable), true, false},
 		{"broken connection", status.Error(codes.Unavailable, "x"), true, true},
 		{"timeout", status.Error(codes.DeadlineExceeded, "x"), true, true},

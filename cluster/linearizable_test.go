@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -171,9 +172,9 @@ func (h *history) write(t *testing.T, ctx context.Context, client int, n *cluste
 	switch err := clustertest.PutLimits(ctx, n, "register", value); {
 	case err == nil:
 		h.add(client, op, call, 0, true)
-	case errors.Is(err, cluster.ErrOutcomeUnknown), ctx.Err() != nil && !errors.Is(err, cluster.ErrNoLeader):
+	case errors.Is(err, errdefs.ErrOutcomeUnknown), ctx.Err() != nil && !errors.Is(err, cluster.ErrNoLeader):
 		h.add(client, op, call, 0, false)
-	case errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrOverloaded):
+	case errors.Is(err, cluster.ErrNoLeader), errors.Is(err, errdefs.ErrOverloaded):
 	default:
 		t.Errorf("write: %v", err)
 	}

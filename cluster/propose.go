@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
@@ -26,8 +27,8 @@ const hintsMax = 2
 // command ID until ctx is done, or for Timings.Propose if ctx has no deadline.
 //
 // A command that the state machine refuses is not an error; see state.Refused.
-// ErrNoLeader, ErrOverloaded and ErrDiskFull mean that nothing changed. After
-// ErrOutcomeUnknown the command may or may not be applied. An empty ID or level
+// ErrNoLeader, errdefs.ErrOverloaded and errdefs.ErrDiskFull mean that nothing changed. After
+// errdefs.ErrOutcomeUnknown the command may or may not be applied. An empty ID or level
 // is filled in on a copy of the command.
 func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
 	if _, ok := ctx.Deadline(); !ok {
@@ -78,7 +79,7 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 		switch {
 		case !retry && sent:
 			// This attempt was rejected, but an earlier one may have succeeded.
-			return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+			return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 		case !retry:
 			return nil, err
 		}
@@ -92,7 +93,7 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 		hint, hops = "", 0
 		if !delay.Wait(ctx) {
 			if err = stopReason(ctx, err); sent {
-				return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+				return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 			}
 			return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
 		}
@@ -114,9 +115,9 @@ func classifyProposeError(err error) (retry, sent bool) {
 		return true, false
 	}
 	switch {
-	case errors.Is(err, ErrOutcomeUnknown):
+	case errors.Is(err, errdefs.ErrOutcomeUnknown):
 		return true, true
-	case errors.Is(err, ErrOverloaded), errors.Is(err, ErrDiskFull), errors.Is(err, ErrTooLarge),
+	case errors.Is(err, errdefs.ErrOverloaded), errors.Is(err, errdefs.ErrDiskFull), errors.Is(err, errdefs.ErrTooLarge),
 		errors.Is(err, ErrRemoved), errors.Is(err, ErrClosed), errors.Is(err, ErrTooNew), errors.Is(err, ErrDenied):
 		return false, false
 	case errors.Is(err, ErrUnreachable), errors.Is(err, ErrNoLeader), errors.Is(err, ErrUnknownNode):
@@ -176,7 +177,7 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 	c.stamp(ctx, command)
 	data, err := state.Encode(command)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrTooLarge, err)
+		return nil, fmt.Errorf("%w: %w", errdefs.ErrTooLarge, err)
 	}
 	propose := c.group.Propose
 	if state.IsSystemWrite(command) {
@@ -188,10 +189,10 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 	}
 	outcome, ok := response.(applied)
 	if !ok {
-		return nil, fmt.Errorf("state machine returned %T: %w", response, ErrOutcomeUnknown)
+		return nil, fmt.Errorf("state machine returned %T: %w", response, errdefs.ErrOutcomeUnknown)
 	}
 	if outcome.err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, outcome.err)
+		return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, outcome.err)
 	}
 	return outcome.result, nil
 }

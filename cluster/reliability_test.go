@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -115,7 +116,7 @@ func TestNoQuorumStillServes(t *testing.T) {
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
 			err := clustertest.PutLimits(short, last, "new", 1)
-			if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, cluster.ErrOutcomeUnknown) {
+			if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, errdefs.ErrOutcomeUnknown) {
 				t.Errorf("%s: write without quorum: %v", when, err)
 			}
 			if _, err := last.Cluster().Consistent(short); !errors.Is(err, cluster.ErrNoLeader) {

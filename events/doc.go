@@ -19,7 +19,7 @@
 // # Guarantees
 //
 // A successful write is on disk on a majority of replicas. After an error that wraps
-// ErrOutcomeUnknown, the write may or may not have been applied. Retrying an append
+// errdefs.ErrOutcomeUnknown, the write may or may not have been applied. Retrying an append
 // with the same Dedup key does not create a duplicate.
 //
 // The package does not depend on HTTP or on how functions run.

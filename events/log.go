@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Log provides queues and streams. Implementations are safe for concurrent use. Each
@@ -107,24 +108,15 @@ type Policy struct {
 var (
 	// ErrUnavailable means that no leader of the events group could be reached in time.
 	// Nothing changed, so it is safe to retry.
-	ErrUnavailable = errors.New("the event broker has no leader")
-	// ErrOutcomeUnknown means that the response was lost and the change may have been
-	// applied. Conditional writes and appends with a Dedup key are safe to retry.
-	ErrOutcomeUnknown = errors.New("the outcome is unknown")
-	// ErrOverloaded means that too many writes are pending. Nothing changed; retry
-	// after a short delay.
-	ErrOverloaded = errors.New("the event broker is overloaded")
-	// ErrDiskFull means that there is no space for new events. Stored events are still
-	// delivered.
-	ErrDiskFull = errors.New("the event broker's disk is full")
+	ErrUnavailable = errdefs.New(errdefs.ErrNoLeader, "the event broker has no leader")
 	// ErrLeaseLost means that the message has already been settled or redelivered.
-	ErrLeaseLost = errors.New("the lease is no longer valid")
+	ErrLeaseLost = errdefs.New(errdefs.ErrConflict, "the lease is no longer valid")
 	// ErrCancelled is the cancellation cause of a task whose message was cancelled.
 	ErrCancelled = errors.New("the message was cancelled")
 	// ErrNotFound means that there is no such message.
-	ErrNotFound = errors.New("no such message")
+	ErrNotFound = errdefs.New(errdefs.ErrNotFound, "no such message")
 	// ErrInvalid is wrapped by the error for a malformed transaction.
-	ErrInvalid = errors.New("invalid transaction")
+	ErrInvalid = errdefs.New(errdefs.ErrInvalid, "invalid transaction")
 )
 
 // ConditionError reports which condition of a transaction failed.

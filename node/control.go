@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,55 +12,22 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/fsync"
-	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
-// control adapts the cluster to the API and translates its errors.
-type control struct{ cluster *cluster.Cluster }
-
-var _ rest.Control = control{}
-
-// View implements rest.Control.
-func (c control) View() *state.View { return c.cluster.View() }
-
-// Consistent implements rest.Control.
-func (c control) Consistent(ctx context.Context) (*state.View, error) {
-	view, err := c.cluster.Consistent(ctx)
-	return view, controlError(err)
-}
-
-// Propose implements rest.Control.
-func (c control) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
-	result, err := c.cluster.Propose(ctx, cmd)
-	return result, controlError(err)
-}
-
-// awsControl is control for AWS's APIs. Like a management write, creating a bucket or a queue
+// awsControl is the control plane for AWS's APIs. Like a management write, creating a bucket or a queue
 // returns once the reachable nodes have it. These protocols have no place for a warning.
-type awsControl struct{ control }
+type awsControl struct{ *cluster.Cluster }
 
 // Propose implements rest.Control.
 func (c awsControl) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
-	result, err := c.control.Propose(ctx, cmd)
+	result, err := c.Cluster.Propose(ctx, cmd)
 	if err == nil {
-		c.cluster.AwaitApplied(ctx, state.Index(result.GetIndex()))
+		c.AwaitApplied(ctx, state.Index(result.GetIndex()))
 	}
 	return result, err
-}
-
-func controlError(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrOutcomeUnknown):
-		return fmt.Errorf("%w: %w", rest.ErrNoQuorum, err)
-	case errors.Is(err, cluster.ErrOverloaded):
-		return fmt.Errorf("%w: %w", rest.ErrOverloaded, err)
-	}
-	return err
 }
 
 // commitUsage commits a closed hour. The hour doubles as the report's sequence number,
@@ -130,22 +96,6 @@ func usageToPB(r usage.Row) *clusterpb.Usage {
 	}
 }
 
-// CreateJoinToken implements management.Members.
-func (c control) CreateJoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error) {
-	token, err := c.cluster.CreateJoinToken(ctx, ttl, uses)
-	return token, controlError(err)
-}
-
-// SetDraining implements management.Members.
-func (c control) SetDraining(ctx context.Context, node state.NodeID, on bool) error {
-	return controlError(c.cluster.SetDraining(ctx, node, on))
-}
-
-// RemoveMember implements management.Members.
-func (c control) RemoveMember(ctx context.Context, node state.NodeID) error {
-	return controlError(c.cluster.RemoveMember(ctx, node))
-}
-
 // maxStaleness is how long a node that has lost the leader still trusts its copy of the
 // tokens for management requests.
 const maxStaleness = 30 * time.Second
@@ -155,7 +105,7 @@ func (n *Node) checkFresh(ctx context.Context) error {
 	if n.lease.RenewedWithin(maxStaleness) {
 		return nil
 	}
-	if _, err := (control{n.cluster}).Consistent(ctx); err != nil {
+	if _, err := n.cluster.Consistent(ctx); err != nil {
 		return fmt.Errorf("this node cannot tell whether the token was revoked; use another node, or run the command as root on this one: %w", err)
 	}
 	return nil

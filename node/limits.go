@@ -71,7 +71,7 @@ func (n *Node) openQuotas(context.Context) (err error) {
 	disk := n.cluster.GroupConfig(broker.GroupName).Disk
 	usable := int64(fs.Blocks*uint64(fs.Bsize)) - disk.Low - disk.Reserve
 	n.quotas, err = quota.New(quota.Config{
-		Broker: n.events, Blobs: n.blobs.Store, View: n.cluster.View, Fresh: control{n.cluster}.Consistent,
+		Broker: n.events, Blobs: n.blobs.Store, View: n.cluster.View, Fresh: n.cluster.Consistent,
 		Default: uint64(max(usable/4>>20<<20, minQuota)), Registerer: n.registry,
 	})
 	return err

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"net"
 	"os"
@@ -478,12 +477,10 @@ func (n *Node) openInspector(context.Context) error {
 func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
 	cfg.Listener, cfg.Console = n.listener, n.console
-	cfg.Control, cfg.Code, cfg.Invoker = control{n.cluster}, uploads{n.quotas, n.blobs}, n.path
-	cfg.Inspector, cfg.Members, cfg.Instances, cfg.SoleCopies = n.inspector, control{n.cluster}, n.instances, n.blobs.SoleCopies
+	cfg.Control, cfg.Code, cfg.Invoker = n.cluster, uploads{n.quotas, n.blobs}, n.path
+	cfg.Inspector, cfg.Members, cfg.Instances, cfg.SoleCopies = n.inspector, n.cluster, n.instances, n.blobs.SoleCopies
 	backups := &backup.Writer{Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Vault: n.keys.vault, Dir: n.cfg.DataDir}
-	cfg.Backup = func(ctx context.Context, w io.Writer, recipients []string) error {
-		return controlError(backups.Backup(ctx, w, recipients))
-	}
+	cfg.Backup = backups.Backup
 	cfg.AccessKeys, cfg.Async, cfg.Secrets, cfg.RotateKey = n.keys.access, n.async, n.keys.secrets, n.keys.vault.Rotate
 	cfg.Events, cfg.Publisher, cfg.Notifier, cfg.Connector = n.connected, n.services.publisher, n.notifier, n.connected.Manager
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout

@@ -76,7 +76,7 @@ func (c *Config) publicHost() string {
 
 func (n *Node) openServices(context.Context) (err error) {
 	s := &n.services
-	s.publisher = publish.New(n.connected, contentStore{n.quotas}, control{n.cluster}, n.cfg.Clock)
+	s.publisher = publish.New(n.connected, contentStore{n.quotas}, n.cluster, n.cfg.Clock)
 	s.buckets = bucket.New(n.events, n.quotas, n.cfg.Clock)
 	s.tables = table.New(n.events)
 	requests := &auth.Verifier{
@@ -84,7 +84,7 @@ func (n *Node) openServices(context.Context) (err error) {
 		MatchesV2: n.keys.access.MatchesV2, Functions: n.keys.instances.Keys,
 	}
 	s.s3, err = s3.New(s3.Config{
-		Objects: s.buckets, Buckets: s3.Sources{Control: awsControl{control{n.cluster}}}, Verifier: requests,
+		Objects: s.buckets, Buckets: s3.Sources{Control: awsControl{n.cluster}}, Verifier: requests,
 		PublicHost:  cmp.Or(n.cfg.publicHost(), s.interceptor.URL.Hostname()),
 		IdleTimeout: api.DefaultConfig().BodyTimeout, Logger: n.log, Registerer: n.registry,
 	})
@@ -97,7 +97,7 @@ func (n *Node) openServices(context.Context) (err error) {
 		kinesis.New(s.publisher),
 		secretsmanager.New(n.keys.secrets),
 		sns.New(s.publisher),
-		sqs.New(n.connected, s.publisher, awsControl{control{n.cluster}}),
+		sqs.New(n.connected, s.publisher, awsControl{n.cluster}),
 		ssm.New(n.keys.secrets),
 		sts.New(),
 	)

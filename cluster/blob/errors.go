@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 var (
@@ -19,13 +21,10 @@ var (
 
 	// ErrNoSpace means that the disk is full or below Config.FreeMin. Nothing was
 	// stored; retry once space is freed.
-	ErrNoSpace = errors.New("no space for blob")
-
-	// ErrTooLarge means that a blob exceeds Config.SizeMax.
-	ErrTooLarge = errors.New("blob too large")
+	ErrNoSpace = errdefs.New(errdefs.ErrDiskFull, "no space for blob")
 
 	// ErrBusy means that too many uploads are in progress. Retry later.
-	ErrBusy = errors.New("too many blobs being received")
+	ErrBusy = errdefs.New(errdefs.ErrOverloaded, "too many blobs being received")
 
 	// ErrBadChunk means that a chunk's offset or size is invalid.
 	ErrBadChunk = errors.New("malformed chunk")

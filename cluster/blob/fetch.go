@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -93,7 +94,7 @@ func (s *Store) pull(ctx context.Context, d Digest, nodes []string) error {
 				return err
 			case ctx.Err() != nil:
 				return ctx.Err()
-			case errors.Is(err, ErrNoSpace) || errors.Is(err, ErrTooLarge):
+			case errors.Is(err, ErrNoSpace) || errors.Is(err, errdefs.ErrTooLarge):
 				return err
 			case !errors.Is(err, ErrNotFound):
 				again = append(again, node)

@@ -11,11 +11,12 @@ import (
 
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Put stores r's contents and returns the digest and size once the blob is durable on
 // enough owners, or in the remote store. After an error the digest must not be referenced, but
-// retrying is safe. The error may wrap ErrNoSpace, ErrTooLarge, ErrNotDurable or a [*RemoteError].
+// retrying is safe. The error may wrap ErrNoSpace, errdefs.ErrTooLarge, ErrNotDurable or a [*RemoteError].
 func (s *Store) Put(ctx context.Context, r io.Reader) (Digest, int64, error) {
 	d, size, err := s.PutPinned(ctx, r)
 	if err == nil {
@@ -166,7 +167,7 @@ func (s *Store) sendTo(ctx context.Context, node string, d Digest, size int64) e
 
 // isPermanent reports whether retrying on the same node is pointless.
 func isPermanent(err error) bool {
-	return errors.Is(err, ErrNoSpace) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrMismatch) || errors.Is(err, ErrBadChunk)
+	return errors.Is(err, ErrNoSpace) || errors.Is(err, errdefs.ErrTooLarge) || errors.Is(err, ErrMismatch) || errors.Is(err, ErrBadChunk)
 }
 
 // retryWait sleeps with jittered exponential backoff.

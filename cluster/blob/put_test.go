@@ -11,6 +11,8 @@ import (
 	"testing/iotest"
 	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 func TestPutIsDurableOnTwoOwners(t *testing.T) {
@@ -98,10 +100,10 @@ func TestSizeLimitHolds(t *testing.T) {
 	c := newCluster(t, "a")
 	s := c.open("a", func(cfg *Config) { cfg.SizeMax = 100 })
 	mustPut(t, s, content(1, 100))
-	if _, _, err := s.Put(t.Context(), bytes.NewReader(content(1, 101))); !errors.Is(err, ErrTooLarge) {
+	if _, _, err := s.Put(t.Context(), bytes.NewReader(content(1, 101))); !errors.Is(err, errdefs.ErrTooLarge) {
 		t.Errorf("put: %v", err)
 	}
-	if _, err := s.ServePut(t.Context(), Chunk{Size: 101, Data: []byte("x")}); !errors.Is(err, ErrTooLarge) {
+	if _, err := s.ServePut(t.Context(), Chunk{Size: 101, Data: []byte("x")}); !errors.Is(err, errdefs.ErrTooLarge) {
 		t.Errorf("receive: %v", err)
 	}
 }

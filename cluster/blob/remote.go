@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Remote is an object store, or the part of one that belongs to this cluster alone. A
@@ -146,7 +148,7 @@ func (s *Store) fetchRemote(ctx context.Context, d Digest) error {
 	lost := &LostError{Path: remoteDir + d.hex(), Remote: true, Cause: ErrNotFound}
 	for _, name := range names {
 		switch err := s.download(ctx, remote, name, d); {
-		case errors.Is(err, ErrMismatch), errors.Is(err, ErrTooLarge):
+		case errors.Is(err, ErrMismatch), errors.Is(err, errdefs.ErrTooLarge):
 			s.metrics.remoteErrors.Inc()
 			s.log.Error().Err(err).Str("object", name).Msg("damaged blob in the blob store")
 			lost.Path, lost.Cause = name, ErrMismatch

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -126,7 +128,7 @@ func (s *Store) checkChunk(c Chunk) error {
 	case n == 0 && c.Size > 0:
 		return fmt.Errorf("%w: no data", ErrBadChunk)
 	case c.Size > s.cfg.SizeMax:
-		return fmt.Errorf("receive blob of %d bytes: %w", c.Size, ErrTooLarge)
+		return fmt.Errorf("receive blob of %d bytes: %w", c.Size, errdefs.ErrTooLarge)
 	}
 	return nil
 }

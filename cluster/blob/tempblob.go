@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/etxtbsy"
 )
 
@@ -42,7 +43,7 @@ func (s *Store) newTempBlob(want, keepFree int64) (*tempBlob, error) {
 		return nil, ErrClosed
 	}
 	if want > s.cfg.SizeMax {
-		return nil, fmt.Errorf("stage blob of %d bytes: %w", want, ErrTooLarge)
+		return nil, fmt.Errorf("stage blob of %d bytes: %w", want, errdefs.ErrTooLarge)
 	}
 	if err := s.checkSpace(want, keepFree); err != nil {
 		return nil, err
@@ -77,7 +78,7 @@ func (s *Store) checkSpace(want, keepFree int64) error {
 // Write appends p and hashes it.
 func (st *tempBlob) Write(p []byte) (int, error) {
 	if st.size+int64(len(p)) > st.store.cfg.SizeMax {
-		return 0, fmt.Errorf("stage blob: %w", ErrTooLarge)
+		return 0, fmt.Errorf("stage blob: %w", errdefs.ErrTooLarge)
 	}
 	if st.size+int64(len(p)) > st.checked {
 		if err := st.store.checkSpace(int64(len(p)), st.keepFree); err != nil {

@@ -87,7 +87,7 @@ func DefaultTimings() Timings {
 // Limits bounds the group's resource use.
 type Limits struct {
 	// Proposals and Reads limit the requests in flight on this node. Further requests
-	// fail with ErrOverloaded. ProposeSystem has an extra tenth of Proposals to itself.
+	// fail with errdefs.ErrOverloaded. ProposeSystem has an extra tenth of Proposals to itself.
 	Proposals, Reads int
 	// EntryBytes is the maximum entry size.
 	EntryBytes int

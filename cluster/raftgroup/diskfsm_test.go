@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -267,7 +268,7 @@ func TestMemberWhoseStateFailsHandsOver(t *testing.T) {
 		states.of(old).refuse(errors.New("a disk of the old sort"))
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		if _, _, err := old.group.Propose(ctx, []byte("a=2")); !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, ErrHalted) {
+		if _, _, err := old.group.Propose(ctx, []byte("a=2")); !errors.Is(err, errdefs.ErrOutcomeUnknown) || !errors.Is(err, ErrHalted) {
 			t.Errorf("proposal: %v", err)
 		}
 		if err := old.group.Halted(); !errors.Is(err, ErrHalted) {

@@ -9,7 +9,7 @@
 // # Guarantees
 //
 // If Propose returns nil, the entry is on disk on a majority and has been applied
-// locally. After ErrOutcomeUnknown it may or may not be applied, so entries must carry
+// locally. After errdefs.ErrOutcomeUnknown it may or may not be applied, so entries must carry
 // an ID or be idempotent. After any other error it will never be applied. ReadIndex
 // makes a local read linearizable. Work registered with LeaderWork is canceled when
 // leadership is lost.

@@ -3,26 +3,14 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 var (
 	// ErrNoQuorum is the cause of a context that WhileLed canceled.
-	ErrNoQuorum = errors.New("a majority of the voters is unreachable; see `covey nodes`")
-	// ErrOverloaded is returned when too many proposals or reads are in flight. Nothing
-	// was started; retry shortly.
-	ErrOverloaded = errors.New("too many proposals in flight")
-
-	// ErrOutcomeUnknown is returned if leadership is lost, the group is closed or the
-	// context is done while an entry is in flight. The entry may still be applied.
-	// Check the state, or retry with the same ID.
-	ErrOutcomeUnknown = errors.New("outcome of the proposal is unknown")
-
-	// ErrDiskLow is returned for client proposals while the leader's free space is
-	// below the watermark. Nothing was started; free some space first.
-	ErrDiskLow = errors.New("disk space is below the watermark")
-
-	// ErrTooLarge is returned for an entry larger than Limits.EntryBytes.
-	ErrTooLarge = errors.New("proposal is too large")
+	ErrNoQuorum   = errdefs.New(errdefs.ErrNoQuorum, "there is no quorum, because a majority of the voters is unreachable; see `covey nodes`")
+	errOverloaded = errdefs.New(errdefs.ErrOverloaded, "too many proposals or reads are in flight")
 
 	// ErrClosed is returned after Close, or before Run.
 	ErrClosed = errors.New("group is closed")

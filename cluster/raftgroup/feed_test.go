@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -145,7 +146,7 @@ func TestFollowReturnsOnlyCommittedEntries(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, _, err := old.group.Propose(ctx, []byte("lost=1"))
-		if !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrNotLeader) {
+		if !errors.Is(err, errdefs.ErrOutcomeUnknown) && !errors.Is(err, ErrNotLeader) {
 			t.Errorf("proposal without a majority: %v", err)
 		}
 		w.propose("kept=1")

@@ -305,7 +305,7 @@ func (g *Group) Run(ctx context.Context) error {
 }
 
 // Close stops Run and Raft and closes the stores. It does not notify peers, so transfer
-// leadership first. Proposals in flight fail with ErrOutcomeUnknown. Close may be
+// leadership first. Proposals in flight fail with errdefs.ErrOutcomeUnknown. Close may be
 // called before Run, repeatedly and concurrently.
 func (g *Group) Close() error {
 	g.closeOnce.Do(func() {

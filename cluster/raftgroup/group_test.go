@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -121,12 +122,12 @@ func TestProposalErrorsSayWhatHappened(t *testing.T) {
 	testenv.Simulate(t, func(t *testing.T) {
 		w := newTestCluster(t, 1, func(c *Config) { c.Limits.EntryBytes, c.Limits.Proposals = 100, 1 })
 		nd := w.nodes[0]
-		if _, _, err := nd.group.Propose(t.Context(), make([]byte, 101)); !errors.Is(err, ErrTooLarge) {
+		if _, _, err := nd.group.Propose(t.Context(), make([]byte, 101)); !errors.Is(err, errdefs.ErrTooLarge) {
 			t.Errorf("large entry: %v", err)
 		}
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, _, err := nd.group.Propose(gone, nil); !errors.Is(err, context.Canceled) || errors.Is(err, ErrOutcomeUnknown) {
+		if _, _, err := nd.group.Propose(gone, nil); !errors.Is(err, context.Canceled) || errors.Is(err, errdefs.ErrOutcomeUnknown) {
 			t.Errorf("proposal of a caller that is gone: %v", err)
 		}
 
@@ -137,10 +138,10 @@ func TestProposalErrorsSayWhatHappened(t *testing.T) {
 		nd.fsm.mu.Lock()
 		nd.fsm.before = func() { leave(); <-gate }
 		nd.fsm.mu.Unlock()
-		if _, _, err := nd.group.Propose(ctx, []byte("a=1")); !errors.Is(err, ErrOutcomeUnknown) {
+		if _, _, err := nd.group.Propose(ctx, []byte("a=1")); !errors.Is(err, errdefs.ErrOutcomeUnknown) {
 			t.Errorf("proposal that outlasts its caller: %v", err)
 		}
-		if _, _, err := nd.group.Propose(t.Context(), []byte("b=1")); !errors.Is(err, ErrOverloaded) {
+		if _, _, err := nd.group.Propose(t.Context(), []byte("b=1")); !errors.Is(err, errdefs.ErrOverloaded) {
 			t.Errorf("proposal above the limit: %v", err)
 		}
 		close(gate)

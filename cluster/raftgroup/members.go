@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // NodeID is a node's permanent ID, used in its certificate and in every Raft group.
@@ -224,9 +226,9 @@ func (g *Group) commitChange(ctx context.Context, submit func(time.Duration) raf
 		}
 		return nil
 	case <-g.ended:
-		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrClosed)
+		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ErrClosed)
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
+		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ctx.Err())
 	}
 }
 

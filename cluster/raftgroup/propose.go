@@ -7,16 +7,18 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Propose replicates a client write and returns the local FSM's result and the entry's
 // index. It fails while disk space is low. The package comment explains the errors. If
-// ctx is done first, Propose returns ErrOutcomeUnknown, and the proposal counts against
+// ctx is done first, Propose returns errdefs.ErrOutcomeUnknown, and the proposal counts against
 // the limit until Raft finishes it.
 func (g *Group) Propose(ctx context.Context, data []byte) (any, Index, error) {
 	if g.space.low.Load() {
 		g.metrics.proposals.WithLabelValues("disk_low").Inc()
-		return nil, 0, fmt.Errorf("propose to %s: %w", g.cfg.Name, ErrDiskLow)
+		return nil, 0, fmt.Errorf("the leader of the %s group is almost %w", g.cfg.Name, errdefs.ErrDiskFull)
 	}
 	return g.propose(ctx, data, g.proposals)
 }
@@ -47,9 +49,9 @@ func outcome(err error) string {
 		return "ok"
 	case errors.Is(err, ErrNotLeader):
 		return "not_leader"
-	case errors.Is(err, ErrOverloaded):
+	case errors.Is(err, errdefs.ErrOverloaded):
 		return "overloaded"
-	case errors.Is(err, ErrOutcomeUnknown):
+	case errors.Is(err, errdefs.ErrOutcomeUnknown):
 		return "unknown"
 	default:
 		return "refused"
@@ -59,7 +61,7 @@ func outcome(err error) string {
 // apply validates and submits an entry, then waits until Raft responds or ctx is done.
 func (g *Group) apply(ctx context.Context, data []byte, slots chan struct{}) (any, Index, error) {
 	if len(data) > g.cfg.Limits.EntryBytes {
-		return nil, 0, fmt.Errorf("%w: %d bytes, limit is %d", ErrTooLarge, len(data), g.cfg.Limits.EntryBytes)
+		return nil, 0, fmt.Errorf("proposal is %w: %d bytes, limit is %d", errdefs.ErrTooLarge, len(data), g.cfg.Limits.EntryBytes)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, 0, err
@@ -82,7 +84,7 @@ func (g *Group) apply(ctx context.Context, data []byte, slots chan struct{}) (an
 			return
 		}
 		if h, ok := future.Response().(halted); ok {
-			done <- response{err: fmt.Errorf("%w: %w", ErrOutcomeUnknown, h.error)}
+			done <- response{err: fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, h.error)}
 			return
 		}
 		done <- response{result: future.Response(), index: Index(future.Index())}
@@ -94,19 +96,19 @@ func (g *Group) apply(ctx context.Context, data []byte, slots chan struct{}) (an
 	case a := <-done:
 		return a.result, a.index, a.err
 	case <-g.ended:
-		return nil, 0, fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrClosed)
+		return nil, 0, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ErrClosed)
 	case <-ctx.Done():
-		return nil, 0, fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
+		return nil, 0, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ctx.Err())
 	}
 }
 
 // await acquires a slot and runs wait in a goroutine that Close waits for. It returns
-// ErrOverloaded if no slot is free.
+// errdefs.ErrOverloaded if no slot is free.
 func (g *Group) await(slots chan struct{}, wait func()) error {
 	select {
 	case slots <- struct{}{}:
 	default:
-		return ErrOverloaded
+		return errOverloaded
 	}
 	g.waitsMu.RLock()
 	defer g.waitsMu.RUnlock()
@@ -130,14 +132,14 @@ func (g *Group) classify(err error) error {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return g.notLeader()
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return ErrOverloaded
+		return errOverloaded
 	case errors.Is(err, raft.ErrRaftShutdown):
 		// The entry may have been in flight.
-		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrClosed)
+		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ErrClosed)
 	default:
 		// Leadership was lost, a restore aborted the entry, or the local append failed.
 		// A follower may still have it.
-		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 	}
 }
 

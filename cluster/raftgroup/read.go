@@ -65,7 +65,7 @@ func (g *Group) classifyRead(err error) error {
 	case errors.Is(err, raft.ErrRaftShutdown):
 		return ErrClosed
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return ErrOverloaded
+		return errOverloaded
 	default:
 		return g.notLeader()
 	}

@@ -18,6 +18,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/covey-dev/covey/internal/boltfile"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -145,7 +146,7 @@ func contend(t *testing.T, w *testCluster, disturb func()) []porcupine.Operation
 				op.Input = value
 				_, _, err := nd.group.Propose(ctx, []byte("x="+value))
 				op.Return = now()
-				if errors.Is(err, ErrOutcomeUnknown) {
+				if errors.Is(err, errdefs.ErrOutcomeUnknown) {
 					// This operation never returns, so the next one needs a new client
 					// ID.
 					op.Return, err = unknown, nil
@@ -214,7 +215,7 @@ func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 			t.Errorf("a new leader only after %v", took)
 		}
 		release()
-		if err := <-proposed; !errors.Is(err, ErrOutcomeUnknown) {
+		if err := <-proposed; !errors.Is(err, errdefs.ErrOutcomeUnknown) {
 			t.Errorf("the hanging proposal: %v", err)
 		}
 		w.heal()
@@ -263,7 +264,7 @@ func TestLowDiskRefusesClientsOnly(t *testing.T) {
 		g := w.nodes[0].group
 		propose := func() error { _, _, err := g.Propose(t.Context(), []byte("a=1")); return err }
 		testenv.Eventually(t, "refusal", func() error {
-			if err := propose(); !errors.Is(err, ErrDiskLow) {
+			if err := propose(); !errors.Is(err, errdefs.ErrDiskFull) {
 				return fmt.Errorf("error %w", err)
 			}
 			return nil
@@ -508,7 +509,7 @@ func TestLargeStateIsInstalledWhileClientsRetry(t *testing.T) {
 			}
 			defer backup.Close()
 			err = w.leader().group.Install(t.Context(), meta.Size, backup)
-			if err != nil && !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrNotLeader) {
+			if err != nil && !errors.Is(err, errdefs.ErrOutcomeUnknown) && !errors.Is(err, ErrNotLeader) {
 				t.Error(err)
 			}
 			return err
@@ -717,7 +718,7 @@ func TestOverloadIsRefusedAndCostsNoLeader(t *testing.T) {
 					switch {
 					case err == nil:
 						ok.Add(1)
-					case errors.Is(err, ErrOverloaded):
+					case errors.Is(err, errdefs.ErrOverloaded):
 						refused.Add(1)
 						time.Sleep(time.Millisecond)
 					default:

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // copyBacklogFactor is the multiple of SnapshotBytes that the log may grow to while a
@@ -132,7 +134,7 @@ func (g *Group) OpenSnapshot(ctx context.Context, fresh bool) (Index, io.ReadClo
 // Install replaces the whole group's state with one from OpenSnapshot, to restore a
 // backup into a new group. It works only on the leader and blocks, without a timeout of
 // its own, until the state is replicated. Proposals in flight fail with
-// ErrOutcomeUnknown. The state must be valid, because Raft panics if the FSM rejects
+// errdefs.ErrOutcomeUnknown. The state must be valid, because Raft panics if the FSM rejects
 // it.
 func (g *Group) Install(ctx context.Context, size int64, r io.Reader) error {
 	if g.raft.State() != raft.Leader {
@@ -157,9 +159,9 @@ func (g *Group) Install(ctx context.Context, size int64, r io.Reader) error {
 				err = g.classify(err)
 			}
 		case <-g.ended:
-			err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrClosed)
+			err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ErrClosed)
 		case <-ctx.Done():
-			err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
+			err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ctx.Err())
 		}
 	}
 	if err != nil {

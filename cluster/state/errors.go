@@ -6,15 +6,16 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 var (
 	// ErrNoFunction is returned by Resolve for an unknown app or function.
-	ErrNoFunction = errors.New("no such function")
+	ErrNoFunction = errdefs.New(errdefs.ErrNotFound, "no such function")
 	// ErrNoVersion is returned by Resolve for an unknown version number.
-	ErrNoVersion = errors.New("no such version")
+	ErrNoVersion = errdefs.New(errdefs.ErrNotFound, "no such version")
 	// ErrNoAlias is returned by Resolve for an unknown alias.
-	ErrNoAlias = errors.New("no such alias")
+	ErrNoAlias = errdefs.New(errdefs.ErrNotFound, "no such alias")
 	// ErrUndecodable is wrapped by the HaltError for a corrupt command or snapshot.
 	ErrUndecodable = errors.New("undecodable")
 	// ErrTooNew is wrapped by the HaltError for a command or snapshot written by a

@@ -15,16 +15,17 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // ErrCallback is wrapped by the error for an unusable callback URL.
-var ErrCallback = errors.New("invalid callback URL")
+var ErrCallback = errdefs.New(errdefs.ErrInvalid, "invalid callback URL")
 
 // ErrRefused is wrapped by the error for an event that does not match the schema for
 // the function's asynchronous calls.
-var ErrRefused = errors.New("invalid event for this function")
+var ErrRefused = errdefs.New(errdefs.ErrInvalid, "invalid event for this function")
 
 // Config holds the dependencies of Calls. All fields are required.
 type Config struct {

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -19,6 +20,8 @@ const (
 )
 
 // errClosed is returned after close.
+var errOverloaded = errdefs.New(errdefs.ErrOverloaded, "the event broker is overloaded")
+
 var errClosed = fmt.Errorf("%w: shutting down", events.ErrUnavailable)
 
 // batcher implements group commit: items accumulate while a batch is in flight, which
@@ -50,7 +53,7 @@ func (b *batcher[T]) add(x sized[T]) error {
 		return errClosed
 	}
 	if b.bytes > 0 && b.bytes+x.size > maxWaitingBytes {
-		return events.ErrOverloaded
+		return errOverloaded
 	}
 	b.waiting = append(b.waiting, x)
 	b.bytes += x.size

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // TestBatchesGrowWhileOthersAreInFlight blocks all flushes until every item has been
@@ -75,7 +76,7 @@ func TestBatcherBacklogIsBounded(t *testing.T) {
 			add("in flight", nil, maxWaitingBytes)
 		}
 		add("waits", nil, maxWaitingBytes-1)
-		add("too much", events.ErrOverloaded, 2)
+		add("too much", errdefs.ErrOverloaded, 2)
 		add("the rest", nil, 1)
 		close(arrive)
 		g.close()

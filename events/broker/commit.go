@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // commitClient sends batches of transactions to the leader. It retries while callers
@@ -85,7 +86,7 @@ func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 	case *eventspb.TxnResult_Refusal:
 		if l.maybeApplied {
 			// The refusal may be caused by an earlier attempt that succeeded.
-			return nil, fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, refusal(r.Refusal))
+			return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, refusal(r.Refusal))
 		}
 		return nil, refusal(r.Refusal)
 	default:
@@ -105,7 +106,7 @@ func (c *commitClient) abandon(ctx context.Context, l *pendingCommit) error {
 	}
 	l.abandoned = true
 	if l.sent || l.maybeApplied {
-		return fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, context.Cause(ctx))
+		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, context.Cause(ctx))
 	}
 	return fmt.Errorf("%w: %w", events.ErrUnavailable, context.Cause(ctx))
 }
@@ -181,18 +182,18 @@ func (c *commitClient) handleError(batch []*pendingCommit, err error) (again []*
 			l.sent = false
 			again = append(again, l)
 			continue
-		case errors.Is(err, events.ErrOverloaded), errors.Is(err, events.ErrDiskFull), errors.Is(err, events.ErrInvalid):
+		case errors.Is(err, errdefs.ErrOverloaded), errors.Is(err, errdefs.ErrDiskFull), errors.Is(err, events.ErrInvalid):
 			if l.err = err; l.maybeApplied {
-				l.err = fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)
+				l.err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 			}
 		case idempotent(l.txn):
 			l.sent, l.maybeApplied = false, true
 			again = append(again, l)
 			continue
-		case errors.Is(err, events.ErrOutcomeUnknown):
+		case errors.Is(err, errdefs.ErrOutcomeUnknown):
 			l.err = err
 		default:
-			l.err = fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)
+			l.err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 		}
 		close(l.done)
 	}
@@ -205,7 +206,7 @@ func (c *commitClient) fail(batch []*pendingCommit, err error) {
 	defer c.mu.Unlock()
 	for _, l := range batch {
 		if l.err = err; l.maybeApplied {
-			l.err = fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)
+			l.err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 		}
 		close(l.done)
 	}

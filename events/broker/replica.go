@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
-	"github.com/covey-dev/covey/internal/rpcerr"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // replica adapts the store to the Raft group's state machine interface.
@@ -106,7 +106,7 @@ func (r raftProposer) propose(ctx context.Context, txns []*eventspb.Txn, urgent 
 	}
 	results, ok := response.([]*eventspb.TxnResult)
 	if !ok || len(results) != len(txns) {
-		return nil, fmt.Errorf("%w: unexpected result %T from the state machine", events.ErrOutcomeUnknown, response)
+		return nil, fmt.Errorf("%w: unexpected result %T from the state machine", errdefs.ErrOutcomeUnknown, response)
 	}
 	return results, nil
 }
@@ -123,16 +123,11 @@ func fromGroup(err error) error {
 	if e, ok := errors.AsType[*raftgroup.NotLeaderError](err); ok {
 		return notLeader(string(e.ID))
 	}
-	for _, k := range []struct{ from, to error }{
-		{raftgroup.ErrOutcomeUnknown, events.ErrOutcomeUnknown},
-		{raftgroup.ErrOverloaded, events.ErrOverloaded},
-		{raftgroup.ErrDiskLow, events.ErrDiskFull},
-		{raftgroup.ErrTooLarge, events.ErrInvalid},
-		{raftgroup.ErrClosed, events.ErrUnavailable},
-	} {
-		if errors.Is(err, k.from) {
-			return rpcerr.WithMessage(k.to, err.Error())
-		}
+	switch {
+	case errors.Is(err, errdefs.ErrTooLarge):
+		return errdefs.New(events.ErrInvalid, err.Error())
+	case errors.Is(err, raftgroup.ErrClosed) && !errors.Is(err, errdefs.ErrOutcomeUnknown):
+		return errdefs.New(events.ErrUnavailable, err.Error())
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
@@ -210,9 +211,9 @@ func notLeader(leader string) error {
 // errorCodec lists the errors that keep their identity between nodes.
 func errorCodec() rpcerr.Codec {
 	return rpcerr.Codec{Domain: "covey.events", Kinds: []rpcerr.Kind{
-		{Reason: "OUTCOME_UNKNOWN", Code: codes.Aborted, Err: events.ErrOutcomeUnknown},
-		{Reason: "OVERLOADED", Code: codes.ResourceExhausted, Err: events.ErrOverloaded},
-		{Reason: "DISK_FULL", Code: codes.ResourceExhausted, Err: events.ErrDiskFull},
+		{Reason: "OUTCOME_UNKNOWN", Code: codes.Aborted, Err: errdefs.ErrOutcomeUnknown},
+		{Reason: "OVERLOADED", Code: codes.ResourceExhausted, Err: errdefs.ErrOverloaded},
+		{Reason: "DISK_FULL", Code: codes.ResourceExhausted, Err: errdefs.ErrDiskFull},
 		{Reason: "NOT_FOUND", Code: codes.NotFound, Err: events.ErrNotFound},
 		{Reason: "INVALID", Code: codes.InvalidArgument, Err: events.ErrInvalid},
 		{Reason: rpcerr.NotLeader, Code: codes.Unavailable, Err: events.ErrUnavailable},
@@ -241,8 +242,8 @@ func refusal(r *eventspb.Refusal) error {
 	case eventspb.RefusalCode_REFUSAL_CODE_CONDITION:
 		return &events.ConditionError{Index: int(r.GetCondition()), Item: r.GetItem()}
 	case eventspb.RefusalCode_REFUSAL_CODE_LEASE:
-		return rpcerr.WithMessage(events.ErrLeaseLost, r.GetMessage())
+		return errdefs.New(events.ErrLeaseLost, r.GetMessage())
 	default:
-		return rpcerr.WithMessage(events.ErrInvalid, r.GetMessage())
+		return errdefs.New(events.ErrInvalid, r.GetMessage())
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // SingleNode is a broker without Raft that syncs every write to one disk. It is for
@@ -118,7 +119,7 @@ func (d *diskProposer) propose(_ context.Context, txns []*eventspb.Txn, _ bool) 
 		return nil, err
 	}
 	if err := d.store.Sync(); err != nil {
-		return nil, fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)
+		return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 	}
 	d.onApplied(entry.Txns, results[0])
 	return results[0], nil

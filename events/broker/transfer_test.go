@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -95,7 +96,7 @@ func TestLeaderTransferDoesNotRedeliver(t *testing.T) {
 func settle(t *testing.T, m *member, task *events.Task) {
 	t.Helper()
 	err := m.Settle(t.Context(), &eventspb.Settle{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE})
-	if err != nil && !errors.Is(err, events.ErrOutcomeUnknown) {
+	if err != nil && !errors.Is(err, errdefs.ErrOutcomeUnknown) {
 		t.Fatalf("settle %s: %v", task.GetMessage().GetId(), err)
 	}
 }

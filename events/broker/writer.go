@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // proposer commits transactions durably, through Raft or to a single disk.
@@ -123,7 +124,7 @@ func (p *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*ev
 	case <-c.done:
 		return c.results, c.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, ctx.Err())
+		return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ctx.Err())
 	}
 }
 

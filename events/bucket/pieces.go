@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -28,8 +29,7 @@ const (
 	maxPieces = 1000
 )
 
-// ErrTooLarge means that the data exceeds the maximum object size.
-var ErrTooLarge = errors.New("the object is too large")
+var errTooLarge = errdefs.New(errdefs.ErrTooLarge, "the object is too large")
 
 // write stores the data and records its location in o. After an error the stored pieces
 // are unreferenced, so the blob store eventually deletes them.
@@ -51,7 +51,7 @@ func (s *Store) write(ctx context.Context, o *eventspb.Object, r io.Reader) erro
 		}
 		count := len(o.GetPieces())
 		if count == s.maxPieces {
-			return ErrTooLarge
+			return errTooLarge
 		}
 		piece, err := s.piece(ctx, io.LimitReader(rest, s.pieceSize<<(count/piecesPerSize)))
 		if err != nil {

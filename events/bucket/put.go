@@ -127,7 +127,7 @@ func (s *Store) commit(ctx context.Context, in Bucket, key string, o *eventspb.O
 		return nil, fmt.Errorf("encode object: %w", err)
 	}
 	if len(value) > events.MaxInlineBody {
-		return nil, ErrTooLarge
+		return nil, errTooLarge
 	}
 	txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: in.keyspace(), Key: key, Value: value, Emit: in.keyspace(), Blobs: blobsOf(o), BlobBytes: blobBytes(o)})
 	outcome, err := s.commitIf(ctx, in, key, condition, txn)

@@ -2,7 +2,6 @@ package bucket
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // MaxKey is the maximum key length in bytes, as in S3.
@@ -71,17 +71,17 @@ func (o *Object) In(b Bucket) bool { return o.keyspace == b.keyspace() }
 
 var (
 	// ErrNotFound means that the object does not exist.
-	ErrNotFound = errors.New("no such object")
+	ErrNotFound = errdefs.New(errdefs.ErrNotFound, "no such object")
 	// ErrBadKey means that a key is empty, too long or not valid text.
-	ErrBadKey = fmt.Errorf("a key must be 1 to %d bytes of UTF-8 without NUL", MaxKey)
+	ErrBadKey = errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("a key must be 1 to %d bytes of UTF-8 without NUL", MaxKey))
 	// ErrText means that a header or metadata entry is not valid UTF-8.
-	ErrText = errors.New("object headers and metadata must be valid UTF-8")
+	ErrText = errdefs.New(errdefs.ErrInvalid, "object headers and metadata must be valid UTF-8")
 	// ErrMetadata means that an object's metadata is too large.
-	ErrMetadata = fmt.Errorf("the metadata is larger than %d bytes", MaxMetadata)
+	ErrMetadata = errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("the metadata is larger than %d bytes", MaxMetadata))
 	// ErrPrecondition means that a write's condition failed.
-	ErrPrecondition = errors.New("the object is not in the expected state")
+	ErrPrecondition = errdefs.New(errdefs.ErrConflict, "the object is not in the expected state")
 	// ErrConflict means that a conditional write kept losing to concurrent writes.
-	ErrConflict = errors.New("the object is being modified concurrently")
+	ErrConflict = errdefs.New(errdefs.ErrConflict, "the object is being modified concurrently")
 )
 
 // checkKey rejects keys that cannot be stored.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -30,15 +31,15 @@ const (
 
 var (
 	// ErrNoUpload means that the upload does not exist.
-	ErrNoUpload = errors.New("no such upload; it may have expired or been completed or aborted")
+	ErrNoUpload = errdefs.New(errdefs.ErrNotFound, "no such upload; it may have expired or been completed or aborted")
 	// ErrBadPart means that a part is missing or its ETag does not match.
-	ErrBadPart = errors.New("a part is missing or has a different ETag")
+	ErrBadPart = errdefs.New(errdefs.ErrInvalid, "a part is missing or has a different ETag")
 	// ErrPartOrder means that the parts are not sorted by number.
-	ErrPartOrder = errors.New("the parts are not in ascending order")
+	ErrPartOrder = errdefs.New(errdefs.ErrInvalid, "the parts are not in ascending order")
 	// ErrPartNumber means that a part number is out of range.
-	ErrPartNumber = fmt.Errorf("the part number must be between 1 and %d", MaxParts)
+	ErrPartNumber = errdefs.New(errdefs.ErrTooLarge, fmt.Sprintf("the part number must be between 1 and %d", MaxParts))
 	// ErrSmallPart means that a part other than the last is too small.
-	ErrSmallPart = fmt.Errorf("every part except the last must be at least %d bytes", MinPartSize)
+	ErrSmallPart = errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("every part except the last must be at least %d bytes", MinPartSize))
 )
 
 // Upload is a multipart upload in progress.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 func (f *fixture) begin(key string) *bucket.Upload {
@@ -146,7 +147,7 @@ func TestContentIsCutIntoPieces(t *testing.T) {
 	if len(o.GetPieces()) != 4 || !bytes.Equal(f.read(o, 0, o.GetBytes()), want) || !bytes.Equal(f.read(o, 15<<10, 10<<10), want[15<<10:25<<10]) {
 		t.Errorf("%d pieces", len(o.GetPieces()))
 	}
-	if _, err := f.Put(t.Context(), pictures, "y", bytes.NewReader(random(41<<10)), bucket.WriteOptions{}); !errors.Is(err, bucket.ErrTooLarge) {
+	if _, err := f.Put(t.Context(), pictures, "y", bytes.NewReader(random(41<<10)), bucket.WriteOptions{}); !errors.Is(err, errdefs.ErrTooLarge) {
 		t.Errorf("too many pieces: %v", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Producer is a Client whose server can back a queue or a stream.
@@ -150,7 +151,7 @@ func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 // publish sends messages to an engine, with the payloads that are in the blob store.
 func (b Broker) publish(ctx context.Context, f *Feed, txn *eventspb.Txn) (receipts []*eventspb.Receipt, err error) {
 	if f == nil {
-		return nil, fmt.Errorf("%w: the source has just changed", events.ErrOverloaded)
+		return nil, fmt.Errorf("%w: the source has just changed", errdefs.ErrOverloaded)
 	}
 	messages := make([]*eventspb.Message, len(txn.GetAppends()))
 	for i, a := range txn.GetAppends() {
@@ -177,7 +178,7 @@ func (b Broker) publish(ctx context.Context, f *Feed, txn *eventspb.Txn) (receip
 		return err
 	})
 	if err != nil && !errors.Is(err, events.ErrInvalid) {
-		err = fmt.Errorf("publish to connection %s: %w: %w", f.Connection, events.ErrOutcomeUnknown, err)
+		err = fmt.Errorf("publish to connection %s: %w: %w", f.Connection, errdefs.ErrOutcomeUnknown, err)
 	}
 	return receipts, err
 }

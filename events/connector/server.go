@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Server is a connection with its secrets opened.
@@ -120,5 +121,5 @@ func Explain(err error, remedy string) error {
 	if remedy == "" || errors.Is(err, egress.ErrForbidden) {
 		return err
 	}
-	return fmt.Errorf("%w; %s", err, remedy)
+	return errdefs.WithRemedy(err, remedy)
 }

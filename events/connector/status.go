@@ -134,7 +134,7 @@ func (m *Manager) inquire(view *state.View, q *inquiry, c *clusterpb.Connection)
 	close(q.done)
 }
 
-// Problems describes what is wrong with the connection, each as "PROBLEM; REMEDY" if a remedy is known.
+// Problems describes what is wrong with the connection, with remedies where they are known.
 func (s *Status) Problems() (all []error) {
 	name := s.Connection.GetApp() + "/" + s.Connection.GetName()
 	if s.Err != nil {

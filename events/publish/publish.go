@@ -9,7 +9,6 @@ package publish
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -23,13 +22,14 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 var (
 	// ErrNoSource means that there is no such source.
-	ErrNoSource = errors.New("no such source")
+	ErrNoSource = errdefs.New(errdefs.ErrNotFound, "no such source")
 	// ErrKind is returned for an attempt to publish to a bucket or table.
-	ErrKind = errors.New("buckets, tables and postgres sources only emit change events")
+	ErrKind = errdefs.New(errdefs.ErrInvalid, "buckets, tables and postgres sources only emit change events")
 )
 
 // Log is the part of the broker that a Publisher writes to.
@@ -200,13 +200,13 @@ func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, limit 
 }
 
 // Payload returns a message's payload, reading it from the blob store if necessary. It
-// returns ErrTooLarge for a blob of more than limit bytes.
+// returns errdefs.ErrTooLarge for a blob of more than limit bytes.
 func (p *Publisher) Payload(ctx context.Context, m *eventspb.Message, limit int64) ([]byte, error) {
 	if m.GetBlob() == "" {
 		return m.GetBody(), nil
 	}
 	if m.GetBlobBytes() > limit {
-		return nil, ErrTooLarge
+		return nil, fmt.Errorf("the payload is %w", errdefs.ErrTooLarge)
 	}
 	if err := budget.From(ctx).Take(m.GetBlobBytes()); err != nil {
 		return nil, err
@@ -222,6 +222,3 @@ func (p *Publisher) Payload(ctx context.Context, m *eventspb.Message, limit int6
 	}
 	return body, nil
 }
-
-// ErrTooLarge means that a payload exceeds the caller's limit.
-var ErrTooLarge = errors.New("the payload is too large")

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // fakeBroker records appends and stores blobs in memory.
@@ -183,7 +184,7 @@ func TestPayloadRoundTrip(t *testing.T) {
 		if err != nil || string(got) != strings.Repeat("x", size) {
 			t.Errorf("%d bytes came back as %d, %v", size, len(got), err)
 		}
-		if _, err := p.Payload(t.Context(), m, events.MaxInlineBody); (size > events.MaxInlineBody) != errors.Is(err, publish.ErrTooLarge) {
+		if _, err := p.Payload(t.Context(), m, events.MaxInlineBody); (size > events.MaxInlineBody) != errors.Is(err, errdefs.ErrTooLarge) {
 			t.Errorf("%d bytes, a bound of %d: %v", size, events.MaxInlineBody, err)
 		}
 	}

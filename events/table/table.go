@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -28,14 +29,11 @@ const (
 
 var (
 	// ErrNotFound means that there is no such item.
-	ErrNotFound = errors.New("no such item")
+	ErrNotFound = errdefs.New(errdefs.ErrNotFound, "no such item")
 	// ErrBadKey means that a key is empty, too long or not valid text.
-	ErrBadKey = fmt.Errorf("a key must be 1 to %d bytes of UTF-8 without NUL", MaxKey)
-	// ErrTooLarge means that a value exceeds MaxValue. Larger values belong in a
-	// bucket.
-	ErrTooLarge = fmt.Errorf("a value must be at most %d bytes", MaxValue)
+	ErrBadKey = errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("a key must be 1 to %d bytes of UTF-8 without NUL", MaxKey))
 	// ErrConflict means that the item does not have the expected revision.
-	ErrConflict = errors.New("the item does not have the expected revision")
+	ErrConflict = errdefs.New(errdefs.ErrConflict, "the item does not have the expected revision")
 )
 
 // Table names one table of an app.
@@ -78,7 +76,7 @@ func (s *Store) Get(ctx context.Context, in Table, key string) (*eventspb.Item, 
 // Put writes an item and returns its revision.
 func (s *Store) Put(ctx context.Context, in Table, key string, value []byte, w WriteOptions) (revision uint64, err error) {
 	if len(value) > MaxValue {
-		return 0, ErrTooLarge
+		return 0, errdefs.New(errdefs.ErrTooLarge, fmt.Sprintf("a value must be at most %d bytes", MaxValue))
 	}
 	put := &eventspb.Put{Keyspace: in.keyspace(), Key: key, Value: value, Emit: in.keyspace()}
 	if w.TTL > 0 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/events/bucket/buckettest"
 	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 var totals = table.Table{App: "shop", Name: "totals"}
@@ -121,7 +122,7 @@ func TestInvalidKeysAndValuesAreRejected(t *testing.T) {
 			t.Errorf("key %.10q: %v", key, err)
 		}
 	}
-	if _, err := s.Put(ctx, totals, "k", make([]byte, table.MaxValue+1), table.WriteOptions{}); !errors.Is(err, table.ErrTooLarge) {
+	if _, err := s.Put(ctx, totals, "k", make([]byte, table.MaxValue+1), table.WriteOptions{}); !errors.Is(err, errdefs.ErrTooLarge) {
 		t.Errorf("large value: %v", err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/etxtbsy"
 )
 
@@ -154,9 +155,9 @@ func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
 	limits.Bytes = min(limits.Bytes, ts.room(0))
 	err = archive.Unpack(ctx, code, info.Size(), t.path, limits)
 	switch {
-	case errors.Is(err, archive.ErrTooLarge) && limits.Bytes < archive.MaxBytes:
+	case errors.Is(err, errdefs.ErrTooLarge) && limits.Bytes < archive.MaxBytes:
 		return 0, fmt.Errorf("unpack code: %w; free some disk space for %s", err, ts.dir)
-	case errors.Is(err, archive.ErrNotZip), errors.Is(err, archive.ErrRefused), errors.Is(err, archive.ErrTooLarge):
+	case errors.Is(err, archive.ErrNotZip), errors.Is(err, archive.ErrRefused), errors.Is(err, errdefs.ErrTooLarge):
 		return 0, fmt.Errorf("%w: %w", ErrCode, err)
 	case err != nil:
 		return 0, fmt.Errorf("unpack code: %w", err)

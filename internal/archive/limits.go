@@ -6,6 +6,8 @@ import (
 	"path"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Default limits.
@@ -34,9 +36,6 @@ type Limits struct {
 func DefaultLimits() Limits { return Limits{Bytes: MaxBytes, Files: maxFiles} }
 
 var (
-	// ErrTooLarge means that an archive or directory exceeds its Limits. Exclude some
-	// files or split the function.
-	ErrTooLarge = errors.New("too large")
 	// ErrRefused means that an archive or directory has a forbidden entry, such as an
 	// escaping path, a device, a duplicate name or an unknown compression method.
 	ErrRefused = errors.New("refused")
@@ -60,10 +59,10 @@ func mebibytes(n int64) string {
 // check checks a file count and total size against the limits.
 func (l Limits) check(files int, bytes int64) error {
 	if files > l.Files {
-		return fmt.Errorf("%d files, at most %d are allowed: %w", files, l.Files, ErrTooLarge)
+		return fmt.Errorf("%d files, at most %d are allowed: %w", files, l.Files, errdefs.ErrTooLarge)
 	}
 	if bytes > l.Bytes || bytes < 0 {
-		return fmt.Errorf("%s unpacked, at most %s are allowed: %w", mebibytes(bytes), mebibytes(l.Bytes), ErrTooLarge)
+		return fmt.Errorf("%s unpacked, at most %s are allowed: %w", mebibytes(bytes), mebibytes(l.Bytes), errdefs.ErrTooLarge)
 	}
 	return nil
 }

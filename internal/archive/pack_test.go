@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/fstest"
 	"time"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // pack packs a directory or fails the test.
@@ -183,9 +185,9 @@ func TestPackRefuses(t *testing.T) {
 			"too much",
 			fstest.MapFS{"node_modules/big/a": file("12345"), "main.js": file("1")},
 			Options{Limits: Limits{Bytes: 5, Files: 10}},
-			ErrTooLarge, "largest paths: node_modules/big",
+			errdefs.ErrTooLarge, "largest paths: node_modules/big",
 		},
-		{"too many", fstest.MapFS{"a": file(""), "b": file("")}, Options{Limits: Limits{Bytes: 5, Files: 1}}, ErrTooLarge, "2 files"},
+		{"too many", fstest.MapFS{"a": file(""), "b": file("")}, Options{Limits: Limits{Bytes: 5, Files: 1}}, errdefs.ErrTooLarge, "2 files"},
 		{"a wrong pattern", fstest.MapFS{"a": file("")}, Options{Exclude: []string{"[z-a]"}}, nil, "[z-a]"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -14,6 +14,8 @@ import (
 	"slices"
 
 	"github.com/klauspost/compress/flate"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // plan is a fully validated archive.
@@ -41,7 +43,7 @@ func Check(r io.ReaderAt, size int64, limits Limits) error {
 // executables 0555 and other files 0444, all owned by the current user.
 // Nothing is synced. On any error, including cancellation, dir is removed.
 //
-// Errors caused by the archive wrap ErrNotZip, ErrTooLarge or ErrRefused.
+// Errors caused by the archive wrap ErrNotZip, errdefs.ErrTooLarge or ErrRefused.
 func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits Limits) (err error) {
 	p, err := read(r, size, limits)
 	if err != nil {
@@ -88,7 +90,7 @@ func read(r io.ReaderAt, size int64, limits Limits) (*plan, error) {
 }
 
 // Open reads an archive's directory, if its size is plausible for limits.Files. It does not
-// check the entries. Errors wrap ErrNotZip or ErrTooLarge.
+// check the entries. Errors wrap ErrNotZip or errdefs.ErrTooLarge.
 func Open(r io.ReaderAt, size int64, limits Limits) (*zip.Reader, error) {
 	// zip.Reader loads the whole central directory into memory, so limit how much of it
 	// can be read. The slack covers its search for the directory at the end of the file.
@@ -96,7 +98,7 @@ func Open(r io.ReaderAt, size int64, limits Limits) (*zip.Reader, error) {
 	zr, err := zip.NewReader(bounded, size)
 	switch {
 	case bounded.exceeded():
-		return nil, fmt.Errorf("the archive's directory is too long for %d files: %w", limits.Files, ErrTooLarge)
+		return nil, fmt.Errorf("the archive's directory is too long for %d files: %w", limits.Files, errdefs.ErrTooLarge)
 	case errors.Is(err, zip.ErrInsecurePath):
 		// newPlan's name check produces a better error.
 	case err != nil:
@@ -123,7 +125,7 @@ func (b *boundedReader) ReadAt(p []byte, at int64) (int, error) {
 	if !b.open {
 		b.left -= int64(len(p))
 		if b.records -= bytes.Count(p[:n], []byte("PK\x01\x02")); b.exceeded() {
-			return 0, ErrTooLarge
+			return 0, errdefs.ErrTooLarge
 		}
 	}
 	return n, err
@@ -155,7 +157,7 @@ func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 		taken[name] = true
 		addDir(dirs, path.Dir(name))
 		if p.bytes += int64(f.UncompressedSize64); f.UncompressedSize64 > uint64(limits.Bytes) || p.bytes > limits.Bytes {
-			return nil, fmt.Errorf("the archive has more than %s unpacked: %w", mebibytes(limits.Bytes), ErrTooLarge)
+			return nil, fmt.Errorf("the archive has more than %s unpacked: %w", mebibytes(limits.Bytes), errdefs.ErrTooLarge)
 		}
 		if mode.Type() == fs.ModeSymlink {
 			if p.links[name], err = readLink(f); err != nil {
@@ -285,7 +287,7 @@ func (f plannedFile) write(ctx context.Context, root *os.Root, left *int64, buff
 		}
 		n, err := in.Read(buffer)
 		if *left -= int64(n); *left < 0 {
-			return ErrTooLarge
+			return errdefs.ErrTooLarge
 		}
 		if _, err := out.Write(buffer[:n]); err != nil {
 			return err

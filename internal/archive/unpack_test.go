@@ -17,6 +17,8 @@ import (
 	"testing/fstest"
 
 	"pgregory.net/rapid"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // item is an entry in a handcrafted archive.
@@ -235,7 +237,7 @@ func TestUnpackStopsAtItsLimits(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			if _, err := unpack(t.Context(), t, tc.archive, tight); !errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrRefused) {
+			if _, err := unpack(t.Context(), t, tc.archive, tight); !errors.Is(err, errdefs.ErrTooLarge) && !errors.Is(err, ErrRefused) {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -277,7 +279,7 @@ func TestDirectoryOfAnArchiveIsBounded(t *testing.T) {
 	// With the larger limit, the directory has few enough bytes but too many records.
 	for _, files := range []int{10, 20_000} {
 		_, err := unpack(t.Context(), t, b.Bytes(), Limits{Bytes: 1, Files: files})
-		if !errors.Is(err, ErrTooLarge) || !strings.Contains(err.Error(), "directory") {
+		if !errors.Is(err, errdefs.ErrTooLarge) || !strings.Contains(err.Error(), "directory") {
 			t.Errorf("%d files: got %v", files, err)
 		}
 	}

@@ -1,5 +1,3 @@
-// Package errdefs lets an error carry as data what its receivers act on, so that no code
-// has to parse a message.
 package errdefs
 
 import (

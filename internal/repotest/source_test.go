@@ -151,8 +151,31 @@ func TestErrorsKeepTheirCause(t *testing.T) {
 				t.Errorf("%s: %s loses its cause: use %%w", s.path, m)
 			}
 		}
-		if strings.Contains(s.text, "err.Error() ==") || strings.Contains(s.text, "strings.Contains(err.Error()") {
-			t.Errorf("%s compares error text", s.path)
+	}
+}
+
+// readsForeignErrors lists the files that may look into an error's text, and whose text it is.
+var readsForeignErrors = map[string]string{
+	"cmd/covey/cli/manifest/parse.go": "the YAML library's",
+	"executor/errors.go":              "a function's, to avoid printing it twice",
+	"internal/errdefs/remedy.go":      "any, to leave out a remedy that it has as data",
+	"plugins/logline.go":              "a function's log line",
+	"plugins/plugintest/suite.go":     "the tested runtime's",
+	"plugins/runtime/wasm/call.go":    "wazero's",
+}
+
+func TestErrorTextIsNotParsed(t *testing.T) {
+	t.Parallel()
+	const text = `[\w.]+\.(?:Error\(\)|(?:Get)?(?:Message|Reason|Detail|Problem)\b)`
+	const search = `(?:strings\.(?:Contains|Has|Cut|Index|Split|Replace|TrimPrefix|TrimSuffix)|\.(?:Find|Match))\w*\(`
+	parsed := regexp.MustCompile(search + `(?:[^(),\n]* \+ )?` + text + `|\.Error\(\) [=!]= `)
+	for _, s := range sources(t) {
+		path := filepath.ToSlash(s.path)
+		if s.test() || strings.HasPrefix(path, "test/") || readsForeignErrors[path] != "" {
+			continue
+		}
+		for _, m := range parsed.FindAllString(s.text, -1) {
+			t.Errorf("%s: %s depends on the wording of an error: give the error a class or a field", s.path, m)
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // NotLeader is the Reason of the Kind that matches, and decodes to, a *NotLeaderError.
@@ -91,20 +93,8 @@ func (c Codec) FromStatus(err error) error {
 			if k.Reason == NotLeader {
 				return &NotLeaderError{Leader: info.GetMetadata()[leaderKey], Err: k.Err}
 			}
-			return WithMessage(k.Err, s.Message())
+			return errdefs.New(k.Err, s.Message())
 		}
 	}
 	return err
 }
-
-// WithMessage returns an error that matches kind and whose text is exactly message.
-func WithMessage(kind error, message string) error { return &messageError{kind, message} }
-
-type messageError struct {
-	kind    error
-	message string
-}
-
-func (e *messageError) Error() string { return e.message }
-
-func (e *messageError) Unwrap() error { return e.kind }

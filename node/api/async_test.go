@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -126,8 +127,8 @@ func TestCallsThatCannotBeStoredAreRefusedAtOnce(t *testing.T) {
 	}{
 		{"missing", nil, http.StatusNotFound},
 		{"echo", events.ErrUnavailable, http.StatusServiceUnavailable},
-		{"echo", events.ErrOverloaded, http.StatusTooManyRequests},
-		{"echo", events.ErrDiskFull, http.StatusInsufficientStorage},
+		{"echo", errdefs.ErrOverloaded, http.StatusTooManyRequests},
+		{"echo", errdefs.ErrDiskFull, http.StatusInsufficientStorage},
 		{"echo", async.ErrCallback, http.StatusBadRequest},
 	} {
 		n := newFakeNode(t)

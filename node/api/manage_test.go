@@ -17,6 +17,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -184,9 +185,9 @@ func TestControlFailuresAreToldApart(t *testing.T) {
 		status int
 		code   wire.Code
 	}{
-		{fmt.Errorf("x: %w", rest.ErrNoQuorum), 503, wire.CodeNoQuorum},
-		{rest.ErrOverloaded, 429, wire.CodeOverloaded},
-		{cluster.ErrDiskFull, 507, wire.CodeUnavailable},
+		{fmt.Errorf("x: %w", errdefs.ErrNoQuorum), 503, wire.CodeNoQuorum},
+		{errdefs.ErrOverloaded, 429, wire.CodeOverloaded},
+		{errdefs.ErrDiskFull, 507, wire.CodeUnavailable},
 		{cluster.ErrWouldLoseQuorum, 409, wire.CodeConflict},
 		{errors.New("secret"), 500, wire.CodeInternal},
 	} {
@@ -296,7 +297,7 @@ func TestUploadAndBackup(t *testing.T) {
 	if w := do(s, "GET", "/v1/backup", n.admin, ""); w.Code != 200 || w.Body.String() != "backup" {
 		t.Errorf("backup: %d %q", w.Code, w.Body)
 	}
-	n.backup = func(io.Writer) error { return rest.ErrNoQuorum }
+	n.backup = func(io.Writer) error { return errdefs.ErrNoQuorum }
 	refused(t, do(s, "GET", "/v1/backup", n.admin, ""), 503, wire.CodeNoQuorum)
 }
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -268,7 +268,7 @@ func TestAccessKeysAreMade(t *testing.T) {
 	}
 	refused(t, do(s, "POST", "/v1/tokens", n.admin, `{"kind":"join"}`), http.StatusBadRequest, wire.CodeBadRequest)
 	refused(t, do(s, "POST", "/v1/tokens", n.deployer, `{"kind":"aws-key"}`), http.StatusForbidden, wire.CodeDenied)
-	n.propose = rest.ErrNoQuorum // as the seal's error
+	n.propose = errdefs.ErrNoQuorum // as the seal's error
 	refused(t, do(s, "POST", "/v1/tokens", n.admin, `{"kind":"aws-key"}`), http.StatusServiceUnavailable, wire.CodeNoQuorum)
 }
 

@@ -28,7 +28,8 @@ func (d *Deployer) noNode(err error, cfg *clusterpb.VersionConfig) error {
 	if !ok || refused.Code != clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE {
 		return err
 	}
-	reasons, _, runtime := groupByReason(d.View().Members(), cfg)
+	members := d.View().Members()
+	reasons, _, runtime := groupByReason(members, cfg)
 	if reasons == "" {
 		return err // an eligible node has just joined
 	}
@@ -36,7 +37,7 @@ func (d *Deployer) noNode(err error, cfg *clusterpb.VersionConfig) error {
 	if remedy := remedies[cfg.GetRuntime()]; remedy != "" && runtime {
 		text += "; " + remedy
 	}
-	if len(cfg.GetNodeSelector()) > 0 && strings.Contains(reasons, "label ") {
+	if slices.ContainsFunc(members, func(m *state.Member) bool { return labelMismatch(m, cfg) != "" }) {
 		text += "; label a node with covey start --node-label NAME=VALUE"
 	}
 	return rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, text)

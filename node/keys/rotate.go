@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/nodepb"
@@ -36,7 +37,7 @@ func (v *Vault) Rotate(ctx context.Context) (resealed int, err error) {
 		}
 	}
 	if err != nil {
-		return 0, fmt.Errorf("ask a voter to rotate the key: %w: %w", rest.ErrNoQuorum, err)
+		return 0, fmt.Errorf("ask a voter to rotate the key: %w: %w", errdefs.ErrNoQuorum, err)
 	} else if reply.GetFailure() != "" {
 		return 0, rest.Error(http.StatusConflict, wire.CodeConflict, "the rotation is incomplete, and all values remain readable: "+reply.GetFailure())
 	}
@@ -69,7 +70,7 @@ func (v *Vault) Export(ctx context.Context, recipients []string) ([]byte, error)
 		})
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask a voter for the sealing key: %w: %w", rest.ErrNoQuorum, err)
+		return nil, fmt.Errorf("ask a voter for the sealing key: %w: %w", errdefs.ErrNoQuorum, err)
 	}
 	return reply.GetEncrypted(), nil
 }

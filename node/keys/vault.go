@@ -19,7 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/nodepb"
 )
@@ -53,7 +53,7 @@ func (v *Vault) Seal(ctx context.Context, name string, secret []byte) (sealed []
 		return err == nil, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("seal %s: %w: %w", name, rest.ErrNoQuorum, err)
+		return nil, fmt.Errorf("seal %s: %w: %w", name, errdefs.ErrNoQuorum, err)
 	}
 	return sealed, nil
 }
@@ -72,7 +72,7 @@ func (v *Vault) Open(ctx context.Context, name string, sealed []byte) (secret []
 	if lost {
 		return nil, fmt.Errorf("open %s: %w", name, pki.ErrOtherKey)
 	} else if err != nil {
-		return nil, fmt.Errorf("ask a voter to open %s: %w: %w", name, rest.ErrNoQuorum, err)
+		return nil, fmt.Errorf("ask a voter to open %s: %w: %w", name, errdefs.ErrNoQuorum, err)
 	}
 	return secret, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/blob/blobpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // transport reaches the blob stores of other nodes over gRPC.
@@ -136,7 +137,7 @@ func statusCodes() map[codes.Code]error {
 		codes.ResourceExhausted:  blob.ErrNoSpace,
 		codes.Aborted:            blob.ErrBusy,
 		codes.InvalidArgument:    blob.ErrBadChunk,
-		codes.OutOfRange:         blob.ErrTooLarge,
+		codes.OutOfRange:         errdefs.ErrTooLarge,
 		codes.DataLoss:           blob.ErrMismatch,
 		codes.FailedPrecondition: blob.ErrClosed,
 	}

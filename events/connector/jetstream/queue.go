@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // envelopeHeader holds a Message without its body, in base64. Attributes may have names and
@@ -177,7 +178,7 @@ func (c *client) Lease(ctx context.Context, f *connector.Feed, req *eventspb.Lea
 		return []*events.Work{w}, nil
 	} else if err != nil {
 		c.consumers.Delete(f.Group)
-		return nil, fmt.Errorf("%w: %w", events.ErrOverloaded, explain(err))
+		return nil, fmt.Errorf("%w: %w", errdefs.ErrOverloaded, explain(err))
 	}
 	return nil, nil
 }
@@ -254,7 +255,7 @@ func (c *client) answer(ctx context.Context, f *connector.Feed, lease *eventspb.
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	if _, err := js.Conn().RequestWithContext(ctx, lease.GetToken(), []byte(reply)); err != nil {
-		return fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, explain(err))
+		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, explain(err))
 	}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/advisory/sbom"
 )
 
@@ -82,7 +83,7 @@ func (x *Index) Verify(ctx context.Context) error {
 // read calls visit for each line of a bucket.
 func (x *Index) read(bucket int, visit func(key, entry []byte) error) error {
 	if x.files[bucket].UncompressedSize64 > maxBucket {
-		return fmt.Errorf("read advisory index: %w", archive.ErrTooLarge)
+		return fmt.Errorf("read advisory index: %w", errdefs.ErrTooLarge)
 	}
 	content, err := x.files[bucket].Open()
 	if err == nil {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const npmLock = "package-lock.json"
@@ -64,7 +64,7 @@ func (r *reader) lockFile(content io.Reader, at string) error {
 	if err != nil {
 		return err
 	} else if len(text) == limit {
-		return archive.ErrTooLarge
+		return errdefs.ErrTooLarge
 	}
 	packages := gjson.Get(text, "packages")
 	if !packages.IsObject() && gjson.Get(text, "dependencies").Exists() {

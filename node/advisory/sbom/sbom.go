@@ -23,6 +23,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Ecosystem is a package registry, named as in OSV.
@@ -282,7 +283,7 @@ func (r *reader) nested(content io.Reader, at string, depth int) error {
 	if err != nil {
 		return err
 	} else if size > archive.MaxBytes {
-		return archive.ErrTooLarge
+		return errdefs.ErrTooLarge
 	}
 	return r.archive(f, size, at, depth)
 }

@@ -187,14 +187,9 @@ func expectedItem(c *rest.Request) (*uint64, error) {
 	return &revision, nil
 }
 
-// itemError maps the errors of package table to HTTP errors.
+// itemError reports a failed condition as 412, as HTTP's conditional requests do.
 func itemError(err error) error {
-	switch {
-	case errors.Is(err, table.ErrNotFound):
-		return rest.NotFound("there is no such item")
-	case errors.Is(err, table.ErrBadKey):
-		return rest.BadRequest(table.ErrBadKey.Error())
-	case errors.Is(err, table.ErrConflict):
+	if errors.Is(err, table.ErrConflict) {
 		return rest.Error(http.StatusPreconditionFailed, wire.CodePrecondition, err.Error())
 	}
 	return err

@@ -5,43 +5,33 @@ import (
 	"fmt"
 
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/events/bucket"
-	"github.com/covey-dev/covey/events/publish"
-	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// failures maps errors to the failure types that functions see.
+// failures maps errors to the failure types that functions see. The first match wins, and
+// no type means that nothing happened and a retry is safe.
 var failures = []struct {
 	err  error
 	kind string
 }{
+	{errdefs.ErrOutcomeUnknown, frame.ErrorOutcomeUnknown},
 	{auth.ErrDenied, frame.ErrorDenied},
+	{errdefs.ErrNoLeader, ""},
 	{plugins.ErrNotFound, frame.ErrorNotFound},
-	{publish.ErrNoSource, frame.ErrorNotFound},
-	{table.ErrNotFound, frame.ErrorNotFound},
-	{bucket.ErrNotFound, frame.ErrorNotFound},
-	{table.ErrConflict, frame.ErrorConflict},
-	{bucket.ErrPrecondition, frame.ErrorConflict},
-	{bucket.ErrConflict, frame.ErrorConflict},
-	{frame.ErrTooLarge, frame.ErrorTooLarge},
+	{errdefs.ErrNotFound, frame.ErrorNotFound},
+	{errdefs.ErrConflict, frame.ErrorConflict},
 	{events.ErrQuota, frame.ErrorQuota},
-	{table.ErrTooLarge, frame.ErrorTooLarge},
-	{bucket.ErrTooLarge, frame.ErrorTooLarge},
-	{bucket.ErrPartNumber, frame.ErrorTooLarge},
-	{bucket.ErrNoUpload, frame.ErrorNotFound},
-	{bucket.ErrSmallPart, frame.ErrorInvalid},
-	{table.ErrBadKey, frame.ErrorInvalid},
-	{bucket.ErrBadKey, frame.ErrorInvalid},
-	{bucket.ErrText, frame.ErrorInvalid},
-	{bucket.ErrMetadata, frame.ErrorInvalid},
+	{frame.ErrTooLarge, frame.ErrorTooLarge},
+	{errdefs.ErrTooLarge, frame.ErrorTooLarge},
 	{plugins.ErrJob, frame.ErrorInvalid},
-	{publish.ErrKind, frame.ErrorInvalid},
-	{events.ErrInvalid, frame.ErrorInvalid},
-	{events.ErrOutcomeUnknown, frame.ErrorOutcomeUnknown},
+	{errdefs.ErrInvalid, frame.ErrorInvalid},
+	{errdefs.ErrOverloaded, ""},
+	{errdefs.ErrDiskFull, ""},
+	{budget.ErrExhausted, ""},
 }
 
 // failure converts err to a typed failure that a function can branch on. Errors that
@@ -54,13 +44,12 @@ func failure(err error) error {
 		return err
 	}
 	for _, f := range failures {
-		if errors.Is(err, f.err) {
-			return problem(f.kind, "%v", err)
-		}
-	}
-	for _, nothing := range []error{events.ErrUnavailable, events.ErrOverloaded, events.ErrDiskFull, budget.ErrExhausted} {
-		if errors.Is(err, nothing) {
+		switch {
+		case !errors.Is(err, f.err):
+		case f.kind == "":
 			return fmt.Errorf("%w: %w", plugins.ErrNotStarted, err)
+		default:
+			return problem(f.kind, "%v", err)
 		}
 	}
 	return err

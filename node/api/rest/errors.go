@@ -12,15 +12,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/events/async"
-	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -57,15 +54,6 @@ func NotFound(what string) error {
 	return Error(http.StatusNotFound, wire.CodeNotFound, what)
 }
 
-// Implementations of [Control] wrap these errors, so that this package need not know
-// Raft's.
-var (
-	// ErrNoQuorum means that control writes are currently impossible.
-	ErrNoQuorum = errors.New("the cluster has no quorum")
-	// ErrOverloaded means that too many control writes are waiting.
-	ErrOverloaded = errors.New("too many control writes are waiting")
-)
-
 // Failure is an error as the client sees it.
 type Failure struct {
 	Status int
@@ -84,67 +72,62 @@ func FailureOf(err error) Failure {
 	if o, ok := knownByType(err); ok {
 		return o
 	}
+	const no, safe, ifIdempotent = wire.ResendNo, wire.ResendSafe, wire.ResendIfIdempotent
+	// An error may wrap several of these, and the first match wins.
 	for _, known := range []struct {
-		err error
-		Failure
+		err    error
+		status int
+		code   wire.Code
+		resend wire.Resend
 	}{
-		{errResponseDropped, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeOverloaded, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
-		{budget.ErrExhausted, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
-		{auth.ErrNoToken, Failure{Status: http.StatusUnauthorized, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
-		{auth.ErrBadToken, Failure{Status: http.StatusUnauthorized, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
-		{auth.ErrUnknownKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
-		{auth.ErrExpiredKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
-		{auth.ErrLostKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
-		{auth.ErrNoVoter, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendSafe, retryAfter: time.Second}},
-		{auth.ErrDenied, Failure{Status: http.StatusForbidden, Code: wire.CodeDenied, Resend: wire.ResendNo}},
-		{plugins.ErrNotFound, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
-		{secrets.ErrUnusable, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
-		{state.ErrNoFunction, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
-		{state.ErrNoVersion, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
-		{state.ErrNoAlias, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
-		{plugins.ErrJob, Failure{Status: http.StatusBadRequest, Code: wire.CodeAsyncOnly, Resend: wire.ResendNo}},
-		{plugins.ErrTooDeep, Failure{Status: http.StatusBadRequest, Code: wire.CodeTooDeep, Resend: wire.ResendNo}},
-		{plugins.ErrDraining, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeDraining, Resend: wire.ResendSafe, retryAfter: time.Second}},
-		// No leader accepted the command, so nothing changed.
-		{cluster.ErrNoLeader, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendSafe, retryAfter: time.Second}},
-		{ErrNoQuorum, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
-		{ErrOverloaded, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
-		{cluster.ErrUnknownNode, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
-		{cluster.ErrWouldLoseQuorum, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
-		{cluster.ErrRemoved, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
-		{cluster.ErrTooLarge, Failure{Status: http.StatusRequestEntityTooLarge, Code: wire.CodeTooLarge, Resend: wire.ResendNo}},
-		{cluster.ErrDiskFull, Failure{Status: http.StatusInsufficientStorage, Code: wire.CodeUnavailable, Resend: wire.ResendNo}},
-		{publish.ErrNoSource, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
-		{publish.ErrKind, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
-		{events.ErrNotFound, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
-		{events.ErrInvalid, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
-		{events.ErrLeaseLost, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
-		{events.ErrUnavailable, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		{errResponseDropped, http.StatusServiceUnavailable, wire.CodeOverloaded, ifIdempotent},
+		{budget.ErrExhausted, http.StatusServiceUnavailable, wire.CodeOverloaded, safe},
+		{auth.ErrNoToken, http.StatusUnauthorized, wire.CodeUnauthenticated, no},
+		{auth.ErrBadToken, http.StatusUnauthorized, wire.CodeUnauthenticated, no},
+		{auth.ErrUnknownKey, http.StatusForbidden, wire.CodeUnauthenticated, no},
+		{auth.ErrExpiredKey, http.StatusForbidden, wire.CodeUnauthenticated, no},
+		{auth.ErrLostKey, http.StatusForbidden, wire.CodeUnauthenticated, no},
+		{auth.ErrNoVoter, http.StatusServiceUnavailable, wire.CodeUnavailable, safe},
+		{auth.ErrDenied, http.StatusForbidden, wire.CodeDenied, no},
+		{secrets.ErrUnusable, http.StatusConflict, wire.CodeConflict, no},
+		{plugins.ErrNotFound, http.StatusNotFound, wire.CodeNotFound, no},
+		{plugins.ErrJob, http.StatusBadRequest, wire.CodeAsyncOnly, no},
+		{plugins.ErrTooDeep, http.StatusBadRequest, wire.CodeTooDeep, no},
+		{plugins.ErrDraining, http.StatusServiceUnavailable, wire.CodeDraining, safe},
+
+		{errdefs.ErrNoLeader, http.StatusServiceUnavailable, wire.CodeNoQuorum, safe},
 		// A retry with the same request id is deduplicated.
-		{raftgroup.ErrNoQuorum, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
-		{events.ErrOutcomeUnknown, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
-		{events.ErrOverloaded, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
-		{events.ErrQuota, Failure{Status: http.StatusForbidden, Code: wire.CodeLimit, Resend: wire.ResendNo}},
-		{events.ErrDiskFull, Failure{Status: http.StatusInsufficientStorage, Code: wire.CodeUnavailable, Resend: wire.ResendNo}},
-		{blob.ErrNoSpace, Failure{Status: http.StatusInsufficientStorage, Code: wire.CodeUnavailable, Resend: wire.ResendNo}},
-		{blob.ErrTooLarge, Failure{Status: http.StatusRequestEntityTooLarge, Code: wire.CodeTooLarge, Resend: wire.ResendNo}},
-		{blob.ErrNotDurable, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
-		{blob.ErrBusy, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
-		{async.ErrRefused, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
-		{async.ErrCallback, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
+		{errdefs.ErrNoQuorum, http.StatusServiceUnavailable, wire.CodeNoQuorum, ifIdempotent},
+		{errdefs.ErrOutcomeUnknown, http.StatusServiceUnavailable, wire.CodeUnavailable, ifIdempotent},
+		{errdefs.ErrNotFound, http.StatusNotFound, wire.CodeNotFound, no},
+		{errdefs.ErrInvalid, http.StatusBadRequest, wire.CodeBadRequest, no},
+		{errdefs.ErrConflict, http.StatusConflict, wire.CodeConflict, no},
+		{events.ErrQuota, http.StatusForbidden, wire.CodeLimit, no},
+		{errdefs.ErrDiskFull, http.StatusInsufficientStorage, wire.CodeUnavailable, no},
+		{errdefs.ErrTooLarge, http.StatusRequestEntityTooLarge, wire.CodeTooLarge, no},
+		{blob.ErrNotDurable, http.StatusServiceUnavailable, wire.CodeUnavailable, ifIdempotent},
+		{errdefs.ErrOverloaded, http.StatusTooManyRequests, wire.CodeOverloaded, safe},
+
 		// The instance used its full timeout and has been killed.
-		{plugins.ErrTimeout, Failure{Status: http.StatusGatewayTimeout, Code: wire.CodeTimeout, Resend: wire.ResendNo}},
-		{os.ErrDeadlineExceeded, Failure{Status: http.StatusRequestTimeout, Code: wire.CodeRequestTimeout, Resend: wire.ResendNo}},
-		{context.DeadlineExceeded, Failure{Status: http.StatusGatewayTimeout, Code: wire.CodeTimeout, Resend: wire.ResendNo}},
-		{plugins.ErrCanceled, Failure{Status: StatusClientGone, Code: wire.CodeCanceled, Resend: wire.ResendNo}},
-		{context.Canceled, Failure{Status: StatusClientGone, Code: wire.CodeCanceled, Resend: wire.ResendNo}},
-		{frame.ErrTooLarge, Failure{Status: http.StatusRequestEntityTooLarge, Code: wire.CodeTooLarge, Resend: wire.ResendNo}},
-		{plugins.ErrNotStarted, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		{plugins.ErrTimeout, http.StatusGatewayTimeout, wire.CodeTimeout, no},
+		{os.ErrDeadlineExceeded, http.StatusRequestTimeout, wire.CodeRequestTimeout, no},
+		{context.DeadlineExceeded, http.StatusGatewayTimeout, wire.CodeTimeout, no},
+		{plugins.ErrCanceled, StatusClientGone, wire.CodeCanceled, no},
+		{context.Canceled, StatusClientGone, wire.CodeCanceled, no},
+		{frame.ErrTooLarge, http.StatusRequestEntityTooLarge, wire.CodeTooLarge, no},
+		{plugins.ErrNotStarted, http.StatusServiceUnavailable, wire.CodeUnavailable, safe},
 	} {
-		if errors.Is(err, known.err) {
-			known.Detail = err.Error()
-			return known.Failure
+		if !errors.Is(err, known.err) {
+			continue
 		}
+		o := Failure{Status: known.status, Code: known.code, Resend: known.resend, Detail: err.Error()}
+		if o.Resend != no {
+			o.retryAfter = time.Second
+		}
+		if o.Resend == safe && errors.Is(err, errdefs.ErrOutcomeUnknown) {
+			o.Resend = ifIdempotent
+		}
+		return o
 	}
 	return Failure{
 		Status: http.StatusInternalServerError, Code: wire.CodeInternal, Resend: wire.ResendIfIdempotent,

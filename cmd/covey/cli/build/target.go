@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // target gives uniform access to the code being packaged, whether it is a directory, an
@@ -158,7 +159,7 @@ func (t *target) inputError(err error) error {
 	if err == nil {
 		return nil
 	}
-	if errors.Is(err, archive.ErrTooLarge) {
+	if errors.Is(err, errdefs.ErrTooLarge) {
 		return inputf("%s: %w (leave files out with .coveyignore)", t.path, err)
 	}
 	return inputf("%s: %w", t.path, err)

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/blob"
-	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
@@ -80,7 +80,7 @@ func errorMappings() []struct {
 		{bucket.ErrBadKey, http.StatusBadRequest, "InvalidArgument"},
 		{bucket.ErrText, http.StatusBadRequest, "InvalidArgument"},
 		{bucket.ErrMetadata, http.StatusBadRequest, "MetadataTooLarge"},
-		{bucket.ErrTooLarge, http.StatusBadRequest, "EntityTooLarge"},
+		{errdefs.ErrTooLarge, http.StatusBadRequest, "EntityTooLarge"},
 		{bucket.ErrPrecondition, http.StatusPreconditionFailed, "PreconditionFailed"},
 		{bucket.ErrConflict, http.StatusConflict, "ConditionalRequestConflict"},
 		{ErrBucketExists, http.StatusConflict, "BucketAlreadyOwnedByYou"},
@@ -92,18 +92,16 @@ func errorMappings() []struct {
 		{auth.ErrUnknownKey, http.StatusForbidden, "InvalidAccessKeyId"},
 		{auth.ErrExpiredKey, http.StatusBadRequest, "ExpiredToken"},
 		{auth.ErrLostKey, http.StatusForbidden, "InvalidAccessKeyId"},
-		{blob.ErrNoSpace, http.StatusInsufficientStorage, "InsufficientStorage"},
-		{events.ErrDiskFull, http.StatusInsufficientStorage, "InsufficientStorage"},
+		{errdefs.ErrDiskFull, http.StatusInsufficientStorage, "InsufficientStorage"},
 		{io.ErrUnexpectedEOF, http.StatusBadRequest, "IncompleteBody"},
 		{os.ErrDeadlineExceeded, http.StatusBadRequest, "RequestTimeout"},
 		// Retryable errors.
 		{auth.ErrNoVoter, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{raftgroup.ErrNoQuorum, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{events.ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{events.ErrOutcomeUnknown, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{events.ErrOverloaded, http.StatusServiceUnavailable, "SlowDown"},
+		{errdefs.ErrNoQuorum, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{errdefs.ErrNoLeader, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{errdefs.ErrOutcomeUnknown, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{blob.ErrNotDurable, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{blob.ErrBusy, http.StatusServiceUnavailable, "SlowDown"},
+		{errdefs.ErrOverloaded, http.StatusServiceUnavailable, "SlowDown"},
 		{ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{context.Canceled, 499, "RequestCanceled"}, // the client is gone
 	}

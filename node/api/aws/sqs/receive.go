@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/aws"
 )
 
@@ -80,7 +81,7 @@ func (s service) move(ctx context.Context, q queue, p redrivePolicy, d *eventspb
 // other.
 func (s service) settleUndeliverable(ctx context.Context, r *aws.Request, d *eventspb.Delivery, cause error) {
 	settle := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: cause.Error()}
-	if errors.Is(cause, publish.ErrTooLarge) {
+	if errors.Is(cause, errdefs.ErrTooLarge) {
 		settle.Reason = fmt.Sprintf("message has %d bytes; the SQS API delivers at most %d", d.GetMessage().GetBlobBytes(), maxMessageBytes)
 	} else if !errors.Is(cause, publish.ErrNoSource) {
 		settle.Verdict, settle.DelayMs = eventspb.Verdict_VERDICT_RELEASE, unreadableBackoff.Milliseconds()
