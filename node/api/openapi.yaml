@@ -3095,7 +3095,7 @@ components:
           minimum: 0
           type: integer
         max_concurrency:
-          description: Maximum number of concurrent calls across the cluster (default unlimited).
+          description: Limit on work in progress (concurrent calls across the cluster; default unlimited).
           minimum: 0
           type: integer
         max_queued:
@@ -3274,7 +3274,7 @@ components:
           minimum: 0
           type: integer
         max_concurrency:
-          description: Maximum number of concurrent calls across the cluster (default unlimited).
+          description: Limit on work in progress (concurrent calls across the cluster; default unlimited).
           minimum: 0
           type: integer
         max_queued:
@@ -3480,7 +3480,7 @@ components:
         budget_stop: {description: Refuse calls once a monthly budget is used up., type: boolean}
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         max_concurrency:
-          description: Maximum number of concurrent calls that each node accepts.
+          description: Limit on work in progress (concurrent calls that each node accepts).
           minimum: 0
           type: integer
         max_functions: {description: Maximum number of functions., minimum: 0, type: integer}
@@ -4447,7 +4447,7 @@ components:
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
         max_concurrency:
-          description: Maximum number of events in progress across the cluster (at most 1000000).
+          description: Limit on work in progress (events across the cluster) (at most 1000000).
           minimum: 0
           type: integer
         min_backoff_ms:
@@ -4586,7 +4586,7 @@ components:
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
         max_concurrency:
-          description: Maximum number of events in progress across the cluster (at most 1000000).
+          description: Limit on work in progress (events across the cluster) (at most 1000000).
           minimum: 0
           type: integer
         min_backoff_ms:

@@ -53,7 +53,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "min", Value: &c.Min, Help: "number of instances to keep warm across the cluster"},
 		{Name: "max", Value: &c.Max, Help: "maximum number of instances across the cluster (default limited by memory)"},
 		{Name: "maxQueued", Value: &c.MaxQueued, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
-		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Help: "maximum number of concurrent calls across the cluster (default unlimited)"},
+		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Help: "limit on work in progress (concurrent calls across the cluster; default unlimited)"},
 		{Name: "rate", Value: &rate.PerSecond, Min: 1, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &rate.Burst, Min: 1, Help: "number of calls that the rate limit admits at once"},
 

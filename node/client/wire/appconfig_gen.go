@@ -43,7 +43,7 @@ type FunctionSpec struct {
 	Max uint32 `json:"max,omitempty"`
 	// Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
 	MaxQueued *uint32 `json:"max_queued,omitempty"`
-	// Maximum number of concurrent calls across the cluster (default unlimited).
+	// Limit on work in progress (concurrent calls across the cluster; default unlimited).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Maximum calls per second that each node accepts.
 	Rate uint32 `json:"rate,omitempty"`
@@ -77,7 +77,7 @@ type Limits struct {
 	MaxPayloadBytes uint64 `json:"max_payload_bytes,omitempty"`
 	// Storage quota for code, objects, queues, streams and tables.
 	MaxStorageBytes uint64 `json:"max_storage_bytes,omitempty"`
-	// Maximum number of concurrent calls that each node accepts.
+	// Limit on work in progress (concurrent calls that each node accepts).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Maximum calls per second that each node accepts.
 	Rate uint32 `json:"rate,omitempty"`

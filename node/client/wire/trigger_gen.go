@@ -19,7 +19,7 @@ type TriggerSpec struct {
 	WindowMS uint64 `json:"window_ms,omitempty"`
 	// Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
 	Format string `json:"format,omitempty" enum:"auto,raw,lambda,cloudevents,google"`
-	// Maximum number of events in progress across the cluster (at most 1000000).
+	// Limit on work in progress (events across the cluster) (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Number of attempts before an event is dead-lettered (default 3; at most 1000).
 	Attempts uint32 `json:"attempts,omitempty"`
