@@ -1,3 +1,4 @@
+// Package clusterpb holds the messages of the control plane: its commands, its state and its RPCs.
 package clusterpb
 
 // GetName returns the receiving app, which names a grant among those of its owner.
