@@ -127,7 +127,9 @@ func (n *node) launch(flags ...string) *process {
 	cmd := exec.Command(n.bin, args...)
 	cmd.Env = environment()
 	cmd.Stdout, cmd.Stderr = n.outputs, n.outputs
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	// Linux divides the processors among sessions and cgroups first. In the test's session, all
+	// daemons together would get only as much as the functions of one.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
 	p := &process{cmd: cmd, exited: make(chan struct{})}
 	n.mu.Lock()
 	defer n.mu.Unlock()

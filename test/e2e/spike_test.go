@@ -15,11 +15,13 @@ import (
 func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
 	t.Parallel()
 	const callers, limit, concurrency = 500, 100, 4 // more callers than slots, so the last instance is needed too
-	c := newCluster(t, 5)
+	// A hundred starts at once must not delay the nodes, which is what the lower priority is for.
+	c := newClusterWith(t, 5, func(int) []string { return []string{"--normal-priority=false"} })
 	c.awaitHealthy(3, formTime) // promotions are log writes too
 	queue := uint32(callers)
 	c.deploy("spike", wire.FunctionSpec{
 		Max: limit, Concurrency: concurrency, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000,
+		StartTimeoutMS: 60_000, // they share the processors
 	})
 	awaitShares(t, c)
 	written := func() uint64 {
