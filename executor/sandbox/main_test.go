@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 			os.Exit(99)
 		}
 		program()
-		os.Exit(0)
+		unix.Exit(0) // under `make cover`, os.Exit would print a warning after the report
 	}
 	// Like a daemon that was started by nohup; instances must not inherit it.
 	signal.Ignore(unix.SIGUSR2)
