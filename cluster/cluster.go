@@ -343,6 +343,24 @@ func (c *Cluster) Changed() <-chan struct{} {
 	return changed
 }
 
+// Watch calls apply with the current view and then after each change, until ctx is done. If apply
+// returns false, Watch also calls it again after retry. It returns nil.
+func (c *Cluster) Watch(ctx context.Context, retry time.Duration, apply func(*state.View) (done bool)) error {
+	for {
+		changed := c.Changed() // before View, so that no change is missed
+		var again <-chan time.Time
+		if !apply(c.View()) {
+			again = time.After(retry)
+		}
+		select {
+		case <-changed:
+		case <-again:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
 // KEK returns the key-encryption keys for secrets, or nil if this node is not a voter.
 func (c *Cluster) KEK() pki.Keyring { return c.creds.KEK() }
 

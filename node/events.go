@@ -72,18 +72,14 @@ func (n *Node) livePeers() []string {
 
 // watchPolicies notifies the broker when the state behind its queue policies changes.
 func (n *Node) watchPolicies(ctx context.Context) error {
-	for seen := n.cluster.View(); ; {
-		changed := n.cluster.Changed()
-		if view := n.cluster.View(); !view.SameTriggers(seen) || !view.SameFunctions(seen) || view.MemberCount() != seen.MemberCount() {
+	seen := n.cluster.View()
+	return n.cluster.Watch(ctx, 0, func(view *state.View) bool {
+		if !view.SameTriggers(seen) || !view.SameFunctions(seen) || view.MemberCount() != seen.MemberCount() {
 			seen = view
 			n.events.PoliciesChanged()
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+		return true
+	})
 }
 
 // openDispatch creates the event dispatcher and the service for asynchronous calls.

@@ -10,13 +10,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/covey-dev/covey/cluster/state"
 )
@@ -41,20 +39,27 @@ type Cluster interface {
 
 // Query is one question that every member can answer. It is safe for concurrent use.
 type Query[Req, Reply any] struct {
-	cluster Cluster
-	service string
+	method[Req]
 	timeout time.Duration
 	answer  func(context.Context, Req) (Reply, error)
 }
 
 // New declares a query, and serves it with answer. Call it before the cluster runs, once for
-// each name. timeout bounds the wait for each member; zero leaves that to the caller's context.
+// each name. timeout bounds the wait for each member.
 func New[Req, Reply any](c Cluster, name string, timeout time.Duration, answer func(context.Context, Req) (Reply, error)) *Query[Req, Reply] {
-	q := &Query[Req, Reply]{cluster: c, service: "covey.query." + name, timeout: timeout, answer: answer}
-	c.RegisterService(&grpc.ServiceDesc{
-		ServiceName: q.service, Streams: []grpc.StreamDesc{{StreamName: "Ask", Handler: q.serve, ServerStreams: true}},
-	}, nil)
-	return q
+	return &Query[Req, Reply]{timeout: timeout, answer: answer, method: serve(c, name, func(ctx context.Context, req Req, send func([]byte) error) error {
+		reply, err := answer(ctx, req)
+		if err != nil {
+			return err
+		}
+		text, err := json.Marshal(reply)
+		for chunk := range slices.Chunk(text, chunkSize) {
+			if err := send(chunk); err != nil {
+				return err
+			}
+		}
+		return err
+	})}
 }
 
 // Result is one member's reply. If Err is set, Reply is zero.
@@ -109,74 +114,22 @@ func (q *Query[Req, Reply]) each(ask func(state.NodeID) (Reply, error)) []Result
 
 // Ask blocks until one member replies. Another node's error arrives as a gRPC status.
 func (q *Query[Req, Reply]) Ask(ctx context.Context, node state.NodeID, req Req) (none Reply, err error) {
-	var cancel context.CancelFunc
-	if q.timeout > 0 {
-		ctx, cancel = context.WithTimeout(ctx, q.timeout)
-	} else {
-		ctx, cancel = context.WithCancel(ctx) // ends the stream
-	}
+	ctx, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
 	var reply Reply
+	var text []byte
 	if node == q.cluster.ID() {
 		reply, err = q.answer(ctx, req)
-	} else {
-		err = q.call(ctx, node, req, &reply)
+	} else if err = q.call(ctx, node, req, func(chunk []byte) error {
+		if text = append(text, chunk...); len(text) > maxReply {
+			return fmt.Errorf("the reply to %s exceeds %d bytes", q.service, maxReply)
+		}
+		return nil
+	}); err == nil {
+		err = json.Unmarshal(text, &reply)
 	}
 	if err != nil {
 		return none, err
 	}
 	return reply, nil
-}
-
-func (q *Query[Req, Reply]) call(ctx context.Context, node state.NodeID, req Req, reply *Reply) error {
-	text, err := json.Marshal(req)
-	if err != nil {
-		return fmt.Errorf("encode %s: %w", q.service, err)
-	}
-	conn, err := q.cluster.ReadyConn(ctx, node)
-	if err != nil {
-		return err
-	}
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, "/"+q.service+"/Ask")
-	if err != nil {
-		return err
-	}
-	if err := stream.SendMsg(wrapperspb.Bytes(text)); err != nil {
-		return err
-	}
-	for text = nil; len(text) <= maxReply; {
-		var chunk wrapperspb.BytesValue
-		if err := stream.RecvMsg(&chunk); errors.Is(err, io.EOF) {
-			return json.Unmarshal(text, reply)
-		} else if err != nil {
-			return err
-		}
-		text = append(text, chunk.GetValue()...)
-	}
-	return fmt.Errorf("the reply to %s exceeds %d bytes", q.service, maxReply)
-}
-
-func (q *Query[Req, Reply]) serve(_ any, stream grpc.ServerStream) error {
-	var in wrapperspb.BytesValue
-	if err := stream.RecvMsg(&in); err != nil {
-		return err
-	}
-	var req Req
-	if err := json.Unmarshal(in.GetValue(), &req); err != nil {
-		return fmt.Errorf("decode %s: %w", q.service, err)
-	}
-	reply, err := q.answer(stream.Context(), req)
-	if err != nil {
-		return err
-	}
-	text, err := json.Marshal(reply)
-	if err != nil {
-		return fmt.Errorf("encode the reply to %s: %w", q.service, err)
-	}
-	for chunk := range slices.Chunk(text, chunkSize) {
-		if err := stream.SendMsg(wrapperspb.Bytes(chunk)); err != nil {
-			return err
-		}
-	}
-	return nil
 }

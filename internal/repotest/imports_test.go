@@ -21,7 +21,7 @@ const module = "github.com/covey-dev/covey"
 // lower layers, never from a neighbor. docs/architecture.md draws the same.
 var layers = [][][]string{
 	{{"test"}, {"cmd"}, {"node"}, {"events", "scheduler", "executor"}, {"cluster", "plugins"}, {"internal"}},
-	{{"node/api"}, {"node/telemetry/history"}, {"node/auth", "node/invoke", "node/console"}, {"node/telemetry", "node/client", "node/nodepb"}},
+	{{"node/api"}, {"node/telemetry/history"}, {"node/auth", "node/invoke", "node/console"}, {"node/telemetry", "node/client"}},
 }
 
 // testSupport lists the packages that the test helpers of any layer may import.

@@ -36,7 +36,7 @@ type Instances struct {
 // NewInstances returns Instances that also serve other nodes. Call it before the cluster runs.
 func NewInstances(cfg Config) *Instances {
 	s := &Instances{Config: cfg}
-	s.check = query.New(cfg.Cluster, "CheckStart", 0, s.checkHere)
+	s.check = query.New(cfg.Cluster, "CheckStart", time.Hour, s.checkHere) // CheckStart sets a shorter limit
 	s.warm = query.New(cfg.Cluster, "Warm", warmTimeout, s.warmHere)
 	return s
 }
@@ -58,19 +58,7 @@ const (
 // First calls then need not wait, and the node can serve them even if it is cut off.
 func (s *Instances) Prefetch(ctx context.Context) error {
 	have := map[string]bool{}
-	for {
-		changed := s.Cluster.Changed() // before View, so that no change is missed
-		var again <-chan time.Time
-		if !s.prefetch(ctx, s.Cluster.View(), have) {
-			again = time.After(codeRetry)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-again:
-		}
-	}
+	return s.Cluster.Watch(ctx, codeRetry, func(view *state.View) bool { return s.prefetch(ctx, view, have) })
 }
 
 // prefetch fetches the code that is not in have, and reports whether all of it

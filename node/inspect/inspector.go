@@ -23,7 +23,6 @@ import (
 	"github.com/covey-dev/covey/node/certs"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/nodepb"
 	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/node/telemetry/history"
 	"github.com/covey-dev/covey/node/telemetry/usage"
@@ -71,6 +70,7 @@ type Inspector struct {
 	history  *query.Query[wire.HistoryQuery, history.Part]
 	record   *query.Query[recordRequest, *invoke.Record]
 	access   *query.Query[state.FunctionKey, access.Record]
+	logs     *query.Stream[wire.LogQuery, wire.LogLine]
 
 	diagnosis singleflight.Group
 }
@@ -86,7 +86,7 @@ func New(cfg Config) *Inspector {
 	in.history = query.New(c, "History", query.Timeout, always(cfg.History.Query))
 	in.record = query.New(c, "Explain", query.Timeout, always(in.ownRecord))
 	in.access = query.New(c, "Access", query.Timeout, always(cfg.Access.Of))
-	nodepb.RegisterLogsServer(c, &logServer{inspector: in})
+	in.logs = query.NewStream(c, "Logs", in.ownLogs)
 	return in
 }
 

@@ -2,21 +2,17 @@ package inspect
 
 import (
 	"context"
-	"errors"
-	"io"
 	"iter"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodepb"
 )
 
 const (
@@ -38,7 +34,7 @@ func (in *Inspector) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wi
 		var readers sync.WaitGroup
 		for _, p := range in.cluster.Peers() {
 			readers.Go(func() {
-				err := in.readLogs(ctx, &p, query, lines)
+				err := in.readLogs(ctx, p.ID, query, lines)
 				if err != nil && ctx.Err() == nil {
 					in.cfg.Logger.Debug().Str("peer", string(p.ID)).Err(err).Msg("reading a peer's logs failed")
 					send(ctx, lines, in.missingLogs(&p, query))
@@ -91,59 +87,14 @@ func merged(lines <-chan wire.LogLine, tail int) []wire.LogLine {
 }
 
 // readLogs sends one node's lines until there are no more or ctx ends.
-func (in *Inspector) readLogs(ctx context.Context, p *cluster.Peer, query wire.LogQuery, out chan<- wire.LogLine) error {
-	if p.Self {
-		return in.readOwnLogs(ctx, query, out)
-	}
-	if !query.Follow {
+func (in *Inspector) readLogs(ctx context.Context, node state.NodeID, query wire.LogQuery, out chan<- wire.LogLine) error {
+	if !query.Follow && node != in.cluster.ID() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, logsTimeout)
 		defer cancel()
 	}
-	conn, err := in.cluster.Conn(ctx, p.ID)
-	if err != nil {
-		return err
-	}
-	req := &nodepb.LogsRequest{
-		App: query.App, Function: query.Function, RequestId: query.RequestID, Tail: int32(query.Tail), Follow: query.Follow,
-		Level: query.Level, Text: query.Text,
-	}
-	if !query.Since.IsZero() {
-		req.SinceUnixNano = query.Since.UnixNano()
-	}
-	// The connection to a node that has just returned may still be in backoff.
-	stream, err := nodepb.NewLogsClient(conn).Read(ctx, req, grpc.WaitForReady(p.Alive))
-	if err != nil {
-		return err
-	}
-	for {
-		l, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		line := wire.LogLine{
-			Time: time.Unix(0, l.GetTimeUnixNano()), App: l.GetApp(), Function: l.GetFunction(), Version: l.GetVersion(),
-			Node: string(p.ID), Instance: l.GetInstance(), RequestID: l.GetRequestId(), Stream: l.GetStream(), Level: l.GetLevel(), Text: l.GetText(),
-		}
-		if !send(ctx, out, line) {
-			return ctx.Err()
-		}
-	}
-}
-
-func (in *Inspector) readOwnLogs(ctx context.Context, query wire.LogQuery, out chan<- wire.LogLine) error {
-	return in.ownLogs(ctx, executor.LogQuery{
-		App: query.App, Function: query.Function, RequestID: query.RequestID, Since: query.Since, Tail: query.Tail, Follow: query.Follow,
-		Level: query.Level, Text: query.Text,
-	}, func(function string, l *executor.LogLine) error {
-		line := wire.LogLine{
-			Time: l.Time, App: query.App, Function: function, Version: l.Version, Node: string(in.cluster.ID()),
-			Instance: l.Instance, RequestID: l.RequestID, Stream: l.Stream, Level: l.Level, Text: textOf(*l),
-		}
-		if !send(ctx, out, line) {
+	return in.logs.Read(ctx, node, query, func(line wire.LogLine) error {
+		if line.Node = string(node); !send(ctx, out, line) {
 			return ctx.Err()
 		}
 		return nil
@@ -152,7 +103,7 @@ func (in *Inspector) readOwnLogs(ctx context.Context, query wire.LogQuery, out c
 
 // ownLogs passes this node's log lines to add, stopping at the first error. If the
 // query names no function, it covers all current functions of the app.
-func (in *Inspector) ownLogs(ctx context.Context, query executor.LogQuery, add func(function string, l *executor.LogLine) error) error {
+func (in *Inspector) ownLogs(ctx context.Context, query wire.LogQuery, add func(wire.LogLine) error) error {
 	functions := []string{query.Function}
 	if query.Function == "" {
 		functions = functions[:0]
@@ -168,12 +119,17 @@ func (in *Inspector) ownLogs(ctx context.Context, query executor.LogQuery, add f
 	}
 	for _, name := range functions {
 		readers.Go(func() error {
-			q := query
-			q.Function = name
+			q := executor.LogQuery{
+				App: query.App, Function: name, RequestID: query.RequestID, Since: query.Since, Tail: query.Tail, Follow: query.Follow,
+				Level: query.Level, Text: query.Text,
+			}
 			for l, err := range in.cfg.Executor.Logs(ctx, q) {
 				if err == nil {
 					turns.Lock()
-					err = add(name, &l)
+					err = add(wire.LogLine{
+						Time: l.Time, App: query.App, Function: name, Version: l.Version,
+						Instance: l.Instance, RequestID: l.RequestID, Stream: l.Stream, Level: l.Level, Text: textOf(l),
+					})
 					turns.Unlock()
 				}
 				if err != nil {
@@ -207,29 +163,6 @@ func LogTail(exec *executor.Executor, key state.FunctionKey, requestID string) [
 		tail = append(append(tail, textOf(line)...), '\n')
 	}
 	return tail[max(0, len(tail)-tailBytes):]
-}
-
-// logServer streams this node's lines to other nodes.
-type logServer struct {
-	nodepb.UnimplementedLogsServer
-	inspector *Inspector
-}
-
-// Read implements nodepb.LogsServer.
-func (s *logServer) Read(req *nodepb.LogsRequest, stream grpc.ServerStreamingServer[nodepb.LogLine]) error {
-	query := executor.LogQuery{
-		App: req.GetApp(), Function: req.GetFunction(), RequestID: req.GetRequestId(),
-		Tail: int(req.GetTail()), Follow: req.GetFollow(), Level: req.GetLevel(), Text: req.GetText(),
-	}
-	if since := req.GetSinceUnixNano(); since != 0 {
-		query.Since = time.Unix(0, since)
-	}
-	return s.inspector.ownLogs(stream.Context(), query, func(function string, line *executor.LogLine) error {
-		return stream.Send(&nodepb.LogLine{
-			TimeUnixNano: line.Time.UnixNano(), App: query.App, Function: function, Version: line.Version,
-			Instance: line.Instance, RequestId: line.RequestID, Stream: line.Stream, Level: line.Level, Text: textOf(*line),
-		})
-	})
 }
 
 // textOf returns a line's message followed by its structured fields.

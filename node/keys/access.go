@@ -1,17 +1,19 @@
 package keys
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
-	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv2"
 	"github.com/covey-dev/covey/node/auth/sigv4"
-	"github.com/covey-dev/covey/node/nodepb"
 )
 
 // keySweep is the longest that the signing keys of a revoked access key stay in memory.
@@ -22,11 +24,32 @@ const keySweep = time.Minute
 type AccessKeys struct {
 	*auth.Keyring
 	vault *Vault
+	day   *query.Query[dayRequest, dayReply]
+	match *query.Query[matchRequest, bool]
 }
 
-// NewAccessKeys returns AccessKeys with an empty cache.
+// dayRequest asks for an access key's signing key of a day, which is YYYYMMDD in UTC.
+type dayRequest struct{ ID, Day string }
+
+// dayReply has the key, unless the secret is lost, or the access key is revoked, expired or not
+// yet known to the voter.
+type dayReply struct {
+	Key           sigv4.Key
+	Lost, Unknown bool
+}
+
+// matchRequest is a [sigv2.Claim] of an access key. Its texts need not be UTF-8.
+type matchRequest struct {
+	ID        string
+	Signature []byte
+	Texts     [][]byte
+}
+
+// NewAccessKeys returns AccessKeys with an empty cache. Call it before the cluster runs.
 func NewAccessKeys(v *Vault) *AccessKeys {
 	a := &AccessKeys{vault: v}
+	a.day = query.New(v.cluster, "DayKey", voterTimeout, a.dayForMember)
+	a.match = query.New(v.cluster, "MatchV2", voterTimeout, a.matchForMember)
 	a.Keyring = auth.NewKeyring(a.source)
 	return a
 }
@@ -44,52 +67,48 @@ func (a *AccessKeys) source(ctx context.Context, key *state.Token, day string) (
 	if kek := a.vault.completeKeyring(); kek != nil {
 		return dayKey(kek, key, day)
 	}
-	var out sigv4.Key
-	answer := auth.ErrNoVoter
-	err := a.vault.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
-		reply, err := voter.Day(ctx, &nodepb.DayRequest{Id: string(key.ID), Day: day})
-		if err != nil {
-			return false, err
+	var failed error
+	voters := a.vault.voters()
+	for _, voter := range voters {
+		switch reply, err := a.day.Ask(ctx, voter, dayRequest{string(key.ID), day}); {
+		case err != nil:
+			failed = errors.Join(failed, err)
+		case reply.Lost:
+			return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w", key.ID, auth.ErrLostKey)
+		case !reply.Unknown: // otherwise another voter may have applied more of the log
+			return reply.Key, nil
 		}
-		switch reply.GetOutcome() {
-		case nodepb.DayOutcome_DAY_OUTCOME_KEY:
-			if len(reply.GetKey()) != len(out) {
-				return false, fmt.Errorf("daily signing key has %d bytes", len(reply.GetKey()))
-			}
-			copy(out[:], reply.GetKey())
-			answer = nil
-			return true, nil
-		case nodepb.DayOutcome_DAY_OUTCOME_LOST:
-			answer = auth.ErrLostKey
-			return true, nil
-		default:
-			// Another voter may have applied more of the log.
-			answer = auth.ErrUnknownKey
-			return false, nil
-		}
-	})
-	switch {
-	case answer == nil:
-		return out, nil
-	case err != nil:
-		// A voter that did not respond may be the only one that knows the key so far.
-		return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w: %w", key.ID, auth.ErrNoVoter, err)
 	}
-	return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w", key.ID, answer)
+	// A voter that did not respond may be the only one that knows the key so far.
+	if failed != nil || len(voters) == 0 {
+		return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w: %w", key.ID, auth.ErrNoVoter, cmp.Or(failed, errNoKey))
+	}
+	return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w", key.ID, auth.ErrUnknownKey)
+}
+
+// dayForMember consults only this node's state, so a caller cannot revive a revoked key.
+func (a *AccessKeys) dayForMember(_ context.Context, req dayRequest) (dayReply, error) {
+	kek, now := a.vault.completeKeyring(), a.vault.cluster.Clock().Now()
+	if kek == nil {
+		return dayReply{}, errNoKey
+	}
+	token, err := auth.FindKey(a.vault.cluster.View(), req.ID, now)
+	if err != nil || !auth.ValidDay(req.Day, now) {
+		return dayReply{Unknown: true}, nil
+	}
+	key, err := dayKey(kek, token, req.Day)
+	if err != nil {
+		a.vault.log.Error().Err(err).Msg("access key cannot be decrypted")
+	}
+	return dayReply{Key: key, Lost: err != nil}, nil
 }
 
 // Run periodically drops expired and revoked keys from the keyring.
 func (a *AccessKeys) Run(ctx context.Context) error {
-	tick := time.NewTicker(keySweep)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			a.Sweep(a.vault.cluster.View(), a.vault.cluster.Clock().Now())
-		case <-ctx.Done():
-			return nil
-		}
+	for backoff.Sleep(ctx, keySweep) {
+		a.Sweep(a.vault.cluster.View(), a.vault.cluster.Clock().Now())
 	}
+	return nil
 }
 
 // dayKey decrypts an access key's secret and derives the signing key for a day.
@@ -101,26 +120,6 @@ func dayKey(kek pki.Keyring, key *state.Token, day string) (sigv4.Key, error) {
 	return sigv4.DayKey(string(secret), day), nil
 }
 
-// Day implements nodepb.KeysServer. It consults only this node's state, so a caller
-// cannot revive a revoked key.
-func (s *server) Day(_ context.Context, req *nodepb.DayRequest) (*nodepb.DayReply, error) {
-	kek := s.vault.completeKeyring()
-	if kek == nil {
-		return nil, fmt.Errorf("derive key: %w", cluster.ErrTryAnother)
-	}
-	now := s.vault.cluster.Clock().Now()
-	token, err := auth.FindKey(s.vault.cluster.View(), req.GetId(), now)
-	if err != nil || !auth.ValidDay(req.GetDay(), now) {
-		return &nodepb.DayReply{Outcome: nodepb.DayOutcome_DAY_OUTCOME_UNKNOWN}, nil
-	}
-	key, err := dayKey(kek, token, req.GetDay())
-	if err != nil {
-		s.vault.log.Error().Err(err).Msg("access key cannot be decrypted")
-		return &nodepb.DayReply{Outcome: nodepb.DayOutcome_DAY_OUTCOME_LOST}, nil
-	}
-	return &nodepb.DayReply{Outcome: nodepb.DayOutcome_DAY_OUTCOME_KEY, Key: key[:]}, nil
-}
-
 // MatchesV2 checks a version 2 signature. A node that is not a voter asks one each time.
 func (a *AccessKeys) MatchesV2(ctx context.Context, key *state.Token, claim sigv2.Claim) (matches bool, err error) {
 	if kek := a.vault.completeKeyring(); kek != nil {
@@ -130,31 +129,25 @@ func (a *AccessKeys) MatchesV2(ctx context.Context, key *state.Token, claim sigv
 		}
 		return claim.Matches(string(secret)), nil
 	}
-	req := &nodepb.MatchV2Request{Id: string(key.ID), Signature: []byte(claim.Signature)}
+	req := matchRequest{ID: string(key.ID), Signature: []byte(claim.Signature)}
 	for _, text := range claim.Texts {
 		req.Texts = append(req.Texts, []byte(text))
 	}
-	err = a.vault.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
-		reply, err := voter.MatchV2(ctx, req)
-		matches = reply.GetMatches()
-		return err == nil, err
-	})
+	matches, err = askKeyHolder(ctx, a.vault, a.match, req)
 	if err != nil {
 		return false, fmt.Errorf("ask for access key %s: %w: %w", key.ID, auth.ErrNoVoter, err)
 	}
 	return matches, nil
 }
 
-// MatchV2 implements nodepb.KeysServer.
-func (s *server) MatchV2(ctx context.Context, req *nodepb.MatchV2Request) (*nodepb.MatchV2Reply, error) {
-	key, err := auth.FindKey(s.vault.cluster.View(), req.GetId(), s.vault.cluster.Clock().Now())
-	if err != nil || s.vault.completeKeyring() == nil {
-		return nil, fmt.Errorf("check signature: %w", cluster.ErrTryAnother)
+func (a *AccessKeys) matchForMember(ctx context.Context, req matchRequest) (bool, error) {
+	key, err := auth.FindKey(a.vault.cluster.View(), req.ID, a.vault.cluster.Clock().Now())
+	if err != nil || a.vault.completeKeyring() == nil {
+		return false, errNoKey
 	}
-	claim := sigv2.Claim{Signature: string(req.GetSignature())}
-	for _, text := range req.GetTexts() {
+	claim := sigv2.Claim{Signature: string(req.Signature)}
+	for _, text := range req.Texts {
 		claim.Texts = append(claim.Texts, string(text))
 	}
-	matches, err := (&AccessKeys{vault: s.vault}).MatchesV2(ctx, key, claim)
-	return &nodepb.MatchV2Reply{Matches: matches}, err
+	return a.MatchesV2(ctx, key, claim)
 }

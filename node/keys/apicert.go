@@ -21,7 +21,6 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/fsync"
-	"github.com/covey-dev/covey/node/nodepb"
 )
 
 const (
@@ -155,20 +154,13 @@ func (c *APICertificate) issue(ctx context.Context, names []string) error {
 	if err := errors.Join(err, publicErr); err != nil {
 		return fmt.Errorf("encode api key: %w", err)
 	}
-	req := &nodepb.SignServerRequest{PublicKey: public, Names: names}
-	reply, err := (&server{vault: c.vault}).SignServer(ctx, req)
-	if errors.Is(err, pki.ErrNoAuthority) {
-		err = c.vault.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (_ bool, err error) {
-			reply, err = voter.SignServer(ctx, req)
-			return err == nil, err
-		})
-	}
+	der, err := askKeyHolder(ctx, c.vault, c.vault.signServer, serverRequest{public, names})
 	if err != nil {
 		return err
 	}
 	// The chain includes the CA, for clients that know only its hash.
 	ca := c.vault.cluster.Authority().Certificate()
-	text := slices.Concat(encodePEM("PRIVATE KEY", private), encodePEM("CERTIFICATE", reply.GetCertificate()), encodePEM("CERTIFICATE", ca))
+	text := slices.Concat(encodePEM("PRIVATE KEY", private), encodePEM("CERTIFICATE", der), encodePEM("CERTIFICATE", ca))
 	if err := c.set(text, ca); err != nil {
 		return err
 	}
@@ -179,10 +171,14 @@ func (c *APICertificate) issue(ctx context.Context, names []string) error {
 	return nil
 }
 
-// SignServer implements nodepb.KeysServer.
-func (s *server) SignServer(_ context.Context, req *nodepb.SignServerRequest) (*nodepb.SignServerReply, error) {
-	der, err := s.vault.cluster.Authority().SignServer(req.GetPublicKey(), req.GetNames(), s.vault.cluster.Clock().Now())
-	return &nodepb.SignServerReply{Certificate: der}, err
+// serverRequest asks for the certificate of a public key in PKIX DER, for host names and addresses.
+type serverRequest struct {
+	PublicKey []byte
+	Names     []string
+}
+
+func (v *Vault) signServerHere(_ context.Context, req serverRequest) ([]byte, error) {
+	return v.cluster.Authority().SignServer(req.PublicKey, req.Names, v.cluster.Clock().Now())
 }
 
 func encodePEM(kind string, der []byte) []byte {

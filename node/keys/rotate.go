@@ -2,6 +2,7 @@ package keys
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,48 +13,47 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodepb"
 )
 
-// rotateTimeout bounds a rotation, which takes a few commands per megabyte of sealed values.
-const rotateTimeout = 5 * time.Minute
+const (
+	// rotateTimeout bounds a rotation, which takes a few commands per megabyte of sealed values.
+	rotateTimeout = 5 * time.Minute
+	// exportTimeout allows for an election, because an export reads consistently.
+	exportTimeout = 5 * time.Second
+)
+
+// rotation counts the values that were sealed again, or says why it is incomplete.
+type rotation struct {
+	Resealed int
+	Failure  string
+}
 
 // Rotate replaces the sealing key, and counts the values that it sealed again. It blocks until
 // that is done.
 func (v *Vault) Rotate(ctx context.Context) (resealed int, err error) {
 	// An interrupted rotation is harmless, but leaves the old key in use.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rotateTimeout)
-	defer cancel()
-	reply, err := (&server{vault: v}).Rotate(ctx, nil)
-	if voters := v.voters(); err != nil && len(voters) > 0 {
-		conn, failed := v.cluster.Conn(ctx, voters[0])
-		if err = failed; err == nil {
-			reply, err = nodepb.NewKeysClient(conn).Rotate(ctx, new(nodepb.RotateRequest))
-		}
-	}
+	reply, err := askKeyHolder(context.WithoutCancel(ctx), v, v.rotate, struct{}{})
 	if err != nil {
 		return 0, fmt.Errorf("ask a voter to rotate the key: %w: %w", errdefs.ErrNoQuorum, err)
-	} else if reply.GetFailure() != "" {
-		return 0, rest.Error(http.StatusConflict, wire.CodeConflict, "the rotation is incomplete, and all values remain readable: "+reply.GetFailure())
+	} else if reply.Failure != "" {
+		return 0, rest.Error(http.StatusConflict, wire.CodeConflict, "the rotation is incomplete, and all values remain readable: "+reply.Failure)
 	}
-	return int(reply.GetResealed()), nil
+	return reply.Resealed, nil
 }
 
-// Rotate implements nodepb.KeysServer.
-func (s *server) Rotate(ctx context.Context, _ *nodepb.RotateRequest) (*nodepb.RotateReply, error) {
-	if s.vault.completeKeyring() == nil {
-		return nil, fmt.Errorf("rotate: %w", cluster.ErrTryAnother)
+func (v *Vault) rotateHere(ctx context.Context, _ struct{}) (rotation, error) {
+	if v.completeKeyring() == nil {
+		return rotation{}, errNoKey
 	}
-	n, err := s.vault.cluster.RotateKEK(ctx)
+	n, err := v.cluster.RotateKEK(ctx)
 	if err != nil {
-		return &nodepb.RotateReply{Failure: err.Error()}, nil
+		return rotation{Failure: err.Error()}, nil
 	}
-	return &nodepb.RotateReply{Resealed: uint64(n)}, nil
+	return rotation{Resealed: n}, nil
 }
 
 // Export returns the key-encryption keys, encrypted to the recipients by a voter.
@@ -61,32 +61,24 @@ func (v *Vault) Export(ctx context.Context, recipients []string) ([]byte, error)
 	if _, err := parseRecipients(recipients); err != nil {
 		return nil, rest.BadRequest("a recipient must be a public key from age-keygen, which starts with age1")
 	}
-	req := &nodepb.ExportRequest{Recipients: recipients}
-	reply, err := (&server{vault: v}).Export(ctx, req)
-	if err != nil {
-		err = v.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (_ bool, err error) {
-			reply, err = voter.Export(ctx, req)
-			return err == nil, err
-		})
-	}
+	encrypted, err := askKeyHolder(ctx, v, v.export, recipients)
 	if err != nil {
 		return nil, fmt.Errorf("ask a voter for the sealing key: %w: %w", errdefs.ErrNoQuorum, err)
 	}
-	return reply.GetEncrypted(), nil
+	return encrypted, nil
 }
 
 func parseRecipients(recipients []string) ([]age.Recipient, error) {
 	return age.ParseRecipients(strings.NewReader(strings.Join(recipients, "\n")))
 }
 
-// Export implements nodepb.KeysServer.
-func (s *server) Export(ctx context.Context, req *nodepb.ExportRequest) (*nodepb.ExportReply, error) {
-	_, err := s.vault.cluster.Consistent(ctx) // a lagging voter could think that it has every key
-	ring := s.vault.completeKeyring()
+func (v *Vault) exportHere(ctx context.Context, names []string) ([]byte, error) {
+	_, err := v.cluster.Consistent(ctx) // a lagging voter could think that it has every key
+	ring := v.completeKeyring()
 	if err != nil || ring == nil {
-		return nil, fmt.Errorf("export: %w", errors.Join(err, cluster.ErrTryAnother))
+		return nil, cmp.Or(err, errNoKey)
 	}
-	recipients, err := parseRecipients(req.GetRecipients())
+	recipients, err := parseRecipients(names)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +91,7 @@ func (s *server) Export(ctx context.Context, req *nodepb.ExportRequest) (*nodepb
 	if err := errors.Join(err, w.Close()); err != nil {
 		return nil, err
 	}
-	return &nodepb.ExportReply{Encrypted: b.Bytes()}, nil
+	return b.Bytes(), nil
 }
 
 // Import is the inverse of Export. identities holds the content of an age key file.

@@ -10,18 +10,15 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/auth"
-	"github.com/covey-dev/covey/node/nodepb"
 )
 
 // voterTimeout bounds the request to one voter, so that a dead one leaves time to try another.
@@ -32,49 +29,85 @@ const voterTimeout = time.Second
 type Vault struct {
 	cluster *cluster.Cluster
 	log     zerolog.Logger
+
+	seal         *query.Query[value, []byte]
+	open         *query.Query[value, opened]
+	rotate       *query.Query[struct{}, rotation]
+	export       *query.Query[[]string, []byte]
+	functionRoot *query.Query[[]byte, []byte]
+	signServer   *query.Query[serverRequest, []byte]
+}
+
+// value is a secret, in the clear or sealed, with the name that it is bound to.
+type value struct {
+	Name string
+	Data []byte
+}
+
+// opened is a secret, unless it was sealed with a key that the voters no longer have.
+type opened struct {
+	Secret []byte
+	Lost   bool
 }
 
 // NewVault returns a node's vault, and serves other nodes with it. Call it before the cluster runs.
 func NewVault(c *cluster.Cluster, log zerolog.Logger) *Vault {
 	v := &Vault{cluster: c, log: log}
-	nodepb.RegisterKeysServer(c, &server{vault: v})
+	v.seal = query.New(c, "Seal", voterTimeout, v.sealHere)
+	v.open = query.New(c, "Open", voterTimeout, v.openForMember)
+	v.rotate = query.New(c, "Rotate", rotateTimeout, v.rotateHere)
+	v.export = query.New(c, "Export", exportTimeout, v.exportHere)
+	v.functionRoot = query.New(c, "FunctionRoot", voterTimeout, v.functionRootHere)
+	v.signServer = query.New(c, "SignServer", voterTimeout, v.signServerHere)
 	return v
 }
 
 // Seal encrypts a secret for the replicated state. Open needs the same name, which has
 // the form KIND:ID.
-func (v *Vault) Seal(ctx context.Context, name string, secret []byte) (sealed []byte, err error) {
-	if kek := v.currentKEK(); kek != nil {
-		return pki.Seal(kek, name, secret)
-	}
-	err = v.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
-		reply, err := voter.Seal(ctx, &nodepb.SealRequest{Name: name, Secret: secret})
-		sealed = reply.GetSealed()
-		return err == nil, err
-	})
+func (v *Vault) Seal(ctx context.Context, name string, secret []byte) ([]byte, error) {
+	sealed, err := askKeyHolder(ctx, v, v.seal, value{name, secret})
 	if err != nil {
 		return nil, fmt.Errorf("seal %s: %w: %w", name, errdefs.ErrNoQuorum, err)
 	}
 	return sealed, nil
 }
 
+func (v *Vault) sealHere(_ context.Context, in value) ([]byte, error) {
+	kek := v.currentKEK()
+	if kek == nil {
+		return nil, errNoKey
+	}
+	return pki.Seal(kek, in.Name, in.Data)
+}
+
 // Open decrypts the output of Seal. It does not cache.
-func (v *Vault) Open(ctx context.Context, name string, sealed []byte) (secret []byte, err error) {
+func (v *Vault) Open(ctx context.Context, name string, sealed []byte) ([]byte, error) {
 	if ring := v.completeKeyring(); ring != nil {
 		return ring.Unseal(name, sealed)
 	}
-	var lost bool
-	err = v.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
-		reply, err := voter.Unseal(ctx, &nodepb.UnsealRequest{Name: name, Sealed: sealed})
-		secret, lost = reply.GetSecret(), status.Code(err) == codes.DataLoss
-		return err == nil, err
-	})
-	if lost {
-		return nil, fmt.Errorf("open %s: %w", name, pki.ErrOtherKey)
-	} else if err != nil {
+	reply, err := askKeyHolder(ctx, v, v.open, value{name, sealed})
+	if err != nil {
 		return nil, fmt.Errorf("ask a voter to open %s: %w: %w", name, errdefs.ErrNoQuorum, err)
+	} else if reply.Lost {
+		return nil, fmt.Errorf("open %s: %w", name, pki.ErrOtherKey)
 	}
-	return secret, nil
+	return reply.Secret, nil
+}
+
+// openForMember serves a non-voter. The peer port has already authenticated it as a member.
+func (v *Vault) openForMember(_ context.Context, in value) (opened, error) {
+	if strings.HasPrefix(in.Name, auth.SealName("")) {
+		return opened{}, fmt.Errorf("the secrets of access keys stay on the voters: %w", cluster.ErrDenied)
+	}
+	ring := v.completeKeyring()
+	if ring == nil {
+		return opened{}, errNoKey
+	}
+	secret, err := ring.Unseal(in.Name, in.Data)
+	if errors.Is(err, pki.ErrOtherKey) {
+		return opened{Lost: true}, nil
+	}
+	return opened{Secret: secret}, err
 }
 
 // currentKEK returns the key that seals new values, or nil if this node lacks it.
@@ -91,31 +124,21 @@ func (v *Vault) completeKeyring() pki.Keyring {
 	return v.cluster.KEK()
 }
 
-// askVoters calls ask for each voter in turn until it reports success. Otherwise it
-// returns the collected errors.
-func (v *Vault) askVoters(ctx context.Context, ask func(context.Context, nodepb.KeysClient) (done bool, err error)) error {
-	voters := v.voters()
-	if len(voters) == 0 {
-		return errors.New("no voter is known")
-	}
-	var failed error
-	for _, voter := range voters {
-		conn, err := v.cluster.Conn(ctx, voter)
+// errNoKey is the answer of a node that lacks the keys.
+var errNoKey = fmt.Errorf("this node does not have the key: %w", cluster.ErrTryAnother)
+
+// askKeyHolder asks this node and then each voter, until one succeeds.
+func askKeyHolder[Req, Reply any](ctx context.Context, v *Vault, q *query.Query[Req, Reply], req Req) (none Reply, failed error) {
+	for _, node := range append([]state.NodeID{v.cluster.ID()}, v.voters()...) {
+		reply, err := q.Ask(ctx, node, req)
 		if err == nil {
-			one, cancel := context.WithTimeout(ctx, voterTimeout)
-			var done bool
-			done, err = ask(one, nodepb.NewKeysClient(conn))
-			cancel()
-			if done {
-				return nil
-			}
+			return reply, nil
 		}
-		failed = errors.Join(failed, err)
-		if ctx.Err() != nil {
-			return errors.Join(failed, ctx.Err())
+		if failed = errors.Join(failed, err); ctx.Err() != nil {
+			return none, errors.Join(failed, ctx.Err())
 		}
 	}
-	return failed
+	return none, failed
 }
 
 // voters returns the other voters. The leader comes first, because it knows every
@@ -134,39 +157,4 @@ func (v *Vault) voters() []state.NodeID {
 		}
 	}
 	return nodes
-}
-
-// server serves non-voters. The peer port has already authenticated them as members.
-type server struct {
-	nodepb.UnimplementedKeysServer
-	vault *Vault
-}
-
-// Seal implements nodepb.KeysServer.
-func (s *server) Seal(_ context.Context, req *nodepb.SealRequest) (*nodepb.SealReply, error) {
-	kek := s.vault.currentKEK()
-	if kek == nil {
-		return nil, fmt.Errorf("seal: %w", cluster.ErrTryAnother)
-	}
-	sealed, err := pki.Seal(kek, req.GetName(), req.GetSecret())
-	if err != nil {
-		return nil, err
-	}
-	return &nodepb.SealReply{Sealed: sealed}, nil
-}
-
-// Unseal implements nodepb.KeysServer.
-func (s *server) Unseal(_ context.Context, req *nodepb.UnsealRequest) (*nodepb.UnsealReply, error) {
-	if strings.HasPrefix(req.GetName(), auth.SealName("")) {
-		return nil, fmt.Errorf("the secrets of access keys stay on the voters: %w", cluster.ErrDenied)
-	}
-	ring := s.vault.completeKeyring()
-	if ring == nil {
-		return nil, fmt.Errorf("unseal: %w", cluster.ErrTryAnother)
-	}
-	secret, err := ring.Unseal(req.GetName(), req.GetSealed())
-	if errors.Is(err, pki.ErrOtherKey) {
-		return nil, status.Error(codes.DataLoss, err.Error())
-	}
-	return &nodepb.UnsealReply{Secret: secret}, err
 }
