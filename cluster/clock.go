@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 const (
@@ -165,7 +166,7 @@ func (c *Cluster) compareClocks(ctx context.Context) {
 	}
 	if jump.Abs() > clockTolerance {
 		c.log.Warn().Stringer("by", jump.Round(time.Second)).Msg("wall time jumped")
-		wake(c.clock.jumped)
+		wake.Up(c.clock.jumped)
 	}
 	switch was, is := last.offset.Abs() > clockWarn, next.offset.Abs() > clockWarn; {
 	case is && !was:

@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 // lead runs on the leader. It commits any commands left by a bootstrap or recovery,
@@ -159,15 +160,7 @@ func (c *Cluster) beforeChange(ctx context.Context, change raftgroup.Change) err
 }
 
 // afterChange wakes the reconciler to record the new role.
-func (c *Cluster) afterChange(context.Context, raftgroup.Change) { wake(c.reconcile) }
-
-// wake signals a channel of capacity 1 without blocking.
-func wake(signal chan struct{}) {
-	select {
-	case signal <- struct{}{}:
-	default:
-	}
-}
+func (c *Cluster) afterChange(context.Context, raftgroup.Change) { wake.Up(c.reconcile) }
 
 // voters counts the voters in Raft's configuration.
 func (c *Cluster) voters() int {

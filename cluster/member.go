@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/gossip"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 // describe returns this node's member record.
@@ -177,7 +178,7 @@ func (p *Peer) mergeGossip(h gossip.Peer) {
 	}
 }
 
-func (c *Cluster) wakePeers() { wake(c.peersChanged) }
+func (c *Cluster) wakePeers() { wake.Up(c.peersChanged) }
 
 // watchPeers calls OnPeers when peers change, and saves their addresses for the next
 // start.

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/startlimit"
+	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -414,12 +415,7 @@ func (e *Executor) spawn(f func()) bool {
 }
 
 // notify wakes Run without blocking.
-func (e *Executor) notify() {
-	select {
-	case e.wake <- struct{}{}:
-	default:
-	}
-}
+func (e *Executor) notify() { wake.Up(e.wake) }
 
 // byKey orders keys by app, function and version.
 func byKey(a, b Key) int {

@@ -7,6 +7,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/scheduler"
@@ -80,12 +81,7 @@ func (n *Node) specs(view *state.View) []executor.Spec {
 }
 
 // onPeers is called by the cluster after any peer changed.
-func (n *Node) onPeers([]cluster.Peer) {
-	select {
-	case n.changed <- struct{}{}:
-	default: // a wake-up is already pending
-	}
-}
+func (n *Node) onPeers([]cluster.Peer) { wake.Up(n.changed) }
 
 // onWarm is called by the cluster, once it runs, when another node's set of warm
 // versions changes.

@@ -11,6 +11,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 // Directories under Config.Dir.
@@ -189,12 +191,7 @@ func (s *Store) index() error {
 
 // Wake triggers an immediate repair. Call it when a new digest is referenced or the
 // membership changes.
-func (s *Store) Wake() {
-	select {
-	case s.wake <- struct{}{}:
-	default: // a repair is already pending
-	}
-}
+func (s *Store) Wake() { wake.Up(s.wake) }
 
 // Len returns the number of blobs on this node and the sum of their sizes.
 func (s *Store) Len() (count int, bytes int64) {

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/logadapt"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 const (
@@ -413,12 +414,7 @@ func (g *Gossip) countLocked(old, p Peer) {
 }
 
 // wake makes Run look for changes.
-func (g *Gossip) wake() {
-	select {
-	case g.signal <- struct{}{}:
-	default:
-	}
-}
+func (g *Gossip) wake() { wake.Up(g.signal) }
 
 // Leave announces a graceful departure, waiting up to timeout. After Close it does nothing.
 func (g *Gossip) Leave(timeout time.Duration) error {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 // leadership turns Raft's leader notifications into contexts. Raft blocks until a
@@ -67,10 +68,7 @@ func (l *leadership) set(leads bool) {
 		l.epoch++
 		l.lost = make(chan struct{})
 	}
-	select {
-	case l.signal <- struct{}{}:
-	default:
-	}
+	wake.Up(l.signal)
 }
 
 // current returns the current epoch, a channel that is closed when it ends, and whether

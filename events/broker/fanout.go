@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 const (
@@ -58,14 +59,14 @@ func (f *fanout) notify(stream string) {
 	f.mu.Lock()
 	f.streams[stream] = true
 	f.mu.Unlock()
-	signal(f.wake)
+	wake.Up(f.wake)
 }
 
 func (f *fanout) notifyAll() {
 	f.mu.Lock()
 	f.all = true
 	f.mu.Unlock()
-	signal(f.wake)
+	wake.Up(f.wake)
 }
 
 // flushCursors requests a commit of the in-memory positions, so that streams can be
@@ -74,15 +75,7 @@ func (f *fanout) flushCursors() {
 	f.mu.Lock()
 	f.all, f.flush = true, true
 	f.mu.Unlock()
-	signal(f.wake)
-}
-
-// signal does a non-blocking send on a wake channel of capacity 1.
-func signal(wake chan struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
+	wake.Up(f.wake)
 }
 
 // run feeds subscriptions until ctx is done.

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/fairshare"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 // leaseManager delivers messages and tracks their leases for one term. Leases are not
@@ -86,10 +87,7 @@ func (l *leaseManager) post(f func()) {
 		l.inbox = append(l.inbox, f)
 	}
 	l.mu.Unlock()
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	wake.Up(l.wake)
 }
 
 // do posts f and waits for it to run.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 // localLeases tracks the leases that this node holds.
@@ -69,7 +70,7 @@ func (h *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*event
 		}
 		works = append(works, w)
 	}
-	signal(h.wake)
+	wake.Up(h.wake)
 	return works
 }
 

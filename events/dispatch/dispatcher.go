@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 // Dispatcher processes messages on one node. Create it with New and start it with Run.
@@ -182,10 +183,7 @@ func (s *slots) acquire(n int) {
 
 func (s *slots) release(n int) {
 	s.acquire(-n)
-	select {
-	case s.freed <- struct{}{}:
-	default:
-	}
+	wake.Up(s.freed)
 }
 
 type metrics struct {

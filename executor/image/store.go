@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 const (
@@ -314,8 +316,5 @@ func (s *Store) release(e *entry) {
 	}
 	s.clock++
 	e.used = s.clock
-	select {
-	case s.released <- struct{}{}:
-	default:
-	}
+	wake.Up(s.released)
 }

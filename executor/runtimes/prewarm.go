@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -144,12 +145,7 @@ func (s *warmPool) want(wanted bool) {
 	}
 }
 
-func (s *warmPool) notify() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *warmPool) notify() { wake.Up(s.wake) }
 
 // take returns a prewarmed process, or nil.
 func (s *warmPool) take() *prewarmed {

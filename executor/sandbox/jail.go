@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 // jail holds an instance's resources: a slot, a private directory, a cgroup and a
@@ -154,10 +156,7 @@ func (b *jailPool) awaitRefill() bool {
 func (b *jailPool) take() (next *jail, err error) {
 	b.latest.Store(time.Now().UnixNano())
 	if len(b.ready) <= jailsReady/2 {
-		select {
-		case b.low <- struct{}{}:
-		default:
-		}
+		wake.Up(b.low)
 	}
 	select {
 	case next = <-b.ready:

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 const (
@@ -224,10 +225,7 @@ func (r *consumption) release(m jetstream.Msg, answer func() error) {
 	r.bytes -= weight(m)
 	r.mu.Unlock()
 	_ = answer()
-	select {
-	case r.freed <- struct{}{}:
-	default:
-	}
+	wake.Up(r.freed)
 }
 
 // reportProgress keeps the held messages from being delivered again.

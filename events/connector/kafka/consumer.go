@@ -19,6 +19,7 @@ import (
 
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 const (
@@ -177,7 +178,7 @@ func (g *consumer) add(ctx context.Context, id int32, records []*kgo.Record) {
 	for _, r := range records {
 		p.bytes += sizeOf(r)
 	}
-	signal(p.arrived)
+	wake.Up(p.arrived)
 }
 
 // awaitRoom returns once every partition either has room or is paused.
@@ -280,11 +281,4 @@ func (b limitedBalancer) ParseSyncAssignment(assignment []byte) (map[string][]in
 		return map[string][]int32{}, nil
 	}
 	return b.GroupBalancer.ParseSyncAssignment(assignment)
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 const (
@@ -136,7 +137,7 @@ func (p *partition) takeLocked() []*kgo.Record {
 		if p.paused {
 			p.pauseLocked(false)
 		}
-		signal(p.room)
+		wake.Up(p.room)
 	}
 	return records
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -100,10 +101,7 @@ func (m *headerMeter) reset(closed bool) {
 	defer m.mu.Unlock()
 	m.hold.Release()
 	m.size, m.fields, m.cost, m.charged, m.closed = 0, 0, 0, 0, m.closed || closed
-	select {
-	case m.wasReset <- struct{}{}:
-	default:
-	}
+	wake.Up(m.wasReset)
 }
 
 type connKey struct{}

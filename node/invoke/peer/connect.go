@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -125,12 +126,7 @@ func (p *peer) control(c *conn, h frame.Header, payload []byte) error {
 }
 
 // noteChange asks a slot's goroutine to report the link's state.
-func (p *peer) noteChange() {
-	select {
-	case p.changed <- struct{}{}:
-	default: // a pending report will see the latest state
-	}
-}
+func (p *peer) noteChange() { wake.Up(p.changed) }
 
 // quietTicks is the number of pings that an idle connection skips.
 const quietTicks = 15

@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -160,10 +161,7 @@ func (l *Link) Wake(node state.NodeID) {
 	if p == nil {
 		return
 	}
-	select {
-	case p.wake <- struct{}{}:
-	default: // a wake-up is already pending
-	}
+	wake.Up(p.wake)
 }
 
 // Forget closes the link to a node that has left the cluster. A later call would create
