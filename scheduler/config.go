@@ -1,11 +1,10 @@
 package scheduler
 
 import (
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Config configures a Scheduler. Every field except Self has a default.
@@ -65,19 +64,14 @@ func DefaultConfig() Config {
 
 // Validate reports every field that is missing or out of range.
 func (c *Config) Validate() error {
-	var errs []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf(format, args...))
-		}
-	}
-	check(c.Self != "", "Self: empty")
-	check(c.Forwards >= 0, "Forwards: %d is negative", c.Forwards)
-	check(c.MaxRefusals >= 0, "MaxRefusals: %d is negative", c.MaxRefusals)
-	check(c.Epsilon > 0, "Epsilon: %v is not positive", c.Epsilon)
-	check(c.Noise >= 0 && c.Noise < 1, "Noise: %v is not in [0,1)", c.Noise)
-	check(c.IdleHintTTL > 0, "IdleHintTTL: %v is not positive", c.IdleHintTTL)
-	check(c.HopCost >= 0, "HopCost: %v is negative", c.HopCost)
-	check(c.FunctionsMax >= shardCount, "FunctionsMax: %d is less than %d", c.FunctionsMax, shardCount)
-	return errors.Join(errs...)
+	var errs errdefs.Problems
+	errs.Check(c.Self != "", "Self: empty")
+	errs.Check(c.Forwards >= 0, "Forwards: %d is negative", c.Forwards)
+	errs.Check(c.MaxRefusals >= 0, "MaxRefusals: %d is negative", c.MaxRefusals)
+	errs.Check(c.Epsilon > 0, "Epsilon: %v is not positive", c.Epsilon)
+	errs.Check(c.Noise >= 0 && c.Noise < 1, "Noise: %v is not in [0,1)", c.Noise)
+	errs.Check(c.IdleHintTTL > 0, "IdleHintTTL: %v is not positive", c.IdleHintTTL)
+	errs.Check(c.HopCost >= 0, "HopCost: %v is negative", c.HopCost)
+	errs.Check(c.FunctionsMax >= shardCount, "FunctionsMax: %d is less than %d", c.FunctionsMax, shardCount)
+	return errs.Err()
 }

@@ -2,13 +2,13 @@ package blob
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"iter"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // ChunkMax is the maximum size of a chunk on the wire.
@@ -156,28 +156,23 @@ func DefaultConfig() Config {
 
 // Validate reports every field that is missing or out of range.
 func (c *Config) Validate() error {
-	var errs []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf(format, args...))
-		}
-	}
-	check(c.Dir != "", "Dir: empty")
-	check(c.Self != "", "Self: empty")
-	check(c.Transport != nil, "Transport: missing")
-	check(c.Owners != nil, "Owners: missing")
-	check(c.Alive != nil, "Alive: missing")
-	check(c.Referenced != nil, "Referenced: missing")
-	check(c.Remote == nil || c.UsesRemote != nil && c.Keep != nil && c.CacheMax > 0, "Remote: needs UsesRemote, Keep and CacheMax")
-	check(c.ChunkSize > 0 && c.ChunkSize <= ChunkMax, "ChunkSize: %d is not in 1..%d", c.ChunkSize, ChunkMax)
-	check(c.SizeMax > 0, "SizeMax: %d is not positive", c.SizeMax)
-	check(c.FreeMin >= 0, "FreeMin: %d is negative", c.FreeMin)
-	check(c.ScrubRate > 0, "ScrubRate: %d is not positive", c.ScrubRate)
+	var errs errdefs.Problems
+	errs.Check(c.Dir != "", "Dir: empty")
+	errs.Check(c.Self != "", "Self: empty")
+	errs.Check(c.Transport != nil, "Transport: missing")
+	errs.Check(c.Owners != nil, "Owners: missing")
+	errs.Check(c.Alive != nil, "Alive: missing")
+	errs.Check(c.Referenced != nil, "Referenced: missing")
+	errs.Check(c.Remote == nil || c.UsesRemote != nil && c.Keep != nil && c.CacheMax > 0, "Remote: needs UsesRemote, Keep and CacheMax")
+	errs.Check(c.ChunkSize > 0 && c.ChunkSize <= ChunkMax, "ChunkSize: %d is not in 1..%d", c.ChunkSize, ChunkMax)
+	errs.Check(c.SizeMax > 0, "SizeMax: %d is not positive", c.SizeMax)
+	errs.Check(c.FreeMin >= 0, "FreeMin: %d is negative", c.FreeMin)
+	errs.Check(c.ScrubRate > 0, "ScrubRate: %d is not positive", c.ScrubRate)
 	for name, d := range map[string]time.Duration{
 		"ChunkTimeout": c.ChunkTimeout, "ReplaceAfter": c.ReplaceAfter, "RepairEvery": c.RepairEvery,
 		"GCAfter": c.GCAfter, "ScrubEvery": c.ScrubEvery,
 	} {
-		check(d > 0, "%s: %v is not positive", name, d)
+		errs.Check(d > 0, "%s: %v is not positive", name, d)
 	}
-	return errors.Join(errs...)
+	return errs.Err()
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Config configures a gossip instance. Fields without a default are required.
@@ -84,21 +85,14 @@ func DefaultTimings() Timings {
 
 // Validate returns an error that lists every invalid field.
 func (c Config) Validate() error {
-	var errs []error
-	missing := func(name string, absent bool) {
-		if absent {
-			errs = append(errs, fmt.Errorf("gossip config: %s is required", name))
-		}
-	}
-	missing("ID", c.ID == "")
-	missing("Boot", c.Boot == 0)
-	missing("Cluster", c.Cluster == "")
-	missing("Meta", c.Meta == nil)
-	missing("Admit", c.Admit == nil)
-	missing("Known", c.Known == nil)
-	if len(c.Key) != 32 {
-		errs = append(errs, fmt.Errorf("gossip config: Key has %d bytes, want 32", len(c.Key)))
-	}
+	var errs errdefs.Problems
+	errs.Check(c.ID != "", "gossip config: ID is required")
+	errs.Check(c.Boot != 0, "gossip config: Boot is required")
+	errs.Check(c.Cluster != "", "gossip config: Cluster is required")
+	errs.Check(c.Meta != nil, "gossip config: Meta is required")
+	errs.Check(c.Admit != nil, "gossip config: Admit is required")
+	errs.Check(c.Known != nil, "gossip config: Known is required")
+	errs.Check(len(c.Key) == 32, "gossip config: Key has %d bytes, want 32", len(c.Key))
 	if _, _, err := net.SplitHostPort(c.Bind); err != nil {
 		errs = append(errs, fmt.Errorf("gossip config: Bind: %w", err))
 	}
@@ -106,5 +100,5 @@ func (c Config) Validate() error {
 	if min(t.Probe, t.ProbeTimeout, t.Gossip, t.PushPull, t.Rejoin, t.TCP) <= 0 {
 		errs = append(errs, errors.New("gossip config: Timings must all be positive"))
 	}
-	return errors.Join(errs...)
+	return errs.Err()
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // FSM is a replicated state machine. Its methods are never called concurrently.
@@ -242,7 +244,7 @@ func (c *Config) Validate() error {
 // validate reports all invalid timings. Raft would reject most of them too, but one at
 // a time and only after the stores are open.
 func (t *Timings) validate() error {
-	var errs []error
+	var errs errdefs.Problems
 	for _, d := range []struct {
 		name string
 		d    time.Duration
@@ -264,13 +266,9 @@ func (t *Timings) validate() error {
 			errs = append(errs, fmt.Errorf("field Timings.%s is %v, must be at least 5ms", d.name, d.d))
 		}
 	}
-	if t.Lease > t.Heartbeat {
-		errs = append(errs, fmt.Errorf("field Timings.Lease %v exceeds Heartbeat %v", t.Lease, t.Heartbeat))
-	}
-	if t.Election < t.Heartbeat {
-		errs = append(errs, fmt.Errorf("field Timings.Election %v is less than Heartbeat %v", t.Election, t.Heartbeat))
-	}
-	return errors.Join(errs...)
+	errs.Check(t.Lease <= t.Heartbeat, "field Timings.Lease %v exceeds Heartbeat %v", t.Lease, t.Heartbeat)
+	errs.Check(t.Election >= t.Heartbeat, "field Timings.Election %v is less than Heartbeat %v", t.Election, t.Heartbeat)
+	return errs.Err()
 }
 
 // validate rejects zero limits, which could be mistaken for "unlimited".
@@ -298,15 +296,9 @@ func (l *Limits) validate() error {
 
 // validate accepts zero where it disables a feature.
 func (d *DiskConfig) validate() error {
-	var errs []error
-	if d.StallMax <= 0 {
-		errs = append(errs, fmt.Errorf("field Disk.StallMax is %v, must be positive", d.StallMax))
-	}
-	if d.FullMax <= 0 {
-		errs = append(errs, fmt.Errorf("field Disk.FullMax is %v, must be positive", d.FullMax))
-	}
-	if d.Reserve < 0 || d.Low < 0 {
-		errs = append(errs, fmt.Errorf("fields Disk.Reserve (%d) and Disk.Low (%d) must not be negative", d.Reserve, d.Low))
-	}
-	return errors.Join(errs...)
+	var errs errdefs.Problems
+	errs.Check(d.StallMax > 0, "field Disk.StallMax is %v, must be positive", d.StallMax)
+	errs.Check(d.FullMax > 0, "field Disk.FullMax is %v, must be positive", d.FullMax)
+	errs.Check(d.Reserve >= 0 && d.Low >= 0, "fields Disk.Reserve (%d) and Disk.Low (%d) must not be negative", d.Reserve, d.Low)
+	return errs.Err()
 }

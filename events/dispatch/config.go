@@ -2,8 +2,6 @@ package dispatch
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"net/http"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -78,24 +77,19 @@ func DefaultConfig() Config {
 
 // Validate reports all invalid fields.
 func (c *Config) Validate() error {
-	var errs []error
-	need := func(field string, ok bool, what string) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("%s: %s", field, what))
-		}
-	}
-	need("Log", c.Log != nil, "is required")
-	need("Store", c.Store != nil, "is required")
-	need("Invoker", c.Invoker != nil, "is required")
-	need("Blobs", c.Blobs != nil, "is required")
-	need("Sender", c.Sender != nil, "is required")
-	need("Notify", c.Notify != nil, "is required")
-	need("Rules", c.Rules != nil, "is required")
-	need("Exists", c.Exists != nil, "is required")
-	need("Ordered", c.Ordered != nil, "is required")
-	need("Registerer", c.Registerer != nil, "is required")
-	need("Clock", c.Clock != nil, "is required")
-	need("Slots", c.Slots > 0, "must be positive")
-	need("MaxBody", c.MaxBody > 0, "must be positive")
-	return errors.Join(errs...)
+	var errs errdefs.Problems
+	errs.Check(c.Log != nil, "Log: is required")
+	errs.Check(c.Store != nil, "Store: is required")
+	errs.Check(c.Invoker != nil, "Invoker: is required")
+	errs.Check(c.Blobs != nil, "Blobs: is required")
+	errs.Check(c.Sender != nil, "Sender: is required")
+	errs.Check(c.Notify != nil, "Notify: is required")
+	errs.Check(c.Rules != nil, "Rules: is required")
+	errs.Check(c.Exists != nil, "Exists: is required")
+	errs.Check(c.Ordered != nil, "Ordered: is required")
+	errs.Check(c.Registerer != nil, "Registerer: is required")
+	errs.Check(c.Clock != nil, "Clock: is required")
+	errs.Check(c.Slots > 0, "Slots: must be positive")
+	errs.Check(c.MaxBody > 0, "MaxBody: must be positive")
+	return errs.Err()
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // CORS configures which origins may call an app from a browser.
@@ -29,10 +31,8 @@ type CORS struct {
 
 // Validate reports all errors in the configuration.
 func (c *CORS) Validate() error {
-	var errs []error
-	if len(c.Origins) == 0 {
-		errs = append(errs, errors.New("cors: at least one origin is required"))
-	}
+	var errs errdefs.Problems
+	errs.Check(len(c.Origins) != 0, "cors: at least one origin is required")
 	for _, o := range c.Origins {
 		if o == "*" {
 			if c.Credentials {
@@ -51,10 +51,8 @@ func (c *CORS) Validate() error {
 			errs = append(errs, fmt.Errorf("cors: %q is not a valid method or header name", value))
 		}
 	}
-	if c.MaxAge < 0 {
-		errs = append(errs, errors.New("cors: max age is negative"))
-	}
-	return errors.Join(errs...)
+	errs.Check(c.MaxAge >= 0, "cors: max age is negative")
+	return errs.Err()
 }
 
 func (c *CORS) allows(origin string) bool {

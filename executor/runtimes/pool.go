@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Config configures a Pool.
@@ -33,19 +34,15 @@ type Config struct {
 
 // Validate returns all configuration errors, joined.
 func (c *Config) Validate() error {
-	var errs []error
-	if !filepath.IsAbs(c.DataDir) {
-		errs = append(errs, fmt.Errorf("DataDir %q is not an absolute path", c.DataDir))
-	}
-	if c.Sandbox == nil || c.Code == nil {
-		errs = append(errs, errors.New("the fields Sandbox and Code must be set"))
-	}
+	var errs errdefs.Problems
+	errs.Check(filepath.IsAbs(c.DataDir), "DataDir %q is not an absolute path", c.DataDir)
+	errs.Check(c.Sandbox != nil && c.Code != nil, "the fields Sandbox and Code must be set")
 	for _, rt := range c.Runtimes {
 		if rt.Name == "" || (rt.Program == nil) == (rt.Path == "") {
 			errs = append(errs, fmt.Errorf("runtime %q needs a name and one of Program and Path", rt.Name))
 		}
 	}
-	return errors.Join(errs...)
+	return errs.Err()
 }
 
 // Pool provides prewarmed processes and unpacked code. It is safe for concurrent use.

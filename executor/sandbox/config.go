@@ -1,13 +1,13 @@
 package sandbox
 
 import (
-	"errors"
 	"fmt"
 	"path/filepath"
 
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/network"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Config configures a Sandbox. Start from DefaultConfig.
@@ -63,20 +63,16 @@ func DefaultConfig() Config {
 
 // Validate returns all configuration errors, joined.
 func (c Config) Validate() error {
-	var errs []error
-	if !filepath.IsAbs(c.DataDir) {
-		errs = append(errs, fmt.Errorf("DataDir %q is not an absolute path", c.DataDir))
-	}
+	var errs errdefs.Problems
+	errs.Check(filepath.IsAbs(c.DataDir), "DataDir %q is not an absolute path", c.DataDir)
 	if c.RunDir != "" && !filepath.IsAbs(c.RunDir) {
 		errs = append(errs, fmt.Errorf("RunDir %q is not an absolute path", c.RunDir))
 	}
-	if c.UIDBase < 1000 {
-		errs = append(errs, fmt.Errorf("UIDBase %d is below 1000, the range reserved for system users", c.UIDBase))
-	}
+	errs.Check(c.UIDBase >= 1000, "UIDBase %d is below 1000, the range reserved for system users", c.UIDBase)
 	if c.UIDCount == 0 || uint64(c.UIDBase)+uint64(c.UIDCount) >= 1<<32-1 {
 		errs = append(errs, fmt.Errorf("UIDCount %d does not form a valid range of user ids", c.UIDCount))
 	}
-	return errors.Join(errs...)
+	return errs.Err()
 }
 
 // Level is the strength of isolation that a machine provides. Each level includes the

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/netpolicy"
 )
 
@@ -44,14 +45,10 @@ func DefaultConfig() Config {
 
 // Validate returns an error that lists every invalid field.
 func (c *Config) Validate() error {
-	var errs []error
-	if c.Timeout <= 0 {
-		errs = append(errs, errors.New("timeout: must be positive"))
-	}
-	if c.MaxResponseBytes < 0 {
-		errs = append(errs, errors.New("response limit: must not be negative"))
-	}
-	return errors.Join(errs...)
+	var errs errdefs.Problems
+	errs.Check(c.Timeout > 0, "timeout: must be positive")
+	errs.Check(c.MaxResponseBytes >= 0, "response limit: must not be negative")
+	return errs.Err()
 }
 
 // Client sends requests. It is safe for concurrent use.

@@ -3,8 +3,6 @@ package api
 import (
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -15,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/eventing"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/invocation"
@@ -148,31 +147,26 @@ func DefaultConfig() Config {
 
 // Validate reports every invalid field by name.
 func (c *Config) Validate() error {
-	var errs []error
-	need := func(field string, ok bool, what string) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("%s: %s", field, what))
-		}
-	}
-	need("Control", c.Control != nil, "is required")
-	need("Code", c.Code != nil, "is required")
-	need("Storage", c.Storage != nil, "is required")
-	need("Invoker", c.Invoker != nil, "is required")
-	need("Async", c.Async != nil, "is required")
-	need("Inspector", c.Inspector != nil, "is required")
-	need("Members", c.Members != nil, "is required")
-	need("Instances", c.Instances != nil, "is required")
-	need("AccessKeys", c.AccessKeys != nil, "is required")
-	need("Registry", c.Registry != nil, "is required")
-	need("Clock", c.Clock != nil, "is required")
-	need("MaxBody", c.MaxBody > 0, "must be positive")
-	need("MaxCode", c.MaxCode > 0, "must be positive")
-	need("MaxHeader", c.MaxHeader > 0, "must be positive")
-	need("HeaderTimeout", c.HeaderTimeout > 0, "must be positive")
-	need("BodyTimeout", c.BodyTimeout > 0, "must be positive")
-	need("WriteTimeout", c.WriteTimeout > 0, "must be positive")
-	need("IdleTimeout", c.IdleTimeout > 0, "must be positive")
-	need("DrainTimeout", c.DrainTimeout > 0, "must be positive")
-	need("MaxConns", c.MaxConns >= 0, "must not be negative")
-	return errors.Join(errs...)
+	var errs errdefs.Problems
+	errs.Check(c.Control != nil, "Control: is required")
+	errs.Check(c.Code != nil, "Code: is required")
+	errs.Check(c.Storage != nil, "Storage: is required")
+	errs.Check(c.Invoker != nil, "Invoker: is required")
+	errs.Check(c.Async != nil, "Async: is required")
+	errs.Check(c.Inspector != nil, "Inspector: is required")
+	errs.Check(c.Members != nil, "Members: is required")
+	errs.Check(c.Instances != nil, "Instances: is required")
+	errs.Check(c.AccessKeys != nil, "AccessKeys: is required")
+	errs.Check(c.Registry != nil, "Registry: is required")
+	errs.Check(c.Clock != nil, "Clock: is required")
+	errs.Check(c.MaxBody > 0, "MaxBody: must be positive")
+	errs.Check(c.MaxCode > 0, "MaxCode: must be positive")
+	errs.Check(c.MaxHeader > 0, "MaxHeader: must be positive")
+	errs.Check(c.HeaderTimeout > 0, "HeaderTimeout: must be positive")
+	errs.Check(c.BodyTimeout > 0, "BodyTimeout: must be positive")
+	errs.Check(c.WriteTimeout > 0, "WriteTimeout: must be positive")
+	errs.Check(c.IdleTimeout > 0, "IdleTimeout: must be positive")
+	errs.Check(c.DrainTimeout > 0, "DrainTimeout: must be positive")
+	errs.Check(c.MaxConns >= 0, "MaxConns: must not be negative")
+	return errs.Err()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -54,17 +55,11 @@ type Config struct {
 
 // Validate reports every missing field.
 func (c Config) Validate() error {
-	var errs []error
-	if c.Cluster == nil {
-		errs = append(errs, errors.New("missing Cluster"))
-	}
-	if c.Self == "" {
-		errs = append(errs, errors.New("missing Self"))
-	}
-	if c.Contacts == nil {
-		errs = append(errs, errors.New("missing Contacts"))
-	}
-	return errors.Join(errs...)
+	var errs errdefs.Problems
+	errs.Check(c.Cluster != nil, "missing Cluster")
+	errs.Check(c.Self != "", "missing Self")
+	errs.Check(c.Contacts != nil, "missing Contacts")
+	return errs.Err()
 }
 
 // Loop plans and proposes assignments while this node is the leader.

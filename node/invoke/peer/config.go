@@ -2,8 +2,6 @@ package peer
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net"
 	"time"
 
@@ -12,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -116,28 +115,23 @@ func DefaultConfig() Config {
 
 // Validate reports every field that is missing or out of range.
 func (c *Config) Validate() error {
-	var errs []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf(format, args...))
-		}
-	}
-	check(c.Self != "", "Self: empty")
-	check(c.Dial != nil, "Dial: missing")
-	check(c.Listener != nil, "Listener: missing")
-	check(c.PeerID != nil, "PeerID: missing")
-	check(c.Handler != nil, "Handler: missing")
+	var errs errdefs.Problems
+	errs.Check(c.Self != "", "Self: empty")
+	errs.Check(c.Dial != nil, "Dial: missing")
+	errs.Check(c.Listener != nil, "Listener: missing")
+	errs.Check(c.PeerID != nil, "PeerID: missing")
+	errs.Check(c.Handler != nil, "Handler: missing")
 	for name, n := range map[string]int{
 		"Conns": c.Conns, "Lanes": c.Lanes, "LargeBody": c.LargeBody, "BodyMax": c.BodyMax,
 		"InFlightMax": c.InFlightMax, "InboundMax": c.InboundMax,
 	} {
-		check(n > 0, "%s: %d is not positive", name, n)
+		errs.Check(n > 0, "%s: %d is not positive", name, n)
 	}
 	for name, d := range map[string]time.Duration{
 		"ConnectTimeout": c.ConnectTimeout, "PingEvery": c.PingEvery, "PingTimeout": c.PingTimeout,
 		"BackoffMax": c.BackoffMax, "IdleAfter": c.IdleAfter,
 	} {
-		check(d > 0, "%s: %v is not positive", name, d)
+		errs.Check(d > 0, "%s: %v is not positive", name, d)
 	}
-	return errors.Join(errs...)
+	return errs.Err()
 }
