@@ -97,12 +97,7 @@ func toStatus(err error) error {
 }
 
 // fromStatus converts an error from another node.
-func fromStatus(err error) error {
-	if err == nil {
-		return nil
-	}
-	return errorCodec().FromStatus(err)
-}
+func fromStatus(err error) error { return errorCodec().FromStatus(err) }
 
 // fromGroup converts a raftgroup error to this package's equivalent.
 func fromGroup(err error) error {

@@ -7,7 +7,6 @@ import (
 	"io"
 
 	"github.com/covey-dev/covey/cluster"
-	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/blob/clusterstore"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/publish"
@@ -132,7 +131,7 @@ func (n *Node) hostCall(ctx context.Context, caller executor.Guest, call *plugin
 
 // uploads adapts the blob store to the API's code uploads.
 type uploads struct {
-	store *quota.Quotas
+	*quota.Quotas
 	blobs *clusterstore.Store
 }
 
@@ -140,18 +139,8 @@ var _ management.Code = uploads{}
 
 // Put implements management.Code.
 func (u uploads) Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error) {
-	d, size, err := u.store.PutCode(ctx, app, r)
+	d, size, err := u.PutCode(ctx, app, r)
 	return d.String(), size, err
-}
-
-// PutLayer implements management.Code.
-func (u uploads) PutLayer(ctx context.Context, app string, d blob.Digest, r io.Reader) (int64, error) {
-	return u.store.PutLayer(ctx, app, d, r)
-}
-
-// Owned implements management.Code.
-func (u uploads) Owned(ctx context.Context, app string, digests []string) (map[string]uint64, error) {
-	return u.store.Owned(ctx, app, digests)
 }
 
 // Open implements management.Code.

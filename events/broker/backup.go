@@ -37,7 +37,7 @@ func (b *Broker) Backup(ctx context.Context, w io.Writer) error {
 		written := &countingWriter{w: w}
 		_, err := s.next(ctx)
 		if err == nil {
-			err = fromStatus(b.copyFrom(ctx, s.node, written))
+			err = errorCodec().FromStatus(b.copyFrom(ctx, s.node, written))
 		}
 		if err == nil {
 			return nil
@@ -64,7 +64,7 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 // copyFrom writes the state of a node, which must be the leader.
 func (b *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
 	if node == string(b.cfg.Group.ID) {
-		return toStatus(b.copyLocal(ctx, w))
+		return errorCodec().ToStatus(b.copyLocal(ctx, w))
 	}
 	conn, err := b.cfg.Dial(ctx, node)
 	if err != nil {
@@ -113,7 +113,7 @@ type backupServer struct {
 
 // Copy implements eventspb.CopiesServer.
 func (c *backupServer) Copy(_ *eventspb.CopyRequest, stream grpc.ServerStreamingServer[eventspb.CopyResponse]) error {
-	return toStatus(c.broker.copyLocal(stream.Context(), chunkWriter{stream}))
+	return errorCodec().ToStatus(c.broker.copyLocal(stream.Context(), chunkWriter{stream}))
 }
 
 // chunkWriter sends each write as one stream message.

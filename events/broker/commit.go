@@ -134,7 +134,7 @@ func (c *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 			c.deliver(batch, res.GetResults())
 			return nil
 		}
-		if err = fromStatus(cerr); err == nil {
+		if err = errorCodec().FromStatus(cerr); err == nil {
 			err = fmt.Errorf("the leader returned %d results for %d transactions", len(res.GetResults()), len(batch))
 		}
 	}

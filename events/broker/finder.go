@@ -118,7 +118,7 @@ func (f *finder) poll(ctx context.Context, rpc func(context.Context, eventspb.Ev
 	for s := f.search(); ; {
 		client, err := s.next(ctx)
 		if err == nil {
-			err = fromStatus(rpc(ctx, client))
+			err = errorCodec().FromStatus(rpc(ctx, client))
 		}
 		if err == nil {
 			s.found()

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -31,10 +32,10 @@ func onLeader[R any](s *server, f func(l *leader) (R, error)) (R, error) {
 	l, err := s.leader()
 	if err != nil {
 		var none R
-		return none, toStatus(err)
+		return none, errorCodec().ToStatus(err)
 	}
 	res, err := f(l)
-	return res, toStatus(unavailable(err))
+	return res, errorCodec().ToStatus(unavailable(err))
 }
 
 // Commit implements eventspb.EventsServer.
@@ -209,7 +210,7 @@ func notLeader(leader string) error {
 }
 
 // errorCodec lists the errors that keep their identity between nodes.
-func errorCodec() rpcerr.Codec {
+var errorCodec = sync.OnceValue(func() rpcerr.Codec {
 	return rpcerr.Codec{Domain: "covey.events", Kinds: []rpcerr.Kind{
 		{Reason: "OUTCOME_UNKNOWN", Code: codes.Aborted, Err: errdefs.ErrOutcomeUnknown},
 		{Reason: "OVERLOADED", Code: codes.ResourceExhausted, Err: errdefs.ErrOverloaded},
@@ -218,23 +219,7 @@ func errorCodec() rpcerr.Codec {
 		{Reason: "INVALID", Code: codes.InvalidArgument, Err: events.ErrInvalid},
 		{Reason: rpcerr.NotLeader, Code: codes.Unavailable, Err: events.ErrUnavailable},
 	}}
-}
-
-// toStatus converts an error for another node.
-func toStatus(err error) error {
-	if err == nil {
-		return nil
-	}
-	return errorCodec().ToStatus(err)
-}
-
-// fromStatus converts an error from another node.
-func fromStatus(err error) error {
-	if err == nil {
-		return nil
-	}
-	return errorCodec().FromStatus(err)
-}
+})
 
 // refusal converts a Refusal to the matching error from package events.
 func refusal(r *eventspb.Refusal) error {

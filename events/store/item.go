@@ -162,13 +162,6 @@ func (st *Store) NextExpiry() (ms int64, ok bool, err error) {
 	return ms, ok, err
 }
 
-// HasBlob reports whether any message or item references the blob with this hex
-// SHA-256.
-func (st *Store) HasBlob(digest string) (ok bool, err error) {
-	err = st.read(func(v *view) { ok = v.has(blobs, []byte(digest)) })
-	return ok, err
-}
-
 // Blobs returns the sorted hex digests of referenced blobs, starting after the given
 // one.
 func (st *Store) Blobs(after string, max int) (found []string, err error) {

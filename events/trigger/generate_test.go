@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/test/settingtest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -21,11 +22,11 @@ import "encoding/json"
 // TriggerSpec holds the settings of a trigger. It must name exactly one event source.
 // A zero field selects the default.
 type TriggerSpec struct {
-` + triggerSpec().GoFields() + `}
+` + settingtest.GoFields(triggerSpec()) + `}
 
 // SourceSpec holds the settings of a source. A zero field selects the default.
 type SourceSpec struct {
-` + AllSourceSettings().GoFields() + "}\n"))
+` + settingtest.GoFields(AllSourceSettings()) + "}\n"))
 	if err != nil {
 		t.Fatal(err)
 	}

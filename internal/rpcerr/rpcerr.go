@@ -80,6 +80,9 @@ func (c Codec) ToStatus(err error) error {
 // FromStatus reverses ToStatus. It returns an unlisted error unchanged, so the caller can
 // use its status code to judge whether the call may have had an effect.
 func (c Codec) FromStatus(err error) error {
+	if err == nil {
+		return nil
+	}
 	s := status.Convert(err)
 	for _, detail := range s.Details() {
 		info, ok := detail.(*errdetails.ErrorInfo)

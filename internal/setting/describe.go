@@ -1,10 +1,7 @@
 package setting
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
-	"math"
 	"strings"
 )
 
@@ -34,60 +31,6 @@ func (s Setting) Usage() string {
 
 // Sentence returns Usage as a sentence, for documentation.
 func (s Setting) Sentence() string { return strings.ToUpper(s.Help[:1]) + s.Usage()[1:] + "." }
-
-// FileSchema describes the setting's YAML key. YAML has units, and it allows a single
-// string in place of a list.
-func (s Setting) FileSchema() Schema {
-	out := Schema{"type": "string"}
-	if s.Choices != nil {
-		out["enum"] = s.Choices
-	}
-	switch s.Type() {
-	case "bool":
-		out["type"] = "boolean"
-	case "int":
-		out = Schema{"type": "integer", "minimum": s.Min, "maximum": cmp.Or(s.Max, math.MaxUint32)}
-	case "json":
-		out["type"] = []string{"object", "boolean"}
-	case "string":
-		out["minLength"] = 1
-	case "duration":
-		out = Schema{"type": "string", "pattern": durationSyntax.String(), "not": Schema{"pattern": "^[0.hms]*$"}}
-	case "size":
-		out = Schema{"type": []string{"integer", "string"}, "minimum": 1, "pattern": "^0*[1-9][0-9]{0,9} *([kKmMgG]([iI]?[bB])?|[bB])?$"}
-	case "list":
-		out["minLength"] = 1
-		out = Schema{"oneOf": []Schema{out, {"type": "array", "items": out}}}
-	case "map":
-		out = Schema{"type": "object", "propertyNames": Schema{"minLength": 1}, "additionalProperties": Schema{"type": []string{"string", "number", "boolean"}}}
-	}
-	out["description"] = s.Sentence()
-	maps.Copy(out, s.Keywords)
-	return out
-}
-
-// GoFields returns the source of the settings' fields in a struct of the HTTP API.
-func (l List) GoFields() string {
-	var b strings.Builder
-	for _, s := range l {
-		name := strings.Replace(strings.ToUpper(s.Name[:1])+s.Name[1:], "Cors", "CORS", 1)
-		typ := fmt.Sprintf("%T", s.Get())
-		switch s.Type() {
-		case "duration":
-			name, typ = name+"MS", "uint64"
-		case "size":
-			name, typ = name+"Bytes", "uint64"
-		case "json":
-			typ = "json.RawMessage"
-		}
-		tag := fmt.Sprintf(`json:"%s,omitempty"`, s.Field())
-		if s.Choices != nil && typ == "string" {
-			tag += fmt.Sprintf(` enum:"%s"`, strings.Join(s.Choices, ","))
-		}
-		fmt.Fprintf(&b, "// %s\n%s %s `%s`\n", s.Sentence(), name, typ, tag)
-	}
-	return b.String()
-}
 
 // Suggest returns the end of an error message about an unknown word: the closest known
 // word, or all of them if none is close.

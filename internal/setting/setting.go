@@ -197,8 +197,10 @@ func parseCount(text string) (uint32, error) {
 	return uint32(n), nil
 }
 
-// durationSyntax is the subset of Go's syntax that the JSON Schema also describes.
-var durationSyntax = regexp.MustCompile(`^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$`)
+// DurationSyntax is the subset of Go's syntax that the JSON Schema also describes.
+const DurationSyntax = `^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$`
+
+var durationSyntax = regexp.MustCompile(DurationSyntax)
 
 func parseMillis(text string) (Millis, error) {
 	if text == "0" {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/test/settingtest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -21,7 +22,7 @@ package wire
 // if Max is set, and otherwise per node. The MaxConcurrency, Rate and Burst of the "live"
 // version apply to all versions.
 type FunctionSpec struct {
-` + Function(new(clusterpb.VersionConfig)).GoFields() + `// Provisioned keeps instances warm on a schedule.
+` + settingtest.GoFields(Function(new(clusterpb.VersionConfig))) + `// Provisioned keeps instances warm on a schedule.
 Provisioned []Provision ` + "`json:\"provisioned,omitempty\"`" + `
 // Permissions lists what the function may do, such as "table/carts: [get, put]". If it is nil,
 // the function may use its own app.
@@ -33,7 +34,7 @@ Artifacts []Artifact ` + "`json:\"artifacts\"`" + `
 // Limits caps an app's resource use. A zero field sets no limit, except that MaxStorageBytes
 // has a default. Budgets apply to calendar months in UTC.
 type Limits struct {
-` + Limits(new(clusterpb.Limits)).GoFields() + "Advisories AdvisoryPolicy `json:\"advisories,omitzero\"`\n" +
+` + settingtest.GoFields(Limits(new(clusterpb.Limits))) + "Advisories AdvisoryPolicy `json:\"advisories,omitzero\"`\n" +
 		"Network NetworkRules `json:\"network,omitzero\"`\n}\n"))
 	if err != nil {
 		t.Fatal(err)

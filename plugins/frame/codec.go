@@ -50,9 +50,6 @@ func NewDecoder(head []byte) Decoder { return Decoder{rest: string(head)} }
 // Err returns the first error, which wraps [ErrProtocol].
 func (d *Decoder) Err() error { return d.err }
 
-// Rest returns the unread bytes.
-func (d *Decoder) Rest() string { return d.rest }
-
 // Uint reads an unsigned number.
 func (d *Decoder) Uint() uint64 {
 	var v uint64

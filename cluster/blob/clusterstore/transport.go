@@ -2,7 +2,6 @@ package clusterstore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
@@ -13,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/blob/blobpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
 // transport reaches the blob stores of other nodes over gRPC.
@@ -42,7 +42,7 @@ func (t *transport) Has(ctx context.Context, node string, digests []blob.Digest)
 	}
 	reply, err := c.Has(ctx, req)
 	if err != nil {
-		return nil, fromStatus(err)
+		return nil, errorCodec().FromStatus(err)
 	}
 	if len(reply.GetHas()) != len(digests) {
 		return nil, fmt.Errorf("node %s reported on %d of %d digests", node, len(reply.GetHas()), len(digests))
@@ -58,7 +58,7 @@ func (t *transport) Get(ctx context.Context, node string, d blob.Digest, offset 
 	}
 	reply, err := c.Get(ctx, &blobpb.GetRequest{Digest: d[:], Offset: offset, Length: int64(len(buf))})
 	if err != nil {
-		return 0, 0, fromStatus(err)
+		return 0, 0, errorCodec().FromStatus(err)
 	}
 	return copy(buf, reply.GetData()), reply.GetSize(), nil
 }
@@ -71,7 +71,7 @@ func (t *transport) Put(ctx context.Context, node string, chunk blob.Chunk) (nex
 	}
 	reply, err := c.Put(ctx, &blobpb.PutRequest{Digest: chunk.Digest[:], Size: chunk.Size, Offset: chunk.Offset, Data: chunk.Data})
 	if err != nil {
-		return 0, fromStatus(err)
+		return 0, errorCodec().FromStatus(err)
 	}
 	return reply.GetNext(), nil
 }
@@ -104,7 +104,7 @@ func (s *server) Get(ctx context.Context, req *blobpb.GetRequest) (*blobpb.GetRe
 	buf := make([]byte, min(max(req.GetLength(), 0), blob.ChunkMax))
 	n, size, err := s.store.ServeGet(ctx, d, req.GetOffset(), buf)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, errorCodec().ToStatus(err)
 	}
 	return &blobpb.GetReply{Data: buf[:n], Size: size}, nil
 }
@@ -117,7 +117,7 @@ func (s *server) Put(ctx context.Context, req *blobpb.PutRequest) (*blobpb.PutRe
 	}
 	next, err := s.store.ServePut(ctx, blob.Chunk{Digest: d, Size: req.GetSize(), Offset: req.GetOffset(), Data: req.GetData()})
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, errorCodec().ToStatus(err)
 	}
 	return &blobpb.PutReply{Next: next}, nil
 }
@@ -130,33 +130,15 @@ func digestOf(raw []byte) (blob.Digest, error) {
 	return d, nil
 }
 
-// statusCodes maps the blob store's errors to gRPC codes.
-func statusCodes() map[codes.Code]error {
-	return map[codes.Code]error{
-		codes.NotFound:           blob.ErrNotFound,
-		codes.ResourceExhausted:  blob.ErrNoSpace,
-		codes.Aborted:            blob.ErrBusy,
-		codes.InvalidArgument:    blob.ErrBadChunk,
-		codes.OutOfRange:         errdefs.ErrTooLarge,
-		codes.DataLoss:           blob.ErrMismatch,
-		codes.FailedPrecondition: blob.ErrClosed,
-	}
-}
-
-// toStatus converts a store error to a gRPC status.
-func toStatus(err error) error {
-	for code, known := range statusCodes() {
-		if errors.Is(err, known) {
-			return status.Error(code, err.Error())
-		}
-	}
-	return err
-}
-
-// fromStatus is the inverse of toStatus.
-func fromStatus(err error) error {
-	if known, ok := statusCodes()[status.Code(err)]; ok {
-		return fmt.Errorf("%w: %w", known, err)
-	}
-	return err
+// errorCodec lists the errors that keep their identity between nodes.
+func errorCodec() rpcerr.Codec {
+	return rpcerr.Codec{Domain: "covey.blob", Kinds: []rpcerr.Kind{
+		{Reason: "NOT_FOUND", Code: codes.NotFound, Err: blob.ErrNotFound},
+		{Reason: "NO_SPACE", Code: codes.ResourceExhausted, Err: blob.ErrNoSpace},
+		{Reason: "BUSY", Code: codes.Aborted, Err: blob.ErrBusy},
+		{Reason: "BAD_CHUNK", Code: codes.InvalidArgument, Err: blob.ErrBadChunk},
+		{Reason: "TOO_LARGE", Code: codes.OutOfRange, Err: errdefs.ErrTooLarge},
+		{Reason: "MISMATCH", Code: codes.DataLoss, Err: blob.ErrMismatch},
+		{Reason: "CLOSED", Code: codes.FailedPrecondition, Err: blob.ErrClosed},
+	}}
 }

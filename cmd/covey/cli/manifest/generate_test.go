@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/settingtest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -32,7 +33,7 @@ func fileKeys(settings setting.List) setting.List {
 func objectSchema(settings setting.List, keywords schema) schema {
 	properties := schema{}
 	for _, s := range fileKeys(settings) {
-		properties[s.Name] = s.FileSchema()
+		properties[s.Name] = settingtest.FileSchema(s)
 	}
 	out := schema{"type": "object", "additionalProperties": false, "properties": properties}
 	maps.Copy(out, keywords)
@@ -67,7 +68,7 @@ func fileSchema() schema {
 			"additionalProperties": schema{"oneOf": []schema{action, {"type": "array", "minItems": 1, "items": action}}},
 		}},
 		"provisioned": schema{"description": provisionedHelp, "oneOf": []schema{
-			window[0].FileSchema(),
+			settingtest.FileSchema(window[0]),
 			{"type": "array", "items": objectSchema(window, schema{
 				"required": []string{"count"}, "dependentRequired": map[string][]string{"from": {"to"}, "to": {"from"}},
 			})},
