@@ -34,7 +34,7 @@ var (
 func overloaded(spec *Spec, format string, args ...any) error {
 	remedy := "retry later or add nodes"
 	if spec.Max > 0 {
-		remedy = fmt.Sprintf("retry later or raise --max (this node's quota is %d)", spec.Max)
+		remedy = fmt.Sprintf("retry later or raise --max (this node's share is %d)", spec.Max)
 	}
 	return plugins.WithMessage(ErrQueueFull, "queue is full: "+fmt.Sprintf(format, args...)+"; "+remedy)
 }

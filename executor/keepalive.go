@@ -103,7 +103,7 @@ func (e *Executor) pruneMemoryWaiters(now time.Time) {
 	}
 	e.contended = waiting > 0
 	if e.contended {
-		e.log.Warn().Int("waiting", waiting).Int64("budget_bytes", e.memory.budget).
+		e.log.Warn().Int("waiting", waiting).Int64("limit_bytes", e.memory.budget).
 			Msg("functions are waiting for memory and taking turns")
 	} else {
 		e.log.Info().Msg("functions are no longer waiting for memory")

@@ -75,7 +75,7 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		inFlight:    desc("in_flight", "Calls running in instances.", "function"),
 		instances:   desc("instances", "Current instances, by state.", "function", "state"),
 		reserved:    desc("memory_reserved_bytes", "Sum of the memory limits of all instances."),
-		budget:      desc("memory_budget_bytes", "Total memory available to instances."),
+		budget:      desc("memory_limit_bytes", "Total memory available to instances."),
 		share:       desc("concurrency_share", "This node's share of the concurrency limit.", "function"),
 		entered:     desc("concurrency_in_use", "Calls admitted under the concurrency limit.", "function"),
 		waiting:     desc("concurrency_waiting", "Calls waiting for the concurrency limit.", "function"),

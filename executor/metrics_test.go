@@ -55,7 +55,7 @@ func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 		want := map[string]float64{
 			"in_flight[default/hello]":                1,
 			"instances[default/hello busy]":           1,
-			"memory_budget_bytes[]":                   1 << 30,
+			"memory_limit_bytes[]":                    1 << 30,
 			"memory_reserved_bytes[]":                 128 << 20,
 			"queue_depth[default/hello]":              1,
 			"queue_limit[default/hello]":              1,
@@ -74,7 +74,7 @@ func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 			"calls_total[default/hello ok]":           2,
 			"cold_calls_total[default/hello]":         1,
 			"instances[default/hello ready]":          1,
-			"memory_budget_bytes[]":                   1 << 30,
+			"memory_limit_bytes[]":                    1 << 30,
 			"memory_reserved_bytes[]":                 128 << 20,
 			"queue_limit[default/hello]":              1,
 			"start_limit[]":                           1000,
@@ -86,7 +86,7 @@ func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 		}
 		r.Reconcile(nil)
 		time.Sleep(2 * time.Second)
-		if diff := cmp.Diff(map[string]float64{"memory_budget_bytes[]": 1 << 30, "start_limit[]": 1000}, series(t, registry)); diff != "" {
+		if diff := cmp.Diff(map[string]float64{"memory_limit_bytes[]": 1 << 30, "start_limit[]": 1000}, series(t, registry)); diff != "" {
 			t.Errorf("without the function (-want +got):\n%s", diff)
 		}
 	})

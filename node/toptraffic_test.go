@@ -96,13 +96,13 @@ func TestTopNamesNodesThatDoNotAnswer(t *testing.T) {
 		}
 		switch {
 		case state == "answers" && seen.Error == "":
-			if seen.MemoryBudgetBytes == 0 {
+			if seen.MemoryLimitBytes == 0 {
 				t.Errorf("%+v", seen)
 			}
 			other.Stop()
 			state = "stopped"
 		case state == "stopped" && seen.Error != "":
-			if seen.MemoryBudgetBytes != 0 {
+			if seen.MemoryLimitBytes != 0 {
 				t.Errorf("%+v", seen)
 			}
 			other.Start()

@@ -3597,7 +3597,7 @@ components:
           description: '`labels` are set by the operator and matched by node selectors.'
           type: object
         leader: {type: boolean}
-        memory_budget_bytes: {type: integer}
+        memory_limit_bytes: {type: integer}
         memory_bytes: {type: integer}
         memory_used_bytes: {type: integer}
         name: {type: string}
@@ -3632,7 +3632,7 @@ components:
         - cpus
         - sandbox
         - memory_bytes
-        - memory_budget_bytes
+        - memory_limit_bytes
         - memory_used_bytes
         - instances
         - in_flight
@@ -4364,7 +4364,7 @@ components:
         idle: {description: '`idle`, `busy` and `starting` count instances.', type: integer}
         in_flight: {type: integer}
         leader: {type: boolean}
-        memory_budget_bytes: {type: integer}
+        memory_limit_bytes: {type: integer}
         memory_used_bytes: {type: integer}
         name: {type: string}
         queued: {type: integer}
@@ -4378,7 +4378,7 @@ components:
         - alive
         - draining
         - memory_used_bytes
-        - memory_budget_bytes
+        - memory_limit_bytes
         - idle
         - busy
         - starting

@@ -74,7 +74,7 @@ type nodeStatus struct {
 // addTo copies the figures that the node reported itself.
 func (own nodeStatus) addTo(s *wire.NodeStatus) {
 	s.Instances, s.InFlight, s.Queued, s.Functions = own.Instances, own.InFlight, own.Queued, own.Functions
-	s.MemoryUsedBytes, s.MemoryBudgetBytes = own.MemoryUsed, own.Memory
+	s.MemoryUsedBytes, s.MemoryLimitBytes = own.MemoryUsed, own.Memory
 	s.Index, s.Build, s.Warnings = own.Index, own.Build, own.SandboxWarnings
 }
 

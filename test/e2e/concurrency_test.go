@@ -98,14 +98,14 @@ func (c *cluster) sharesOn(maxConcurrency int, ids map[*node]string, without ...
 		return err
 	}
 	sum := 0
-	for _, s := range f.Quotas {
-		sum += s.Quota
+	for _, s := range f.Shares {
+		sum += s.Share
 		if s.Releasing > 0 || slices.ContainsFunc(without, func(n *node) bool { return ids[n] == s.Node }) {
-			return fmt.Errorf("shares are %+v", f.Quotas)
+			return fmt.Errorf("shares are %+v", f.Shares)
 		}
 	}
-	if sum != maxConcurrency || len(f.Quotas) != len(up) {
-		return fmt.Errorf("shares are %+v", f.Quotas)
+	if sum != maxConcurrency || len(f.Shares) != len(up) {
+		return fmt.Errorf("shares are %+v", f.Shares)
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (g functionCommands) showFunction(f *wire.Function) error {
 	if err := t.write(g.env.Stdout); err != nil {
 		return err
 	}
-	if err := g.showQuotas(f.Quotas); err != nil {
+	if err := g.showShares(f.Shares); err != nil {
 		return err
 	}
 	if len(f.Placements) == 0 {
@@ -186,17 +186,17 @@ func (g functionCommands) deleteCommand() *cobra.Command {
 	return g.destructive(cmd, "delete function %s")
 }
 
-// showQuotas prints how the concurrency limit is divided among the nodes.
-func (g functionCommands) showQuotas(quotas []wire.Quota) error {
-	if len(quotas) == 0 {
+// showShares prints how the concurrency limit is divided among the nodes.
+func (g functionCommands) showShares(shares []wire.Share) error {
+	if len(shares) == 0 {
 		return nil
 	}
 	if _, err := fmt.Fprintln(g.env.Stdout); err != nil {
 		return err
 	}
-	t := newTable("NODE", "QUOTA", "RELEASING")
-	for _, s := range quotas {
-		t.row(cmp.Or(s.Name, s.Node), s.Quota, s.Releasing)
+	t := newTable("NODE", "SHARE", "RELEASING")
+	for _, s := range shares {
+		t.row(cmp.Or(s.Name, s.Node), s.Share, s.Releasing)
 	}
 	return t.write(g.env.Stdout)
 }

@@ -66,10 +66,10 @@ func nodeColumns() []topColumn[wire.TopNode] {
 			return fmt.Sprintf("%.0f%%", *n.CPUPercent)
 		})},
 		{"MEMORY", false, 7, 18, known(func(n node) string {
-			if n.MemoryBudgetBytes <= 0 {
+			if n.MemoryLimitBytes <= 0 {
 				return "-"
 			}
-			return size(n.MemoryUsedBytes) + "/" + size(n.MemoryBudgetBytes)
+			return size(n.MemoryUsedBytes) + "/" + size(n.MemoryLimitBytes)
 		})},
 		{"IDLE", false, 8, 0, number(func(n node) int { return n.Idle })},
 		{"BUSY", false, 6, 0, number(func(n node) int { return n.Busy })},

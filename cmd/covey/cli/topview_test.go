@@ -25,10 +25,10 @@ func busyTop(interval string) *wire.Top {
 		Leader: "rack-1", Alive: 2, CallsPerSecond: 1234.5, InFlight: 12, Queued: 3, Missing: []string{"rack-3"},
 		Nodes: []wire.TopNode{
 			{
-				ID: "n1", Name: "rack-1", Leader: true, Alive: true, CPUPercent: float(63.2), MemoryUsedBytes: 12 << 30, MemoryBudgetBytes: 18 << 30,
+				ID: "n1", Name: "rack-1", Leader: true, Alive: true, CPUPercent: float(63.2), MemoryUsedBytes: 12 << 30, MemoryLimitBytes: 18 << 30,
 				Idle: 4, Busy: 10, Starting: 1, InFlight: 11, Queued: 3, CallsPerSecond: 234.5,
 			},
-			{ID: "n2", Name: "rack-2", Alive: true, Draining: true, MemoryBudgetBytes: 18 << 30, Busy: 1, InFlight: 1, CallsPerSecond: 1000},
+			{ID: "n2", Name: "rack-2", Alive: true, Draining: true, MemoryLimitBytes: 18 << 30, Busy: 1, InFlight: 1, CallsPerSecond: 1000},
 			{ID: "n3", Name: "rack-3", Error: "did not answer"},
 			{ID: "n4", Name: "rack-4", Alive: true, Error: "did not answer"},
 		},

@@ -48,15 +48,15 @@ func functionOf(f *state.Function) wire.Function {
 	return out
 }
 
-// sharesOf returns the per-node quotas of a function's concurrency limit.
-func sharesOf(view *state.View, f *state.Function) []wire.Quota {
+// sharesOf returns the per-node shares of a function's concurrency limit.
+func sharesOf(view *state.View, f *state.Function) []wire.Share {
 	r := view.Reservation(f.Key())
 	if r == nil {
 		return nil
 	}
-	shares := make([]wire.Quota, 0, len(r.Places))
+	shares := make([]wire.Share, 0, len(r.Places))
 	for _, p := range r.Places {
-		s := wire.Quota{Node: string(p.Node), Quota: p.Share, Releasing: p.Releasing}
+		s := wire.Share{Node: string(p.Node), Share: p.Share, Releasing: p.Releasing}
 		if m := view.Member(p.Node); m != nil {
 			s.Name = m.Name
 		}

@@ -187,7 +187,7 @@ func (s *Functions) describe(c *rest.Request) error {
 		return err
 	}
 	out := functionOf(f)
-	out.Quotas = sharesOf(s.Control.View(), f)
+	out.Shares = sharesOf(s.Control.View(), f)
 	if live := f.Alias(state.Live); live != nil {
 		if v := f.Version(live.Version); v != nil {
 			current := versionOf(f, v)

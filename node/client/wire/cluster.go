@@ -33,12 +33,12 @@ type NodeStatus struct {
 	Sandbox  string   `json:"sandbox"`
 	Warnings []string `json:"warnings,omitempty"`
 
-	MemoryBytes       int64 `json:"memory_bytes"`
-	MemoryBudgetBytes int64 `json:"memory_budget_bytes"`
-	MemoryUsedBytes   int64 `json:"memory_used_bytes"`
-	Instances         int   `json:"instances"`
-	InFlight          int   `json:"in_flight"`
-	Queued            int   `json:"queued"`
+	MemoryBytes      int64 `json:"memory_bytes"`
+	MemoryLimitBytes int64 `json:"memory_limit_bytes"`
+	MemoryUsedBytes  int64 `json:"memory_used_bytes"`
+	Instances        int   `json:"instances"`
+	InFlight         int   `json:"in_flight"`
+	Queued           int   `json:"queued"`
 
 	// Index is the last control log index that the node has applied.
 	Index uint64 `json:"index"`

@@ -188,17 +188,17 @@ type Function struct {
 	Current *Version `json:"current,omitempty"`
 	// Placements are the nodes that have instances. Lists omit them.
 	Placements []Placement `json:"placements,omitempty"`
-	// Quotas divide the concurrency limit among nodes. Lists omit them.
-	Quotas []Quota `json:"quotas,omitempty"`
+	// Shares divide the concurrency limit among nodes. Lists omit them.
+	Shares []Share `json:"shares,omitempty"`
 }
 
-// Quota is a node's part of a function's concurrency limit.
-type Quota struct {
+// Share is a node's part of a function's concurrency limit.
+type Share struct {
 	Node string `json:"node"`
 	Name string `json:"name"`
-	// Quota is the node's limit on concurrent calls.
-	Quota int `json:"quota"`
-	// Releasing is former quota that the node may still be using. It is reassigned once
+	// Share is the node's limit on concurrent calls.
+	Share int `json:"share"`
+	// Releasing is former share that the node may still be using. It is reassigned once
 	// the node confirms the release or its calls must have timed out.
 	Releasing int `json:"releasing,omitempty"`
 }

@@ -43,9 +43,9 @@ type TopNode struct {
 	Error string `json:"error,omitempty"`
 	// CPUPercent is the utilization of all the machine's CPUs by all processes, or nil
 	// if unknown.
-	CPUPercent        *float64 `json:"cpu_percent,omitempty"`
-	MemoryUsedBytes   int64    `json:"memory_used_bytes"`
-	MemoryBudgetBytes int64    `json:"memory_budget_bytes"`
+	CPUPercent       *float64 `json:"cpu_percent,omitempty"`
+	MemoryUsedBytes  int64    `json:"memory_used_bytes"`
+	MemoryLimitBytes int64    `json:"memory_limit_bytes"`
 	// Idle, Busy and Starting count instances.
 	Idle     int `json:"idle"`
 	Busy     int `json:"busy"`
