@@ -210,6 +210,6 @@ type viewSnapshot struct{ view *state.View }
 
 var _ raftgroup.Snapshot = viewSnapshot{}
 
-func (c viewSnapshot) Write(w io.Writer) error { return c.view.Snapshot(w) }
+func (s viewSnapshot) Write(w io.Writer) error { return s.view.Snapshot(w) }
 
-func (c viewSnapshot) Release() {}
+func (s viewSnapshot) Release() {}

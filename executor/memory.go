@@ -34,16 +34,16 @@ type memoryBudget struct {
 
 // reserve tries to reserve n bytes for key. If it fails, next reports whether key is
 // first in line and so may evict instances.
-func (l *memoryBudget) reserve(key Key, n int64, now time.Time) (taken, next bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.shares.Before(key, float64(n), now) {
+func (m *memoryBudget) reserve(key Key, n int64, now time.Time) (taken, next bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.shares.Before(key, float64(n), now) {
 		return false, false
 	}
-	if l.used+n > l.budget {
+	if m.used+n > m.budget {
 		return false, true
 	}
-	l.takeLocked(key, n, now)
+	m.takeLocked(key, n, now)
 	return true, true
 }
 
@@ -53,100 +53,100 @@ const minOverdraft = 256 << 20
 // overdraw reserves n bytes beyond the budget for an app that has no instance, up to a
 // quarter of the budget for all apps together. Without it, one app's long calls or
 // provisioned instances could keep all others off the node.
-func (l *memoryBudget) overdraw(key Key, n int64, now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.apps[key.App] > 0 || len(l.apps) == 0 || n > l.budget || l.used+n > l.budget+max(l.budget/4, minOverdraft) {
+func (m *memoryBudget) overdraw(key Key, n int64, now time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.apps[key.App] > 0 || len(m.apps) == 0 || n > m.budget || m.used+n > m.budget+max(m.budget/4, minOverdraft) {
 		return false
 	}
-	l.takeLocked(key, n, now)
+	m.takeLocked(key, n, now)
 	return true
 }
 
-func (l *memoryBudget) takeLocked(key Key, n int64, now time.Time) {
-	l.used += n
-	l.apps[key.App]++
-	l.shares.Hold(key, float64(n), now)
-	l.wantLocked(key, 0, now)
+func (m *memoryBudget) takeLocked(key Key, n int64, now time.Time) {
+	m.used += n
+	m.apps[key.App]++
+	m.shares.Hold(key, float64(n), now)
+	m.wantLocked(key, 0, now)
 }
 
 // release frees n bytes reserved by key.
-func (l *memoryBudget) release(key Key, n int64, yielded bool, now time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.used -= n
-	if l.apps[key.App]--; l.apps[key.App] == 0 {
-		delete(l.apps, key.App)
+func (m *memoryBudget) release(key Key, n int64, yielded bool, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.used -= n
+	if m.apps[key.App]--; m.apps[key.App] == 0 {
+		delete(m.apps, key.App)
 	}
-	l.shares.Hold(key, -float64(n), now)
+	m.shares.Hold(key, -float64(n), now)
 	if yielded {
-		l.yielding -= n
+		m.yielding -= n
 	}
 }
 
 // want records that key is waiting for n bytes; 0 withdraws the request. A request must
 // be renewed every second.
-func (l *memoryBudget) want(key Key, n int64, now time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.wantLocked(key, n, now)
+func (m *memoryBudget) want(key Key, n int64, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.wantLocked(key, n, now)
 }
 
-func (l *memoryBudget) wantLocked(key Key, n int64, now time.Time) {
-	if n > 0 || l.contended.Load() > 0 {
-		l.shares.Want(key, float64(n), now)
-		l.contended.Store(int32(l.shares.Waiting(now)))
+func (m *memoryBudget) wantLocked(key Key, n int64, now time.Time) {
+	if n > 0 || m.contended.Load() > 0 {
+		m.shares.Want(key, float64(n), now)
+		m.contended.Store(int32(m.shares.Waiting(now)))
 	}
 }
 
 // prune drops versions that neither hold nor want memory.
-func (l *memoryBudget) prune(now time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.shares.Forget(now)
-	l.contended.Store(int32(l.shares.Waiting(now)))
+func (m *memoryBudget) prune(now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.shares.Forget(now)
+	m.contended.Store(int32(m.shares.Waiting(now)))
 }
 
 // next returns the waiting version with the lowest recent usage.
-func (l *memoryBudget) next(now time.Time) (Key, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	key, wants := l.shares.First(now)
+func (m *memoryBudget) next(now time.Time) (Key, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	key, wants := m.shares.First(now)
 	return key, wants > 0
 }
 
 // yields reports whether an n-byte instance of key should stop in favour of a waiting
 // version with lower recent usage. It frees no more instances than that version needs.
-func (l *memoryBudget) yields(key Key, n int64, now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	_, wants := l.shares.First(now)
-	coming := l.budget - l.used + l.yielding
-	if float64(coming) >= wants || !l.shares.Yields(key, now) {
+func (m *memoryBudget) yields(key Key, n int64, now time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, wants := m.shares.First(now)
+	coming := m.budget - m.used + m.yielding
+	if float64(coming) >= wants || !m.shares.Yields(key, now) {
 		return false
 	}
-	l.yielding += n
+	m.yielding += n
 	return true
 }
 
 // inUse returns the reserved bytes. It is 0 only when all instances are gone.
-func (l *memoryBudget) inUse() int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.used
+func (m *memoryBudget) inUse() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.used
 }
 
 // clock returns the keep-alive policy's aging clock.
-func (l *memoryBudget) clock() keepalive.Clock {
-	return keepalive.Clock(math.Float64frombits(l.aged.Load()))
+func (m *memoryBudget) clock() keepalive.Clock {
+	return keepalive.Clock(math.Float64frombits(m.aged.Load()))
 }
 
 // evicted advances the aging clock to the priority of an evicted instance.
-func (l *memoryBudget) evicted(priority float64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.aging.Evicted(priority)
-	l.aged.Store(math.Float64bits(float64(l.aging)))
+func (m *memoryBudget) evicted(priority float64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.aging.Evicted(priority)
+	m.aged.Store(math.Float64bits(float64(m.aging)))
 }
 
 // reserve reserves memory for an instance, evicting idle instances in priority order as

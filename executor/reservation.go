@@ -23,27 +23,27 @@ type functionLimiters struct {
 }
 
 // of returns the limiter for key's function.
-func (gs *functionLimiters) of(e *Executor, key Key) *functionLimiter {
+func (ls *functionLimiters) of(e *Executor, key Key) *functionLimiter {
 	fn := function{key.App, key.Function}
-	gs.mu.Lock()
-	defer gs.mu.Unlock()
-	g := gs.all[fn]
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	g := ls.all[fn]
 	if g == nil {
-		if gs.all == nil {
-			gs.all = map[function]*functionLimiter{}
+		if ls.all == nil {
+			ls.all = map[function]*functionLimiter{}
 		}
 		g = &functionLimiter{e: e, fn: fn}
-		gs.all[fn] = g
+		ls.all[fn] = g
 	}
 	return g
 }
 
 // list returns all limiters.
-func (gs *functionLimiters) list() []*functionLimiter {
-	gs.mu.Lock()
-	defer gs.mu.Unlock()
-	list := make([]*functionLimiter, 0, len(gs.all))
-	for _, g := range gs.all {
+func (ls *functionLimiters) list() []*functionLimiter {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	list := make([]*functionLimiter, 0, len(ls.all))
+	for _, g := range ls.all {
 		list = append(list, g)
 	}
 	return list
@@ -66,18 +66,18 @@ type functionLimiter struct {
 
 // shareLocked returns the current share. Holding the lock ensures that the node cannot
 // release the share between this read and the admission based on it.
-func (g *functionLimiter) shareLocked() (int, error) {
-	if g.e.cfg.Share == nil {
+func (l *functionLimiter) shareLocked() (int, error) {
+	if l.e.cfg.Share == nil {
 		return 0, ErrMaxConcurrency
 	}
-	return g.e.cfg.Share(g.fn.app, g.fn.name)
+	return l.e.cfg.Share(l.fn.app, l.fn.name)
 }
 
 // share returns the current share, or 0 if no call may start.
-func (g *functionLimiter) share() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	share, err := g.shareLocked()
+func (l *functionLimiter) share() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	share, err := l.shareLocked()
 	if err != nil {
 		return 0
 	}
@@ -85,38 +85,38 @@ func (g *functionLimiter) share() int {
 }
 
 // enter admits a call, queueing it in FIFO order if necessary.
-func (g *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Call) error {
+func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Call) error {
 	payload := int64(len(req.Body))
-	g.mu.Lock()
-	share, err := g.shareLocked()
+	l.mu.Lock()
+	share, err := l.shareLocked()
 	switch {
 	case err != nil:
-		g.mu.Unlock()
-		g.refuse("no_leader")
+		l.mu.Unlock()
+		l.refuse("no_leader")
 		return err
-	case len(g.queue) == 0 && int(g.running.Load()) < share:
-		g.running.Add(1)
-		g.mu.Unlock()
+	case len(l.queue) == 0 && int(l.running.Load()) < share:
+		l.running.Add(1)
+		l.mu.Unlock()
 		return nil
-	case share == 0 || len(g.queue) >= spec.Queue || len(g.queue) > 0 && g.bytes+payload > maxQueueBytes:
-		g.mu.Unlock()
-		g.refuse("max_concurrency")
+	case share == 0 || len(l.queue) >= spec.Queue || len(l.queue) > 0 && l.bytes+payload > maxQueueBytes:
+		l.mu.Unlock()
+		l.refuse("max_concurrency")
 		return ErrMaxConcurrency
 	}
 	turn := make(chan error, 1)
-	g.queue = append(g.queue, turn)
-	g.waiting.Store(int32(len(g.queue)))
-	g.bytes += payload
-	g.mu.Unlock()
-	err = g.await(ctx, req.Deadline, spec.queueWait(), turn)
-	g.mu.Lock()
-	g.bytes -= payload
-	g.mu.Unlock()
+	l.queue = append(l.queue, turn)
+	l.waiting.Store(int32(len(l.queue)))
+	l.bytes += payload
+	l.mu.Unlock()
+	err = l.await(ctx, req.Deadline, spec.queueWait(), turn)
+	l.mu.Lock()
+	l.bytes -= payload
+	l.mu.Unlock()
 	return err
 }
 
 // await waits until a queued call is admitted or refused.
-func (g *functionLimiter) await(ctx context.Context, deadline time.Time, limit time.Duration, turn chan error) error {
+func (l *functionLimiter) await(ctx context.Context, deadline time.Time, limit time.Duration, turn chan error) error {
 	var expired <-chan time.Time
 	if !deadline.IsZero() {
 		timer := time.NewTimer(time.Until(deadline))
@@ -133,82 +133,82 @@ func (g *functionLimiter) await(ctx context.Context, deadline time.Time, limit t
 		err = context.DeadlineExceeded
 	case <-time.After(limit):
 	}
-	g.mu.Lock()
-	left := len(g.queue)
-	g.queue = slices.DeleteFunc(g.queue, func(c chan error) bool { return c == turn })
-	g.waiting.Store(int32(len(g.queue)))
-	left -= len(g.queue)
-	g.mu.Unlock()
+	l.mu.Lock()
+	left := len(l.queue)
+	l.queue = slices.DeleteFunc(l.queue, func(c chan error) bool { return c == turn })
+	l.waiting.Store(int32(len(l.queue)))
+	left -= len(l.queue)
+	l.mu.Unlock()
 	// If serve dequeued the call, it has already sent the result under the lock.
 	if left == 0 && <-turn == nil {
-		g.leave()
+		l.leave()
 	}
 	if err == nil {
-		g.refuse("max_concurrency")
+		l.refuse("max_concurrency")
 		return ErrMaxConcurrency
 	}
-	g.refuse("caller_gone")
-	return fmt.Errorf("wait for the concurrency limit of %s/%s: %w: %w", g.fn.app, g.fn.name, err, plugins.ErrNotStarted)
+	l.refuse("caller_gone")
+	return fmt.Errorf("wait for the concurrency limit of %s/%s: %w: %w", l.fn.app, l.fn.name, err, plugins.ErrNotStarted)
 }
 
 // confirm rechecks the share once an admitted call has a slot, because the share may
 // have expired during a cold start. g may be nil.
-func (g *functionLimiter) confirm() error {
-	if g == nil {
+func (l *functionLimiter) confirm() error {
+	if l == nil {
 		return nil
 	}
-	g.mu.Lock()
-	share, err := g.shareLocked()
-	over := int(g.running.Load()) > share
-	g.mu.Unlock()
+	l.mu.Lock()
+	share, err := l.shareLocked()
+	over := int(l.running.Load()) > share
+	l.mu.Unlock()
 	switch {
 	case err != nil:
-		g.refuse("no_leader")
+		l.refuse("no_leader")
 	case over:
-		g.refuse("max_concurrency")
+		l.refuse("max_concurrency")
 		err = ErrMaxConcurrency
 	}
 	return err
 }
 
 // leave releases an admitted call. g may be nil.
-func (g *functionLimiter) leave() {
-	if g == nil {
+func (l *functionLimiter) leave() {
+	if l == nil {
 		return
 	}
-	g.mu.Lock()
-	g.running.Add(-1)
-	g.mu.Unlock()
-	g.serve()
+	l.mu.Lock()
+	l.running.Add(-1)
+	l.mu.Unlock()
+	l.serve()
 }
 
 // serve admits as many queued calls as the share allows. Without a share, it refuses
 // them all.
-func (g *functionLimiter) serve() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.queue) == 0 {
+func (l *functionLimiter) serve() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.queue) == 0 {
 		return
 	}
-	share, err := g.shareLocked()
+	share, err := l.shareLocked()
 	reason := "no_leader"
 	if err == nil && share == 0 {
 		err, reason = ErrMaxConcurrency, "max_concurrency"
 	}
-	for len(g.queue) > 0 && (err != nil || int(g.running.Load()) < share) {
+	for len(l.queue) > 0 && (err != nil || int(l.running.Load()) < share) {
 		if err == nil {
-			g.running.Add(1)
+			l.running.Add(1)
 		} else {
-			g.refuse(reason)
+			l.refuse(reason)
 		}
-		g.queue[0] <- err
-		g.queue = g.queue[1:]
+		l.queue[0] <- err
+		l.queue = l.queue[1:]
 	}
-	g.waiting.Store(int32(len(g.queue)))
+	l.waiting.Store(int32(len(l.queue)))
 }
 
-func (g *functionLimiter) refuse(reason string) {
-	g.e.m.refused.WithLabelValues(g.fn.app+"/"+g.fn.name, reason).Inc()
+func (l *functionLimiter) refuse(reason string) {
+	l.e.m.refused.WithLabelValues(l.fn.app+"/"+l.fn.name, reason).Inc()
 }
 
 // enter admits a call under the concurrency limit. It returns a nil limiter if the

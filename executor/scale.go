@@ -210,13 +210,13 @@ const milliCPU = 1000
 type cpuDemand struct{ calls, starts atomic.Int64 }
 
 // loadFactor returns the demand of running calls divided by the number of CPUs.
-func (w *cpuDemand) loadFactor() float64 {
-	return float64(w.calls.Load()) / float64(milliCPU*runtime.NumCPU())
+func (d *cpuDemand) loadFactor() float64 {
+	return float64(d.calls.Load()) / float64(milliCPU*runtime.NumCPU())
 }
 
 // cpus returns the total demand, rounded to whole CPUs.
-func (w *cpuDemand) cpus() int {
-	return int((w.calls.Load() + w.starts.Load() + milliCPU/2) / milliCPU)
+func (d *cpuDemand) cpus() int {
+	return int((d.calls.Load() + d.starts.Load() + milliCPU/2) / milliCPU)
 }
 
 // addDemandLocked counts a call for its version's usual CPU demand, until it has taken far

@@ -179,32 +179,32 @@ type crashLoop struct {
 // fail records the failure of an instance requested at the given time. Instances that
 // start together tend to fail together, so one requested before the last counted
 // failure is not counted again.
-func (b *crashLoop) fail(now, asked time.Time, errorType, reason string) {
-	b.errorType, b.reason = errorType, reason
-	if !b.last.IsZero() && asked.Before(b.last) {
+func (c *crashLoop) fail(now, asked time.Time, errorType, reason string) {
+	c.errorType, c.reason = errorType, reason
+	if !c.last.IsZero() && asked.Before(c.last) {
 		return
 	}
-	b.failures++
-	b.last = now
-	if b.failures < freeFailures {
+	c.failures++
+	c.last = now
+	if c.failures < freeFailures {
 		return
 	}
-	delay := backoff.Exponential(backoffBase, backoffMax, b.failures-freeFailures)
+	delay := backoff.Exponential(backoffBase, backoffMax, c.failures-freeFailures)
 	// 10% jitter keeps the nodes from retrying in lockstep.
-	b.until = now.Add(delay - time.Duration(rand.Int64N(int64(delay/10))))
+	c.until = now.Add(delay - time.Duration(rand.Int64N(int64(delay/10))))
 }
 
 // succeed resets the backoff once an instance has run a call.
-func (b *crashLoop) succeed() {
-	if b.failures > 0 {
-		*b = crashLoop{}
+func (c *crashLoop) succeed() {
+	if c.failures > 0 {
+		*c = crashLoop{}
 	}
 }
 
 // active reports whether starts are delayed.
-func (b *crashLoop) active(now time.Time) bool { return now.Before(b.until) }
+func (c *crashLoop) active(now time.Time) bool { return now.Before(c.until) }
 
 // err returns the error that calls get during the backoff.
-func (b *crashLoop) err(key Key) error {
-	return &CrashLoopError{Key: key, Until: b.until.Round(0), Failures: b.failures, Type: b.errorType, Reason: b.reason}
+func (c *crashLoop) err(key Key) error {
+	return &CrashLoopError{Key: key, Until: c.until.Round(0), Failures: c.failures, Type: c.errorType, Reason: c.reason}
 }

@@ -30,114 +30,114 @@ type startQueue struct {
 }
 
 // enter waits for a start slot. The caller must release it with leave.
-func (g *startLimiter) enter(ctx context.Context, key Key) error {
+func (sl *startLimiter) enter(ctx context.Context, key Key) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	now := time.Now()
-	g.mu.Lock()
-	if g.queued == 0 && g.running < g.limit.Now(now) {
-		g.takeLocked(key, now)
-		g.mu.Unlock()
+	sl.mu.Lock()
+	if sl.queued == 0 && sl.running < sl.limit.Now(now) {
+		sl.takeLocked(key, now)
+		sl.mu.Unlock()
 		return nil
 	}
 	turn := make(chan struct{})
-	g.queueLocked(key, turn)
-	g.serveLocked(now)
-	g.mu.Unlock()
+	sl.queueLocked(key, turn)
+	sl.serveLocked(now)
+	sl.mu.Unlock()
 	select {
 	case <-turn:
 		return nil
 	case <-ctx.Done():
 	}
-	g.mu.Lock()
-	left := g.dequeueLocked(key, turn)
-	g.mu.Unlock()
+	sl.mu.Lock()
+	left := sl.dequeueLocked(key, turn)
+	sl.mu.Unlock()
 	if !left {
-		g.leave(key) // the grant raced with the cancellation
+		sl.leave(key) // the grant raced with the cancellation
 	}
 	return ctx.Err()
 }
 
 // leave releases a start slot.
-func (g *startLimiter) leave(key Key) {
+func (sl *startLimiter) leave(key Key) {
 	now := time.Now()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.running--
-	g.shares.Hold(key, -1, now)
-	g.serveLocked(now)
+	sl.mu.Lock()
+	defer sl.mu.Unlock()
+	sl.running--
+	sl.shares.Hold(key, -1, now)
+	sl.serveLocked(now)
 }
 
 // observe updates the limit from a CPU pressure sample. ok is false if there is no
 // sample.
-func (g *startLimiter) observe(pressure float64, ok bool, now time.Time) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (sl *startLimiter) observe(pressure float64, ok bool, now time.Time) {
+	sl.mu.Lock()
+	defer sl.mu.Unlock()
 	if ok {
-		g.limit.Observe(pressure, g.saturated, now)
+		sl.limit.Observe(pressure, sl.saturated, now)
 	}
-	g.saturated = g.queued > 0
-	g.shares.Forget(now)
-	g.serveLocked(now)
+	sl.saturated = sl.queued > 0
+	sl.shares.Forget(now)
+	sl.serveLocked(now)
 }
 
 // stats returns the current limit and the number of waiting starts.
-func (g *startLimiter) stats() (limit, queued int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.limit.Now(time.Now()), g.queued
+func (sl *startLimiter) stats() (limit, queued int) {
+	sl.mu.Lock()
+	defer sl.mu.Unlock()
+	return sl.limit.Now(time.Now()), sl.queued
 }
 
-func (g *startLimiter) takeLocked(key Key, now time.Time) {
-	g.running++
-	g.shares.Hold(key, 1, now)
+func (sl *startLimiter) takeLocked(key Key, now time.Time) {
+	sl.running++
+	sl.shares.Hold(key, 1, now)
 }
 
-func (g *startLimiter) queueLocked(key Key, turn chan struct{}) {
-	g.queued++
-	g.saturated = true
-	for _, l := range g.queues {
+func (sl *startLimiter) queueLocked(key Key, turn chan struct{}) {
+	sl.queued++
+	sl.saturated = true
+	for _, l := range sl.queues {
 		if l.key == key {
 			l.waiters = append(l.waiters, turn)
 			return
 		}
 	}
-	g.queues = append(g.queues, &startQueue{key: key, waiters: []chan struct{}{turn}})
+	sl.queues = append(sl.queues, &startQueue{key: key, waiters: []chan struct{}{turn}})
 }
 
 // dequeueLocked removes a waiter. It returns false if the waiter was already granted a
 // slot.
-func (g *startLimiter) dequeueLocked(key Key, turn chan struct{}) bool {
-	for i, l := range g.queues {
+func (sl *startLimiter) dequeueLocked(key Key, turn chan struct{}) bool {
+	for i, l := range sl.queues {
 		at := slices.Index(l.waiters, turn)
 		if l.key != key || at < 0 {
 			continue
 		}
 		l.waiters = slices.Delete(l.waiters, at, at+1)
 		if len(l.waiters) == 0 {
-			g.queues = slices.Delete(g.queues, i, i+1)
+			sl.queues = slices.Delete(sl.queues, i, i+1)
 		}
-		g.queued--
+		sl.queued--
 		return true
 	}
 	return false
 }
 
 // serveLocked grants the free slots.
-func (g *startLimiter) serveLocked(now time.Time) {
-	for g.queued > 0 && g.running < g.limit.Now(now) {
-		key, _ := g.shares.Least(func(yield func(Key) bool) {
-			for _, l := range g.queues {
+func (sl *startLimiter) serveLocked(now time.Time) {
+	for sl.queued > 0 && sl.running < sl.limit.Now(now) {
+		key, _ := sl.shares.Least(func(yield func(Key) bool) {
+			for _, l := range sl.queues {
 				if !yield(l.key) {
 					return
 				}
 			}
 		}, now)
-		at := slices.IndexFunc(g.queues, func(l *startQueue) bool { return l.key == key })
-		turn := g.queues[at].waiters[0]
-		g.dequeueLocked(key, turn)
-		g.takeLocked(key, now)
+		at := slices.IndexFunc(sl.queues, func(l *startQueue) bool { return l.key == key })
+		turn := sl.queues[at].waiters[0]
+		sl.dequeueLocked(key, turn)
+		sl.takeLocked(key, now)
 		close(turn)
 	}
 }

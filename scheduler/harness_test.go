@@ -51,7 +51,7 @@ func version(name string, max uint32) *state.Version {
 func assign(v *state.Version, nodes ...int) *state.Assignment {
 	a := &state.Assignment{Version: v.Key}
 	for _, i := range nodes {
-		a.Places = append(a.Places, state.NodeShare{Node: nodeID(i), Max: 1, Queue: 1})
+		a.Shares = append(a.Shares, state.NodeShare{Node: nodeID(i), Max: 1, Queue: 1})
 	}
 	return a
 }

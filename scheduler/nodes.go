@@ -199,9 +199,9 @@ func (t *table) runners(s *registry, v *state.Version, a *state.Assignment) bits
 		return nil
 	}
 	set := newBits(len(t.members))
-	for i := range a.Places {
-		n := s.lookup(a.Places[i].Node)
-		if n == nil || !eligible.has(n.index) || (v.Config.GetMax() > 0 && a.Places[i].Max == 0) {
+	for i := range a.Shares {
+		n := s.lookup(a.Shares[i].Node)
+		if n == nil || !eligible.has(n.index) || (v.Config.GetMax() > 0 && a.Shares[i].Max == 0) {
 			continue
 		}
 		set.set(n.index)

@@ -353,7 +353,7 @@ func (p *placement) slotsOf(index int32) float64 {
 		slots = int(p.t.cpus[index])
 	}
 	if a := p.q.Assignment; a != nil && int(index) < len(p.t.nodes) {
-		if place, ok := a.Place(p.t.nodes[index].id); ok && place.Max > 0 {
+		if place, ok := a.Of(p.t.nodes[index].id); ok && place.Max > 0 {
 			slots = min(slots, place.Max)
 		}
 	}

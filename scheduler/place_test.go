@@ -355,7 +355,7 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 			allowed := func(i int) bool {
 				placed := false
 				if a != nil {
-					_, placed = a.Place(nodeID(i))
+					_, placed = a.Of(nodeID(i))
 				}
 				everywhere := v.Config.GetMax() == 0 && (a == nil || a.Everywhere)
 				return nodes[i].Usable && (everywhere || placed) && !slices.Contains(q.Exclude, nodeID(i))
@@ -452,7 +452,7 @@ func TestBurstFillsEveryPlace(t *testing.T) {
 					break
 				}
 				s.Sent(d) // an accepted call stays in flight
-				i := slices.IndexFunc(a.Places, func(p state.NodeShare) bool { return p.Node == d.Node })
+				i := slices.IndexFunc(a.Shares, func(p state.NodeShare) bool { return p.Node == d.Node })
 				if room[i] > 0 {
 					room[i]--
 					accepted++

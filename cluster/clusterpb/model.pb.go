@@ -1880,8 +1880,8 @@ func (x *VersionRef) GetVersion() uint64 {
 	return 0
 }
 
-// Place is one node's share of an assignment.
-type Place struct {
+// NodeShare is one node's share of an assignment.
+type NodeShare struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// Instance limit on the node. 0 means limited only by memory, and is valid only if
@@ -1895,20 +1895,20 @@ type Place struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Place) Reset() {
-	*x = Place{}
+func (x *NodeShare) Reset() {
+	*x = NodeShare{}
 	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Place) String() string {
+func (x *NodeShare) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Place) ProtoMessage() {}
+func (*NodeShare) ProtoMessage() {}
 
-func (x *Place) ProtoReflect() protoreflect.Message {
+func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1920,33 +1920,33 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Place.ProtoReflect.Descriptor instead.
-func (*Place) Descriptor() ([]byte, []int) {
+// Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
+func (*NodeShare) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
 }
 
-func (x *Place) GetNode() string {
+func (x *NodeShare) GetNode() string {
 	if x != nil {
 		return x.Node
 	}
 	return ""
 }
 
-func (x *Place) GetMax() uint32 {
+func (x *NodeShare) GetMax() uint32 {
 	if x != nil {
 		return x.Max
 	}
 	return 0
 }
 
-func (x *Place) GetQueue() uint32 {
+func (x *NodeShare) GetQueue() uint32 {
 	if x != nil {
 		return x.Queue
 	}
 	return 0
 }
 
-func (x *Place) GetProvisioned() uint32 {
+func (x *NodeShare) GetProvisioned() uint32 {
 	if x != nil {
 		return x.Provisioned
 	}
@@ -1960,7 +1960,7 @@ type Assignment struct {
 	// The version may also run on eligible nodes that are not listed.
 	Everywhere bool `protobuf:"varint,2,opt,name=everywhere,proto3" json:"everywhere,omitempty"`
 	// Ascending by node.
-	Places        []*Place `protobuf:"bytes,3,rep,name=places,proto3" json:"places,omitempty"`
+	Shares        []*NodeShare `protobuf:"bytes,3,rep,name=shares,proto3" json:"shares,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2009,9 +2009,9 @@ func (x *Assignment) GetEverywhere() bool {
 	return false
 }
 
-func (x *Assignment) GetPlaces() []*Place {
+func (x *Assignment) GetShares() []*NodeShare {
 	if x != nil {
-		return x.Places
+		return x.Shares
 	}
 	return nil
 }
@@ -2306,7 +2306,7 @@ type Reservation struct {
 	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Function string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
 	// Ascending by node.
-	Places []*ReservedPlace `protobuf:"bytes,3,rep,name=places,proto3" json:"places,omitempty"`
+	Shares []*ReservedShare `protobuf:"bytes,3,rep,name=shares,proto3" json:"shares,omitempty"`
 	// Longest timeout of any version during the reservation's lifetime. It bounds how
 	// long a call admitted under an old share can run.
 	LongestMs     uint64 `protobuf:"varint,4,opt,name=longest_ms,json=longestMs,proto3" json:"longest_ms,omitempty"`
@@ -2358,9 +2358,9 @@ func (x *Reservation) GetFunction() string {
 	return ""
 }
 
-func (x *Reservation) GetPlaces() []*ReservedPlace {
+func (x *Reservation) GetShares() []*ReservedShare {
 	if x != nil {
-		return x.Places
+		return x.Shares
 	}
 	return nil
 }
@@ -2372,8 +2372,8 @@ func (x *Reservation) GetLongestMs() uint64 {
 	return 0
 }
 
-// ReservedPlace is one node's part of a reservation.
-type ReservedPlace struct {
+// ReservedShare is one node's part of a reservation.
+type ReservedShare struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// Concurrent executions allowed on the node.
@@ -2386,20 +2386,20 @@ type ReservedPlace struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *ReservedPlace) Reset() {
-	*x = ReservedPlace{}
+func (x *ReservedShare) Reset() {
+	*x = ReservedShare{}
 	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *ReservedPlace) String() string {
+func (x *ReservedShare) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*ReservedPlace) ProtoMessage() {}
+func (*ReservedShare) ProtoMessage() {}
 
-func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
+func (x *ReservedShare) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -2411,33 +2411,33 @@ func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use ReservedPlace.ProtoReflect.Descriptor instead.
-func (*ReservedPlace) Descriptor() ([]byte, []int) {
+// Deprecated: Use ReservedShare.ProtoReflect.Descriptor instead.
+func (*ReservedShare) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
 }
 
-func (x *ReservedPlace) GetNode() string {
+func (x *ReservedShare) GetNode() string {
 	if x != nil {
 		return x.Node
 	}
 	return ""
 }
 
-func (x *ReservedPlace) GetShare() uint32 {
+func (x *ReservedShare) GetShare() uint32 {
 	if x != nil {
 		return x.Share
 	}
 	return 0
 }
 
-func (x *ReservedPlace) GetReleasing() uint32 {
+func (x *ReservedShare) GetReleasing() uint32 {
 	if x != nil {
 		return x.Releasing
 	}
 	return 0
 }
 
-func (x *ReservedPlace) GetSince() uint64 {
+func (x *ReservedShare) GetSince() uint64 {
 	if x != nil {
 		return x.Since
 	}
@@ -2893,19 +2893,19 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"VersionRef\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"e\n" +
-	"\x05Place\x12\x12\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"i\n" +
+	"\tNodeShare\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
 	"\x03max\x18\x02 \x01(\rR\x03max\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\rR\x05queue\x12 \n" +
-	"\vprovisioned\x18\x04 \x01(\rR\vprovisioned\"\x95\x01\n" +
+	"\vprovisioned\x18\x04 \x01(\rR\vprovisioned\"\x99\x01\n" +
 	"\n" +
 	"Assignment\x126\n" +
 	"\aversion\x18\x01 \x01(\v2\x1c.covey.cluster.v1.VersionRefR\aversion\x12\x1e\n" +
 	"\n" +
 	"everywhere\x18\x02 \x01(\bR\n" +
-	"everywhere\x12/\n" +
-	"\x06places\x18\x03 \x03(\v2\x17.covey.cluster.v1.PlaceR\x06places\"\x82\x03\n" +
+	"everywhere\x123\n" +
+	"\x06shares\x18\x03 \x03(\v2\x1b.covey.cluster.v1.NodeShareR\x06shares\"\x82\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12/\n" +
@@ -2939,10 +2939,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\vReservation\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x127\n" +
-	"\x06places\x18\x03 \x03(\v2\x1f.covey.cluster.v1.ReservedPlaceR\x06places\x12\x1d\n" +
+	"\x06shares\x18\x03 \x03(\v2\x1f.covey.cluster.v1.ReservedShareR\x06shares\x12\x1d\n" +
 	"\n" +
 	"longest_ms\x18\x04 \x01(\x04R\tlongestMs\"m\n" +
-	"\rReservedPlace\x12\x12\n" +
+	"\rReservedShare\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05share\x18\x02 \x01(\rR\x05share\x12\x1c\n" +
 	"\treleasing\x18\x03 \x01(\rR\treleasing\x12\x14\n" +
@@ -3026,12 +3026,12 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*BudgetStatus)(nil),   // 18: covey.cluster.v1.BudgetStatus
 	(*App)(nil),            // 19: covey.cluster.v1.App
 	(*VersionRef)(nil),     // 20: covey.cluster.v1.VersionRef
-	(*Place)(nil),          // 21: covey.cluster.v1.Place
+	(*NodeShare)(nil),      // 21: covey.cluster.v1.NodeShare
 	(*Assignment)(nil),     // 22: covey.cluster.v1.Assignment
 	(*Token)(nil),          // 23: covey.cluster.v1.Token
 	(*Usage)(nil),          // 24: covey.cluster.v1.Usage
 	(*Reservation)(nil),    // 25: covey.cluster.v1.Reservation
-	(*ReservedPlace)(nil),  // 26: covey.cluster.v1.ReservedPlace
+	(*ReservedShare)(nil),  // 26: covey.cluster.v1.ReservedShare
 	(*BlobStore)(nil),      // 27: covey.cluster.v1.BlobStore
 	(*AwsSdk)(nil),         // 28: covey.cluster.v1.AwsSdk
 	(*Secret)(nil),         // 29: covey.cluster.v1.Secret
@@ -3063,10 +3063,10 @@ var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	17, // 17: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
 	18, // 18: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
 	20, // 19: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	21, // 20: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
+	21, // 20: covey.cluster.v1.Assignment.shares:type_name -> covey.cluster.v1.NodeShare
 	2,  // 21: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
 	3,  // 22: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	26, // 23: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
+	26, // 23: covey.cluster.v1.Reservation.shares:type_name -> covey.cluster.v1.ReservedShare
 	24, // [24:24] is the sub-list for method output_type
 	24, // [24:24] is the sub-list for method input_type
 	24, // [24:24] is the sub-list for extension type_name

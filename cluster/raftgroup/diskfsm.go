@@ -72,32 +72,32 @@ func newDiskAdapter(fsm DiskFSM, retry func(func() error) error, mark func(*raft
 }
 
 // halt stops applying entries. The state remains readable.
-func (b *diskAdapter) halt(err error) {
-	b.once.Do(func() {
-		b.cause = fmt.Errorf("%w: %w", ErrHalted, err)
-		close(b.halted)
+func (a *diskAdapter) halt(err error) {
+	a.once.Do(func() {
+		a.cause = fmt.Errorf("%w: %w", ErrHalted, err)
+		close(a.halted)
 	})
 }
 
 // stopped returns the reason for the halt, or nil.
-func (b *diskAdapter) stopped() error {
+func (a *diskAdapter) stopped() error {
 	select {
-	case <-b.halted:
-		return b.cause
+	case <-a.halted:
+		return a.cause
 	default:
 		return nil
 	}
 }
 
 // Apply implements raft.FSM.
-func (b *diskAdapter) Apply(l *raft.Log) any { return b.ApplyBatch([]*raft.Log{l})[0] }
+func (a *diskAdapter) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
 
 // ApplyBatch implements raft.BatchingFSM. It skips already applied entries, which Raft
 // replays after a restart.
-func (b *diskAdapter) ApplyBatch(logs []*raft.Log) []any {
+func (a *diskAdapter) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
 	entries, places := make([]Entry, 0, len(logs)), make([]int, 0, len(logs))
-	known, size := b.fsm.Applied(), 0
+	known, size := a.fsm.Applied(), 0
 	for i, l := range logs {
 		if l.Type == raft.LogCommand && Index(l.Index) > known {
 			entries, places = append(entries, Entry{Index: Index(l.Index), Data: l.Data}), append(places, i)
@@ -105,18 +105,18 @@ func (b *diskAdapter) ApplyBatch(logs []*raft.Log) []any {
 		size += len(l.Data)
 	}
 	var responses []any
-	err := b.stopped()
+	err := a.stopped()
 	if err == nil && len(entries) > 0 {
-		err = b.retryUntilSpace(func() (err error) {
-			responses, err = b.fsm.Apply(entries)
+		err = a.retryUntilSpace(func() (err error) {
+			responses, err = a.fsm.Apply(entries)
 			return err
 		})
 		if err == nil && len(responses) != len(entries) {
 			err = fmt.Errorf("%d entries produced %d results", len(entries), len(responses))
 		}
 		if err != nil {
-			b.halt(err)
-			err = b.cause
+			a.halt(err)
+			err = a.cause
 		}
 	}
 	if err != nil {
@@ -128,8 +128,8 @@ func (b *diskAdapter) ApplyBatch(logs []*raft.Log) []any {
 	for i, place := range places {
 		results[place] = responses[i]
 	}
-	applied, _ := b.progress()
-	b.advance(max(applied, Index(logs[len(logs)-1].Index)), uint64(len(logs)), int64(size))
+	applied, _ := a.progress()
+	a.advance(max(applied, Index(logs[len(logs)-1].Index)), uint64(len(logs)), int64(size))
 	return results
 }
 
@@ -138,20 +138,20 @@ type halted struct{ error }
 
 // Snapshot implements raft.FSM. The state is already on disk, so it records only the
 // applied index. It fails on a halted member, which must keep its log.
-func (b *diskAdapter) Snapshot() (raft.FSMSnapshot, error) {
-	if err := b.stopped(); err != nil {
+func (a *diskAdapter) Snapshot() (raft.FSMSnapshot, error) {
+	if err := a.stopped(); err != nil {
 		return nil, err
 	}
-	applied := b.fsm.Applied()
-	if err := b.fsm.Sync(); err != nil {
+	applied := a.fsm.Applied()
+	if err := a.fsm.Sync(); err != nil {
 		return nil, err
 	}
-	b.resetCounts()
+	a.resetCounts()
 	return marker(applied), nil
 }
 
 // Restore implements raft.FSM.
-func (b *diskAdapter) Restore(r io.ReadCloser) error {
+func (a *diskAdapter) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	s, err := unwrapSnapshot(r)
 	if err != nil {
@@ -160,28 +160,28 @@ func (b *diskAdapter) Restore(r io.ReadCloser) error {
 	if s.live != nil {
 		return nil // offline recovery is reading this member's own state
 	}
-	if err := b.install(s, r); err != nil {
+	if err := a.install(s, r); err != nil {
 		return err
 	}
-	b.resetCounts()
-	b.advance(b.fsm.Applied(), 0, 0)
+	a.resetCounts()
+	a.advance(a.fsm.Applied(), 0, 0)
 	return nil
 }
 
 // install loads a received state into the FSM. The state was copied after the snapshot
 // was taken, so it may be ahead of the snapshot's index.
-func (b *diskAdapter) install(s *snapshotReader, r io.Reader) error {
+func (a *diskAdapter) install(s *snapshotReader, r io.Reader) error {
 	kind, index, err := readHeader(r)
 	if err == nil && kind != fullState {
 		err = errors.New("snapshot contains no state")
 	}
 	if err == nil {
-		err = b.fsm.Restore(max(index, s.index), r)
+		err = a.fsm.Restore(max(index, s.index), r)
 	}
 	if err != nil {
 		return fmt.Errorf("restore state at %d: %w", s.index, err)
 	}
-	return b.mark(s.meta)
+	return a.mark(s.meta)
 }
 
 // Every stored DiskFSM snapshot starts with a header that holds its kind and applied

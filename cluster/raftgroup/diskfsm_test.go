@@ -146,13 +146,13 @@ func (d *disks) tune(t *testing.T) func(*Config) {
 }
 
 // load proposes continuously. The returned function stops it and returns the count.
-func (w *testCluster) load() (stop func() int) {
-	ctx, cancel := context.WithCancel(w.t.Context())
+func (c *testCluster) load() (stop func() int) {
+	ctx, cancel := context.WithCancel(c.t.Context())
 	var wg sync.WaitGroup
 	n := 0
 	wg.Go(func() {
 		for ; ctx.Err() == nil && n < 20_000; n++ {
-			w.propose(fmt.Sprintf("load=%d", n))
+			c.propose(fmt.Sprintf("load=%d", n))
 		}
 	})
 	return func() int {

@@ -23,35 +23,35 @@ func newApplyProgress(applied Index) *applyProgress {
 }
 
 // advance records newly applied entries up to index and wakes all waiters.
-func (t *applyProgress) advance(index Index, entries uint64, size int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.applied = index
-	t.bytes += size
-	t.count += entries
-	close(t.changed)
-	t.changed = make(chan struct{})
+func (p *applyProgress) advance(index Index, entries uint64, size int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.applied = index
+	p.bytes += size
+	p.count += entries
+	close(p.changed)
+	p.changed = make(chan struct{})
 }
 
 // progress returns the applied index and a channel that is closed when it moves.
-func (t *applyProgress) progress() (Index, <-chan struct{}) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.applied, t.changed
+func (p *applyProgress) progress() (Index, <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.applied, p.changed
 }
 
 // sinceSnapshot returns how much was applied since the last snapshot started.
-func (t *applyProgress) sinceSnapshot() (entries uint64, bytes int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.count, t.bytes
+func (p *applyProgress) sinceSnapshot() (entries uint64, bytes int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.count, p.bytes
 }
 
 // resetCounts resets the counters after a snapshot.
-func (t *applyProgress) resetCounts() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.count, t.bytes = 0, 0
+func (p *applyProgress) resetCounts() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.count, p.bytes = 0, 0
 }
 
 // fsmAdapter adapts an FSM to raft.FSM.
@@ -65,41 +65,41 @@ var _ raft.ConfigurationStore = (*fsmAdapter)(nil)
 func newFSMAdapter(fsm FSM) *fsmAdapter { return &fsmAdapter{newApplyProgress(0), fsm} }
 
 // Apply implements raft.FSM.
-func (b *fsmAdapter) Apply(l *raft.Log) any {
-	result := b.fsm.Apply(Index(l.Index), l.Data)
-	b.advance(Index(l.Index), 1, int64(len(l.Data)))
+func (a *fsmAdapter) Apply(l *raft.Log) any {
+	result := a.fsm.Apply(Index(l.Index), l.Data)
+	a.advance(Index(l.Index), 1, int64(len(l.Data)))
 	return result
 }
 
 // StoreConfiguration implements raft.ConfigurationStore. The FSM ignores
 // configurations, but Raft refuses to snapshot until the state machine has seen the
 // latest one.
-func (b *fsmAdapter) StoreConfiguration(index uint64, _ raft.Configuration) {
-	b.advance(Index(index), 1, 0)
+func (a *fsmAdapter) StoreConfiguration(index uint64, _ raft.Configuration) {
+	a.advance(Index(index), 1, 0)
 }
 
 // Snapshot implements raft.FSM.
-func (b *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
-	s, err := b.fsm.Snapshot()
+func (a *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
+	s, err := a.fsm.Snapshot()
 	if err != nil {
 		return nil, fmt.Errorf("capture state: %w", err)
 	}
-	b.resetCounts()
+	a.resetCounts()
 	return &persister{s}, nil
 }
 
 // Restore implements raft.FSM.
-func (b *fsmAdapter) Restore(r io.ReadCloser) error {
+func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	s, err := unwrapSnapshot(r)
 	if err != nil {
 		return err
 	}
-	if err := b.fsm.Restore(s.index, r); err != nil {
+	if err := a.fsm.Restore(s.index, r); err != nil {
 		return fmt.Errorf("restore state at %d: %w", s.index, err)
 	}
-	b.resetCounts()
-	b.advance(s.index, 0, 0)
+	a.resetCounts()
+	a.advance(s.index, 0, 0)
 	return nil
 }
 

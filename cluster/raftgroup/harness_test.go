@@ -295,47 +295,47 @@ func newVoters(t testing.TB, n int, tune func(*Config)) *testCluster {
 }
 
 // add creates and lists a node without starting it.
-func (w *testCluster) add() *node {
-	w.t.Helper()
-	address := w.memory.Address()
+func (c *testCluster) add() *node {
+	c.t.Helper()
+	address := c.memory.Address()
 	if !testenv.Simulated() {
-		address = loopback.Address(w.t)
+		address = loopback.Address(c.t)
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.made++
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.made++
 	nd := &node{
-		w: w, id: NodeID(fmt.Sprintf("node-%d", w.made)), addr: address,
-		dir: filepath.Join(w.t.TempDir(), "group"), exits: make(chan error, 4),
+		w: c, id: NodeID(fmt.Sprintf("node-%d", c.made)), addr: address,
+		dir: filepath.Join(c.t.TempDir(), "group"), exits: make(chan error, 4),
 		log: memStore{raft.NewInmemStore()},
 	}
-	w.nodes = append(w.nodes, nd)
-	w.known = append(w.known, Server{ID: nd.id, Addr: nd.addr})
+	c.nodes = append(c.nodes, nd)
+	c.known = append(c.known, Server{ID: nd.id, Addr: nd.addr})
 	return nd
 }
 
-func (w *testCluster) servers() []Server {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return append([]Server(nil), w.known...)
+func (c *testCluster) servers() []Server {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return append([]Server(nil), c.known...)
 }
 
 // forget takes a node off the list, as an operator's removal does.
-func (w *testCluster) forget(id NodeID) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (c *testCluster) forget(id NodeID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	var kept []Server
-	for _, s := range w.known {
+	for _, s := range c.known {
 		if s.ID != id {
 			kept = append(kept, s)
 		}
 	}
-	w.known = kept
+	c.known = kept
 }
 
-func (w *testCluster) close() {
-	w.closed.Do(func() {
-		for _, nd := range w.nodes {
+func (c *testCluster) close() {
+	c.closed.Do(func() {
+		for _, nd := range c.nodes {
 			nd.kill()
 		}
 	})
@@ -407,79 +407,79 @@ func (nd *node) kill() {
 	}
 }
 
-func (w *testCluster) listen(address string) (net.Listener, error) {
+func (c *testCluster) listen(address string) (net.Listener, error) {
 	if testenv.Simulated() {
-		return w.memory.Listen(address)
+		return c.memory.Listen(address)
 	}
 	return net.Listen("tcp", address)
 }
 
-func (w *testCluster) connect(ctx context.Context, address string) (net.Conn, error) {
+func (c *testCluster) connect(ctx context.Context, address string) (net.Conn, error) {
 	if testenv.Simulated() {
-		return w.memory.Dial(ctx, address)
+		return c.memory.Dial(ctx, address)
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-func (w *testCluster) dial(ctx context.Context, from, to string) (net.Conn, error) {
-	w.mu.Lock()
-	broken := w.cut[[2]string{from, to}]
-	w.mu.Unlock()
+func (c *testCluster) dial(ctx context.Context, from, to string) (net.Conn, error) {
+	c.mu.Lock()
+	broken := c.cut[[2]string{from, to}]
+	c.mu.Unlock()
 	if broken {
 		<-ctx.Done() // packets are dropped
 		return nil, ctx.Err()
 	}
-	c, err := w.connect(ctx, to)
+	conn, err := c.connect(ctx, to)
 	if err != nil {
 		return nil, err
 	}
-	l := &link{Conn: c, w: w, ends: [2]string{from, to}}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.cut[l.ends] {
-		_ = c.Close()
+	l := &link{Conn: conn, w: c, ends: [2]string{from, to}}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cut[l.ends] {
+		_ = conn.Close()
 		return nil, errors.New("link cut")
 	}
-	w.conns[l] = struct{}{}
+	c.conns[l] = struct{}{}
 	return l, nil
 }
 
 // isolate cuts every link of a node; heal restores all links.
-func (w *testCluster) isolate(nd *node) {
-	w.mu.Lock()
+func (c *testCluster) isolate(nd *node) {
+	c.mu.Lock()
 	var broken []*link
-	for _, o := range w.nodes {
+	for _, o := range c.nodes {
 		if o != nd {
-			w.cut[[2]string{nd.addr, o.addr}] = true
-			w.cut[[2]string{o.addr, nd.addr}] = true
+			c.cut[[2]string{nd.addr, o.addr}] = true
+			c.cut[[2]string{o.addr, nd.addr}] = true
 		}
 	}
-	for l := range w.conns {
-		if w.cut[l.ends] {
+	for l := range c.conns {
+		if c.cut[l.ends] {
 			broken = append(broken, l)
 		}
 	}
-	w.mu.Unlock()
+	c.mu.Unlock()
 	for _, l := range broken {
 		_ = l.Close()
 	}
 }
 
-func (w *testCluster) heal() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	clear(w.cut)
+func (c *testCluster) heal() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.cut)
 }
 
 // leader waits for a leader that answers a linearizable read.
-func (w *testCluster) leader() *node {
-	w.t.Helper()
+func (c *testCluster) leader() *node {
+	c.t.Helper()
 	var found *node
-	testenv.Eventually(w.t, "a leader", func() error {
+	testenv.Eventually(c.t, "a leader", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		err := errors.New("no leader")
-		for _, nd := range w.nodes {
+		for _, nd := range c.nodes {
 			if nd.group == nil || !nd.group.IsLeader() {
 				continue
 			}
@@ -494,12 +494,12 @@ func (w *testCluster) leader() *node {
 }
 
 // propose commits an entry through the current leader, with retries.
-func (w *testCluster) propose(data string) Index {
-	w.t.Helper()
+func (c *testCluster) propose(data string) Index {
+	c.t.Helper()
 	var index Index
-	testenv.Eventually(w.t, "a commit", func() error {
+	testenv.Eventually(c.t, "a commit", func() error {
 		err := errors.New("no leader")
-		for _, nd := range w.nodes {
+		for _, nd := range c.nodes {
 			if nd.group == nil || !nd.group.IsLeader() {
 				continue
 			}
@@ -515,9 +515,9 @@ func (w *testCluster) propose(data string) Index {
 }
 
 // agree waits until the given nodes have the same state.
-func (w *testCluster) agree(nodes ...*node) {
-	w.t.Helper()
-	testenv.Eventually(w.t, "the same state everywhere", func() error {
+func (c *testCluster) agree(nodes ...*node) {
+	c.t.Helper()
+	testenv.Eventually(c.t, "the same state everywhere", func() error {
 		first := nodes[0].fsm.read()
 		for _, nd := range nodes[1:] {
 			if s := nd.fsm.read(); s.Hash != first.Hash || s.Count != first.Count {
@@ -528,9 +528,9 @@ func (w *testCluster) agree(nodes ...*node) {
 	})
 }
 
-func (w *testCluster) others(not *node) []*node {
+func (c *testCluster) others(not *node) []*node {
 	var out []*node
-	for _, nd := range w.nodes {
+	for _, nd := range c.nodes {
 		if nd != not {
 			out = append(out, nd)
 		}

@@ -91,9 +91,9 @@ func (s snapshots) mark(meta *raft.SnapshotMeta) error {
 
 // resume checks at startup that the on-disk state lies between the newest snapshot and
 // the end of the log. It finishes an install that a crash interrupted.
-func (b *diskAdapter) resume(s snapshots, last uint64) error {
-	has := b.fsm.Applied()
-	ahead := integrity.Damaged(filepath.Dir(s.dir), "the log ends at entry %d, but %s is at %d", last, b.fsm.Path(), has)
+func (a *diskAdapter) resume(s snapshots, last uint64) error {
+	has := a.fsm.Applied()
+	ahead := integrity.Damaged(filepath.Dir(s.dir), "the log ends at entry %d, but %s is at %d", last, a.fsm.Path(), has)
 	meta, err := s.newest()
 	if err == nil && meta == nil && uint64(has) > last {
 		return ahead
@@ -115,19 +115,19 @@ func (b *diskAdapter) resume(s snapshots, last uint64) error {
 		// New entries would be skipped as already applied.
 		return ahead
 	case kind == markedState && has < index:
-		return integrity.Damaged(b.fsm.Path(), "it ends at entry %d, but entry %d was synced to it", has, index)
+		return integrity.Damaged(a.fsm.Path(), "it ends at entry %d, but entry %d was synced to it", has, index)
 	case kind == markedState:
 		// The snapshot may end with entries that never reach the FSM. Reads must not wait
 		// for them.
-		b.advance(max(has, Index(meta.Index)), 0, 0)
+		a.advance(max(has, Index(meta.Index)), 0, 0)
 		return nil
 	case has >= max(index, Index(meta.Index)):
 		return s.mark(meta)
 	}
 	whole := io.MultiReader(bytes.NewReader(header(kind, index)), r)
-	if err := b.install(&snapshotReader{index: Index(meta.Index), meta: meta}, whole); err != nil {
+	if err := a.install(&snapshotReader{index: Index(meta.Index), meta: meta}, whole); err != nil {
 		return err
 	}
-	b.advance(b.fsm.Applied(), 0, 0)
+	a.advance(a.fsm.Applied(), 0, 0)
 	return nil
 }

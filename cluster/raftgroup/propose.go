@@ -18,7 +18,8 @@ import (
 func (g *Group) Propose(ctx context.Context, data []byte) (any, Index, error) {
 	if g.space.low.Load() {
 		g.metrics.proposals.WithLabelValues("disk_low").Inc()
-		return nil, 0, fmt.Errorf("the leader of the %s group is almost %w", g.cfg.Name, errdefs.ErrDiskFull)
+		return nil, 0, errdefs.WithRemedy(fmt.Errorf("the leader of the %s group is almost %w", g.cfg.Name, errdefs.ErrDiskFull),
+			"free some space on the node that `covey doctor` names")
 	}
 	return g.propose(ctx, data, g.proposals)
 }

@@ -9,12 +9,12 @@ import (
 )
 
 // pick returns the leader, a voter that follows it, or a standby.
-func (w *testCluster) pick(part string) *node {
-	leader := w.leader()
+func (c *testCluster) pick(part string) *node {
+	leader := c.leader()
 	if part == "leader" {
 		return leader
 	}
-	others, role := w.others(leader), map[string]Role{"follower": Voter, "standby": Standby}[part]
+	others, role := c.others(leader), map[string]Role{"follower": Voter, "standby": Standby}[part]
 	return others[slices.IndexFunc(others, func(nd *node) bool { return leader.group.RoleOf(nd.id) == role })]
 }
 

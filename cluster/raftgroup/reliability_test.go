@@ -635,13 +635,13 @@ func TestDeadVotersAreReplacedOneByOne(t *testing.T) {
 }
 
 // settle waits until each role has the given number of members.
-func (w *testCluster) settle(voters, standbys int) {
-	w.t.Helper()
-	testenv.Eventually(w.t, "the roles to settle", func() error {
-		members := w.leader().group.Members()
+func (c *testCluster) settle(voters, standbys int) {
+	c.t.Helper()
+	testenv.Eventually(c.t, "the roles to settle", func() error {
+		members := c.leader().group.Members()
 		v, s := 0, 0
 		for _, m := range members {
-			alive := slices.ContainsFunc(w.nodes, func(nd *node) bool { return nd.id == m.ID })
+			alive := slices.ContainsFunc(c.nodes, func(nd *node) bool { return nd.id == m.ID })
 			if m.Role == Voter && alive {
 				v++
 			} else if alive {
@@ -652,7 +652,7 @@ func (w *testCluster) settle(voters, standbys int) {
 			return fmt.Errorf("members %v", members)
 		}
 		// The leader lists a change before it is committed.
-		for _, nd := range w.nodes {
+		for _, nd := range c.nodes {
 			isMember := slices.ContainsFunc(members, func(m Member) bool { return m.ID == nd.id })
 			if seen := nd.group.Members(); isMember && !slices.Equal(seen, members) {
 				return fmt.Errorf("%s lists %v, the leader %v", nd.id, seen, members)

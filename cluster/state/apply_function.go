@@ -139,8 +139,8 @@ func (tx txn) assignFirst(v *Version) {
 	if v.Config.GetMax() == 0 {
 		return
 	}
-	if places := Split(v, tx.eligible(v.Config), nil, 0); len(places) > 0 {
-		tx.setAssignment(&Assignment{Version: v.Key, Places: places})
+	if shares := Split(v, tx.eligible(v.Config), nil, 0); len(shares) > 0 {
+		tx.setAssignment(&Assignment{Version: v.Key, Shares: shares})
 	}
 }
 

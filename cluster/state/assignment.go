@@ -12,10 +12,10 @@ import (
 // must not be modified.
 type Assignment struct {
 	Version VersionKey
-	// Everywhere also allows eligible nodes that are not in Places.
+	// Everywhere also allows eligible nodes that are not in Shares.
 	Everywhere bool
-	// Places is sorted by node.
-	Places []NodeShare
+	// Shares is sorted by node.
+	Shares []NodeShare
 }
 
 // NodeShare is one node's share.
@@ -29,25 +29,25 @@ type NodeShare struct {
 	Provisioned int
 }
 
-// Place returns the node's share, if it has one.
-func (a *Assignment) Place(node NodeID) (NodeShare, bool) {
-	i, ok := slices.BinarySearchFunc(a.Places, node, func(p NodeShare, n NodeID) int { return cmp.Compare(p.Node, n) })
+// Of returns the node's share, if it has one.
+func (a *Assignment) Of(node NodeID) (NodeShare, bool) {
+	i, ok := slices.BinarySearchFunc(a.Shares, node, func(p NodeShare, n NodeID) int { return cmp.Compare(p.Node, n) })
 	if !ok {
 		return NodeShare{}, false
 	}
-	return a.Places[i], true
+	return a.Shares[i], true
 }
 
 // Equal reports whether a and b are the same assignment.
 func (a *Assignment) Equal(b *Assignment) bool {
-	return a.Version == b.Version && a.Everywhere == b.Everywhere && slices.Equal(a.Places, b.Places)
+	return a.Version == b.Version && a.Everywhere == b.Everywhere && slices.Equal(a.Shares, b.Shares)
 }
 
 // PB converts the assignment to its protobuf form.
 func (a *Assignment) PB() *clusterpb.Assignment {
 	p := &clusterpb.Assignment{Version: a.Version.Ref(), Everywhere: a.Everywhere}
-	for _, pl := range a.Places {
-		p.Places = append(p.Places, &clusterpb.Place{
+	for _, pl := range a.Shares {
+		p.Shares = append(p.Shares, &clusterpb.NodeShare{
 			Node: string(pl.Node), Max: uint32(pl.Max), Queue: uint32(pl.Queue), Provisioned: uint32(pl.Provisioned),
 		})
 	}
@@ -56,8 +56,8 @@ func (a *Assignment) PB() *clusterpb.Assignment {
 
 func assignmentFromPB(p *clusterpb.Assignment) *Assignment {
 	a := &Assignment{Version: KeyOf(p.GetVersion()), Everywhere: p.GetEverywhere()}
-	for _, pl := range p.GetPlaces() {
-		a.Places = append(a.Places, NodeShare{
+	for _, pl := range p.GetShares() {
+		a.Shares = append(a.Shares, NodeShare{
 			Node: NodeID(pl.GetNode()), Max: int(pl.GetMax()), Queue: int(pl.GetQueue()), Provisioned: int(pl.GetProvisioned()),
 		})
 	}
@@ -69,7 +69,7 @@ func assignmentFromPB(p *clusterpb.Assignment) *Assignment {
 func (tx txn) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result) *clusterpb.Refusal {
 	for _, p := range op.GetPut() {
 		a := assignmentFromPB(p)
-		slices.SortFunc(a.Places, func(x, y NodeShare) int { return cmp.Compare(x.Node, y.Node) })
+		slices.SortFunc(a.Shares, func(x, y NodeShare) int { return cmp.Compare(x.Node, y.Node) })
 		if reason := tx.checkAssignment(a); reason != "" {
 			res.Skipped = append(res.Skipped, clip(a.Version.String())+": "+reason)
 			continue
@@ -105,11 +105,11 @@ func (tx txn) checkAssignment(a *Assignment) string {
 		return "a version with a max cannot run everywhere"
 	}
 	var instances, queue, provisioned uint64
-	for i, p := range a.Places {
-		if i > 0 && a.Places[i-1].Node == p.Node {
+	for i, p := range a.Shares {
+		if i > 0 && a.Shares[i-1].Node == p.Node {
 			return "two shares on node " + string(p.Node)
 		}
-		if reason := tx.checkPlace(p, v.Config); reason != "" {
+		if reason := tx.checkShare(p, v.Config); reason != "" {
 			return reason
 		}
 		instances, queue, provisioned = instances+uint64(p.Max), queue+uint64(p.Queue), provisioned+uint64(p.Provisioned)
@@ -125,10 +125,10 @@ func (tx txn) checkAssignment(a *Assignment) string {
 	return ""
 }
 
-// checkPlace returns the reason one share is invalid, or "". A node that started
+// checkShare returns the reason one share is invalid, or "". A node that started
 // draining or left invalidates the whole assignment. The planner soon recomputes it,
 // which is better than leaving a share unusable.
-func (tx txn) checkPlace(p NodeShare, cfg *clusterpb.VersionConfig) string {
+func (tx txn) checkShare(p NodeShare, cfg *clusterpb.VersionConfig) string {
 	m := tx.Member(p.Node)
 	switch {
 	case m == nil:

@@ -62,7 +62,7 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 			DeleteAlias: &clusterpb.DeleteAlias{App: "shop", Function: fn, Name: "beta"},
 		}}
 	case 10:
-		cmd = putAssignment(&Assignment{Version: key(fn, VersionNumber(number)), Places: []NodeShare{{Node: NodeID(node), Max: int(small), Queue: 3}}})
+		cmd = putAssignment(&Assignment{Version: key(fn, VersionNumber(number)), Shares: []NodeShare{{Node: NodeID(node), Max: int(small), Queue: 3}}})
 	case 11:
 		cmd = joinToken("t-"+node, small, time.Duration(small)*time.Minute)
 	case 12:
@@ -271,7 +271,7 @@ func TestInvariantsHoldAfterAnyLog(t *testing.T) {
 				t.Fatalf("%s has an assignment and does not exist", a.Version)
 			}
 			var sum int
-			for _, p := range a.Places {
+			for _, p := range a.Shares {
 				sum += p.Max
 			}
 			if sum > int(ver.Config.GetMax()) {
@@ -309,7 +309,7 @@ func checkReservations(t *rapid.T, v *View) {
 			continue
 		}
 		shares := 0
-		for _, p := range r.Places {
+		for _, p := range r.Shares {
 			shares += p.Share
 			if p.bound() == 0 || (p.Releasing > 0) != (p.Since > 0) {
 				t.Fatalf("%s has the place %+v", f.Key(), p)

@@ -105,7 +105,7 @@ func TestConcurrencySharesMoveNoMoreThanTheyMust(t *testing.T) {
 			slices.Sort(list)
 			before := r.shares()
 			for range 2 { // once to release, once to reassign
-				changes := SplitConcurrency(f, r, list, func(ReservedPlace) bool { return true })
+				changes := SplitConcurrency(f, r, list, func(ReservedShare) bool { return true })
 				next, reason := r.with(changes, int(total), Index(i+1))
 				if reason != "" {
 					t.Fatal(reason)

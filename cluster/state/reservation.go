@@ -15,14 +15,14 @@ import (
 // must not be modified.
 type Reservation struct {
 	Function FunctionKey
-	// Places is sorted by node.
-	Places []ReservedPlace
+	// Shares is sorted by node.
+	Shares []ReservedShare
 	// Longest is the longest timeout of any version while the reservation existed.
 	Longest time.Duration
 }
 
-// ReservedPlace is one node's part of a reservation.
-type ReservedPlace struct {
+// ReservedShare is one node's part of a reservation.
+type ReservedShare struct {
 	Node NodeID
 	// Share is the number of concurrent executions allowed on the node.
 	Share int
@@ -34,7 +34,7 @@ type ReservedPlace struct {
 }
 
 // bound returns the maximum that the node may be running, even with a stale view.
-func (p ReservedPlace) bound() int { return p.Share + p.Releasing }
+func (p ReservedShare) bound() int { return p.Share + p.Releasing }
 
 // ShareChange sets one node's share. Setting Settled to the node's Since asserts that
 // the node has stopped using the capacity it was releasing.
@@ -44,16 +44,16 @@ type ShareChange struct {
 	Settled Index
 }
 
-// Place returns the node's part of the reservation, which may be empty.
-func (r *Reservation) Place(node NodeID) ReservedPlace {
+// Of returns the node's part of the reservation, which may be empty.
+func (r *Reservation) Of(node NodeID) ReservedShare {
 	if r == nil {
-		return ReservedPlace{Node: node}
+		return ReservedShare{Node: node}
 	}
-	i, ok := slices.BinarySearchFunc(r.Places, node, func(p ReservedPlace, n NodeID) int { return cmp.Compare(p.Node, n) })
+	i, ok := slices.BinarySearchFunc(r.Shares, node, func(p ReservedShare, n NodeID) int { return cmp.Compare(p.Node, n) })
 	if !ok {
-		return ReservedPlace{Node: node}
+		return ReservedShare{Node: node}
 	}
-	return r.Places[i]
+	return r.Shares[i]
 }
 
 // MaxConcurrency returns the function's cluster-wide concurrency limit, or 0 for none. The
@@ -90,13 +90,13 @@ func (v *View) Runners(f *Function, members []*Member) []NodeID {
 // A share is lowered immediately, and the difference becomes Releasing. It is raised
 // immediately up to the node's own bound, and further only while the sum of all bounds
 // stays within the total.
-func SplitConcurrency(f *Function, r *Reservation, nodes []NodeID, settled func(ReservedPlace) bool) []ShareChange {
+func SplitConcurrency(f *Function, r *Reservation, nodes []NodeID, settled func(ReservedShare) bool) []ShareChange {
 	total := f.MaxConcurrency()
 	want := evenShares(f, r, nodes, total)
 	var changes []ShareChange
 	free := total
 	consider := func(node NodeID) {
-		p := r.Place(node)
+		p := r.Of(node)
 		c := ShareChange{Node: node}
 		bound := p.bound()
 		if p.Releasing > 0 && settled(p) {
@@ -107,19 +107,19 @@ func SplitConcurrency(f *Function, r *Reservation, nodes []NodeID, settled func(
 		changes = append(changes, c)
 	}
 	if r != nil {
-		for _, p := range r.Places {
+		for _, p := range r.Shares {
 			consider(p.Node)
 		}
 	}
 	for _, node := range nodes {
-		if r.Place(node).bound() == 0 {
+		if r.Of(node).bound() == 0 {
 			consider(node)
 		}
 	}
 	slices.SortFunc(changes, func(a, b ShareChange) int { return cmp.Compare(a.Node, b.Node) })
 	for i := range changes {
 		c := &changes[i]
-		p := r.Place(c.Node)
+		p := r.Of(c.Node)
 		bound := p.bound()
 		if c.Settled != 0 {
 			bound = p.Share
@@ -130,7 +130,7 @@ func SplitConcurrency(f *Function, r *Reservation, nodes []NodeID, settled func(
 		}
 	}
 	return slices.DeleteFunc(changes, func(c ShareChange) bool {
-		return c.Settled == 0 && c.Share == r.Place(c.Node).Share
+		return c.Settled == 0 && c.Share == r.Of(c.Node).Share
 	})
 }
 
@@ -144,7 +144,7 @@ func evenShares(f *Function, r *Reservation, nodes []NodeID, total int) map[Node
 		places[i].Node = n
 	}
 	spread(places, total, func(p *NodeShare) *int { return &p.Max },
-		func(p NodeShare) (int, int) { return 1, r.Place(p.Node).bound() })
+		func(p NodeShare) (int, int) { return 1, r.Of(p.Node).bound() })
 	want := make(map[NodeID]int, len(places))
 	for _, p := range places {
 		want[p.Node] = p.Max
@@ -156,7 +156,7 @@ func evenShares(f *Function, r *Reservation, nodes []NodeID, total int) map[Node
 func (r *Reservation) shares() map[NodeID]int {
 	shares := make(map[NodeID]int)
 	if r != nil {
-		for _, p := range r.Places {
+		for _, p := range r.Shares {
 			shares[p.Node] = p.Share
 		}
 	}
@@ -168,10 +168,10 @@ func (r *Reservation) shares() map[NodeID]int {
 // all bounds stays within total.
 func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Reservation, string) {
 	next := *r
-	next.Places = slices.Clone(r.Places)
+	next.Shares = slices.Clone(r.Shares)
 	raised, risen := false, false
 	for _, c := range changes {
-		p := r.Place(c.Node)
+		p := r.Of(c.Node)
 		bound := p.bound()
 		if c.Settled != 0 {
 			if c.Settled != p.Since {
@@ -179,7 +179,7 @@ func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Rese
 			}
 			bound = p.Share
 		}
-		n := ReservedPlace{Node: c.Node, Share: c.Share, Releasing: max(bound, c.Share) - c.Share}
+		n := ReservedShare{Node: c.Node, Share: c.Share, Releasing: max(bound, c.Share) - c.Share}
 		switch {
 		case n.Releasing == 0:
 		case c.Share < p.Share:
@@ -191,7 +191,7 @@ func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Rese
 		next.set(n)
 	}
 	shares, bounds := 0, 0
-	for _, p := range next.Places {
+	for _, p := range next.Shares {
 		shares, bounds = shares+p.Share, bounds+p.bound()
 	}
 	switch {
@@ -204,16 +204,16 @@ func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Rese
 }
 
 // set stores p, or deletes it if it is empty. r must not be shared with a view.
-func (r *Reservation) set(p ReservedPlace) {
-	i, ok := slices.BinarySearchFunc(r.Places, p.Node, func(q ReservedPlace, n NodeID) int { return cmp.Compare(q.Node, n) })
+func (r *Reservation) set(p ReservedShare) {
+	i, ok := slices.BinarySearchFunc(r.Shares, p.Node, func(q ReservedShare, n NodeID) int { return cmp.Compare(q.Node, n) })
 	switch {
 	case p.bound() == 0 && ok:
-		r.Places = slices.Delete(r.Places, i, i+1)
+		r.Shares = slices.Delete(r.Shares, i, i+1)
 	case p.bound() == 0:
 	case ok:
-		r.Places[i] = p
+		r.Shares[i] = p
 	default:
-		r.Places = slices.Insert(r.Places, i, p)
+		r.Shares = slices.Insert(r.Shares, i, p)
 	}
 }
 
@@ -221,8 +221,8 @@ func (r *Reservation) toPB() *clusterpb.Reservation {
 	p := &clusterpb.Reservation{
 		App: string(r.Function.App), Function: string(r.Function.Name), LongestMs: uint64(r.Longest.Milliseconds()),
 	}
-	for _, pl := range r.Places {
-		p.Places = append(p.Places, &clusterpb.ReservedPlace{
+	for _, pl := range r.Shares {
+		p.Shares = append(p.Shares, &clusterpb.ReservedShare{
 			Node: string(pl.Node), Share: uint32(pl.Share), Releasing: uint32(pl.Releasing), Since: uint64(pl.Since),
 		})
 	}
@@ -234,8 +234,8 @@ func reservationFromPB(p *clusterpb.Reservation) *Reservation {
 		Function: FunctionKey{App: AppName(p.GetApp()), Name: FunctionName(p.GetFunction())},
 		Longest:  time.Duration(min(p.GetLongestMs(), uint64(MaxJobTimeout.Milliseconds()))) * time.Millisecond,
 	}
-	for _, pl := range p.GetPlaces() {
-		r.set(ReservedPlace{
+	for _, pl := range p.GetShares() {
+		r.set(ReservedShare{
 			Node: NodeID(pl.GetNode()), Share: int(pl.GetShare()), Releasing: int(pl.GetReleasing()), Since: Index(pl.GetSince()),
 		})
 	}
@@ -271,7 +271,7 @@ func (tx txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 		switch {
 		case seen[c.Node]:
 			return "two changes for node " + clip(string(c.Node))
-		case c.Share > r.Place(c.Node).Share && (m == nil || m.Draining):
+		case c.Share > r.Of(c.Node).Share && (m == nil || m.Draining):
 			return "node " + clip(string(c.Node)) + " is draining or not a member"
 		}
 		seen[c.Node] = true
@@ -296,7 +296,7 @@ func (tx txn) fitReservation(f *Function) {
 	r := tx.reservationOf(f)
 	var holders []NodeID
 	shares := 0
-	for _, p := range r.Places {
+	for _, p := range r.Shares {
 		if p.Share > 0 {
 			holders, shares = append(holders, p.Node), shares+p.Share
 		}
@@ -305,7 +305,7 @@ func (tx txn) fitReservation(f *Function) {
 		holders = tx.Runners(f, slices.Collect(tx.activeMembers))
 	}
 	if shares == 0 || shares > f.MaxConcurrency() {
-		changes := SplitConcurrency(f, r, holders, func(ReservedPlace) bool { return false })
+		changes := SplitConcurrency(f, r, holders, func(ReservedShare) bool { return false })
 		// SplitConcurrency follows the same rules, so this should always succeed.
 		if next, reason := r.with(changes, f.MaxConcurrency(), tx.index); reason == "" {
 			r = next

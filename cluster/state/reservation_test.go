@@ -34,7 +34,7 @@ func (l *harness) places() string {
 		return "none"
 	}
 	var words []string
-	for _, p := range r.Places {
+	for _, p := range r.Shares {
 		w := fmt.Sprintf("%s:%d", p.Node, p.Share)
 		if p.Releasing > 0 {
 			w += fmt.Sprintf("+%d", p.Releasing)
@@ -44,7 +44,7 @@ func (l *harness) places() string {
 	return strings.Join(words, " ")
 }
 
-func (l *harness) wantPlaces(want string) {
+func (l *harness) wantShares(want string) {
 	l.t.Helper()
 	if got := l.places(); got != want {
 		l.t.Fatalf("places are %q, want %q", got, want)
@@ -55,13 +55,13 @@ func (l *harness) wantPlaces(want string) {
 func (l *harness) split(settled bool, nodes ...NodeID) {
 	l.t.Helper()
 	v := l.view()
-	changes := SplitConcurrency(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return settled })
+	changes := SplitConcurrency(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedShare) bool { return settled })
 	res := l.ok(putReservation("till", changes...))
 	if len(res.GetSkipped()) > 0 {
 		l.t.Fatalf("skipped %q", res.GetSkipped())
 	}
 	v = l.view()
-	if again := SplitConcurrency(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return false }); len(again) > 0 {
+	if again := SplitConcurrency(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedShare) bool { return false }); len(again) > 0 {
 		l.t.Fatalf("cutting again changes %+v", again)
 	}
 }
@@ -69,22 +69,22 @@ func (l *harness) split(settled bool, nodes ...NodeID) {
 func TestFirstDeploySplitsReservation(t *testing.T) {
 	t.Parallel()
 	l := cappedHarness(t, 6, "n1", "n2", "n3")
-	l.wantPlaces("n1:2 n2:2 n3:2")
+	l.wantShares("n1:2 n2:2 n3:2")
 	l.ok(draining("n3", true))
 	l.ok(deploy("other", func(c *clusterpb.VersionConfig) { c.MaxConcurrency = 1 }))
-	if r := l.view().Reservation(FunctionKey{"shop", "other"}); len(r.Places) != 1 || r.Places[0].Node == "n3" {
-		t.Fatalf("one execution is cut into %+v", r.Places)
+	if r := l.view().Reservation(FunctionKey{"shop", "other"}); len(r.Shares) != 1 || r.Shares[0].Node == "n3" {
+		t.Fatalf("one execution is cut into %+v", r.Shares)
 	}
 	l.ok(deleteFunction("till"))
-	l.wantPlaces("none")
+	l.wantShares("none")
 }
 
 func TestShareIsNotReassignedUntilSettled(t *testing.T) {
 	t.Parallel()
 	l := cappedHarness(t, 6, "n1", "n2", "n3")
 	l.split(false, "n1", "n2")
-	l.wantPlaces("n1:2 n2:2 n3:0+2")
-	since := l.view().Reservation(till).Place("n3").Since
+	l.wantShares("n1:2 n2:2 n3:0+2")
+	since := l.view().Reservation(till).Of("n3").Since
 	if since != l.index {
 		t.Fatalf("releasing since %d, the command was %d", since, l.index)
 	}
@@ -100,7 +100,7 @@ func TestShareIsNotReassignedUntilSettled(t *testing.T) {
 		}
 	}
 	l.split(true, "n1", "n2")
-	l.wantPlaces("n1:3 n2:3")
+	l.wantShares("n1:3 n2:3")
 }
 
 func TestReturningNodeRegainsShareImmediately(t *testing.T) {
@@ -108,32 +108,32 @@ func TestReturningNodeRegainsShareImmediately(t *testing.T) {
 	l := cappedHarness(t, 6, "n1", "n2", "n3")
 	l.split(false, "n1", "n2")
 	l.split(false, "n1", "n2", "n3")
-	l.wantPlaces("n1:2 n2:2 n3:2")
+	l.wantShares("n1:2 n2:2 n3:2")
 }
 
 func TestSharesGrowWithTheClusterAndMoveOneByOne(t *testing.T) {
 	t.Parallel()
 	l := cappedHarness(t, 6, "n1", "n2")
-	l.wantPlaces("n1:3 n2:3")
+	l.wantShares("n1:3 n2:3")
 	l.ok(member("n3"))
 	l.split(false, "n1", "n2", "n3")
-	l.wantPlaces("n1:2+1 n2:2+1")
+	l.wantShares("n1:2+1 n2:2+1")
 	l.split(true, "n1", "n2", "n3")
-	l.wantPlaces("n1:2 n2:2 n3:2")
+	l.wantShares("n1:2 n2:2 n3:2")
 }
 
 func TestLiveVersionDecidesTheConcurrencyLimit(t *testing.T) {
 	t.Parallel()
 	l := cappedHarness(t, 6, "n1", "n2")
 	l.ok(deployCapped(4))
-	l.wantPlaces("n1:2+1 n2:2+1") // immediately, though running calls continue
+	l.wantShares("n1:2+1 n2:2+1") // immediately, though running calls continue
 	l.ok(putAlias("till", &clusterpb.Alias{Name: "live", Version: 1}, 0))
 	l.split(false, "n1", "n2")
-	l.wantPlaces("n1:3 n2:3")
+	l.wantShares("n1:3 n2:3")
 	l.ok(deployCapped(0))
-	l.wantPlaces("none")
+	l.wantShares("none")
 	l.ok(putAlias("till", &clusterpb.Alias{Name: "live", Version: 2}, 0))
-	l.wantPlaces("n1:2 n2:2")
+	l.wantShares("n1:2 n2:2")
 }
 
 func TestLongestTimeoutOutlivesItsVersion(t *testing.T) {
@@ -152,7 +152,7 @@ func TestReservationFollowsMax(t *testing.T) {
 	l := cappedHarness(t, 0, "n1", "n2", "n3")
 	l.ok(deployCapped(6, limited(1, 2)))
 	r, a := l.view().Reservation(till), l.view().Assignment(key("till", 2))
-	if len(r.Places) != 1 || len(a.Places) != 1 || r.Places[0].Node != a.Places[0].Node || r.Places[0].Share != 6 {
-		t.Fatalf("shares %+v, while the version may run at %+v", r.Places, a.Places)
+	if len(r.Shares) != 1 || len(a.Shares) != 1 || r.Shares[0].Node != a.Shares[0].Node || r.Shares[0].Share != 6 {
+		t.Fatalf("shares %+v, while the version may run at %+v", r.Shares, a.Shares)
 	}
 }

@@ -107,13 +107,13 @@ func openGolden(t *testing.T, level string, golden func(testing.TB) *harness) {
 	beta := got.Function("shop", "cart").Alias("beta")
 	if got.ClusterID() != "cluster-1" || beta.OtherWeight != 0.125 || !got.Removed("n4") || !got.Member("n3").Draining ||
 		got.Token("join-1").UsedBy[0] != "n5" || got.UsageReported("n1", 4) != 7 || got.duplicateResult("01K0GOLDEN").GetVersion() != 2 ||
-		got.retired.Len() != 1 || got.App("shop").Limits.GetFunctions() != 9 || len(got.Assignment(key("cart", 1)).Places) != 2 {
+		got.retired.Len() != 1 || got.App("shop").Limits.GetFunctions() != 9 || len(got.Assignment(key("cart", 1)).Shares) != 2 {
 		t.Fatal("the file lost something")
 	}
 	if key := got.Token("CVKAGOLDEN0000000001"); key == nil || key.App != "shop" || string(key.Sealed) != "sealed CVKAGOLDEN0000000001" {
 		t.Fatalf("the file lost the access key: %+v", key)
 	}
-	if r := got.Reservation(FunctionKey{"shop", "till"}); r == nil || r.Longest != DefaultTimeout || r.Place("n1").Share != 1 || r.Place("n1").Since == 0 {
+	if r := got.Reservation(FunctionKey{"shop", "till"}); r == nil || r.Longest != DefaultTimeout || r.Of("n1").Share != 1 || r.Of("n1").Since == 0 {
 		t.Fatalf("the file lost the reservation: %+v", r)
 	}
 	if got.EventsBootstrapNode() != "n1" || got.QueueTrigger("shop", "orders").GetOnFailure().GetName() != "lost" || len(got.Sources("shop", "")) != 2 {

@@ -29,32 +29,32 @@ func Split(v *Version, nodes []NodeID, prev []NodeShare, provisioned int) []Node
 	for _, p := range prev {
 		before[p.Node] = p
 	}
-	places := make([]NodeShare, len(order))
+	shares := make([]NodeShare, len(order))
 	for i, n := range order {
-		places[i].Node = n
+		shares[i].Node = n
 	}
 
 	limit := int(v.Config.GetMax())
-	spread(places, limit, func(p *NodeShare) *int { return &p.Max },
+	spread(shares, limit, func(p *NodeShare) *int { return &p.Max },
 		func(p NodeShare) (int, int) { return 1, before[p.Node].Max })
 	if limit > 0 {
-		places = slices.DeleteFunc(places, func(p NodeShare) bool { return p.Max == 0 })
+		shares = slices.DeleteFunc(shares, func(p NodeShare) bool { return p.Max == 0 })
 		provisioned = min(provisioned, limit)
 	}
 	// Give extra provisioned instances to the nodes with the larger max, which have
 	// room for them.
-	spread(places, provisioned, func(p *NodeShare) *int { return &p.Provisioned },
+	spread(shares, provisioned, func(p *NodeShare) *int { return &p.Provisioned },
 		func(p NodeShare) (int, int) { return p.Max, before[p.Node].Provisioned })
 	if limit > 0 {
-		splitQueue(places, int(v.Config.GetMaxQueued()), limit)
+		splitQueue(shares, int(v.Config.GetMaxQueued()), limit)
 	} else {
-		places = slices.DeleteFunc(places, func(p NodeShare) bool { return p.Provisioned == 0 })
-		for i := range places {
-			places[i].Queue = int(v.Config.GetMaxQueued())
+		shares = slices.DeleteFunc(shares, func(p NodeShare) bool { return p.Provisioned == 0 })
+		for i := range shares {
+			shares[i].Queue = int(v.Config.GetMaxQueued())
 		}
 	}
-	slices.SortFunc(places, func(a, b NodeShare) int { return cmp.Compare(a.Node, b.Node) })
-	return places
+	slices.SortFunc(shares, func(a, b NodeShare) int { return cmp.Compare(a.Node, b.Node) })
+	return shares
 }
 
 // preference orders nodes by rendezvous hashing. The order is deterministic and differs
@@ -85,43 +85,43 @@ func preference(hash uint64, nodes []NodeID) []NodeID {
 
 // spread divides total evenly. The remainder goes first to the nodes with the most
 // room, then to nodes that already had a larger share, then in slice order.
-func spread(places []NodeShare, total int, field func(*NodeShare) *int, rank func(NodeShare) (room, had int)) {
-	if len(places) == 0 {
+func spread(shares []NodeShare, total int, field func(*NodeShare) *int, rank func(NodeShare) (room, had int)) {
+	if len(shares) == 0 {
 		return
 	}
-	base, rest := total/len(places), total%len(places)
-	first := make([]int, len(places))
+	base, rest := total/len(shares), total%len(shares)
+	first := make([]int, len(shares))
 	for i := range first {
 		first[i] = i
-		*field(&places[i]) = base
+		*field(&shares[i]) = base
 	}
 	slices.SortStableFunc(first, func(i, j int) int {
-		roomI, hadI := rank(places[i])
-		roomJ, hadJ := rank(places[j])
+		roomI, hadI := rank(shares[i])
+		roomJ, hadJ := rank(shares[j])
 		// Cap the previous share, so that it only indicates whether it was above the
 		// even share.
 		moreI, moreJ := min(hadI, base+1), min(hadJ, base+1)
 		return cmp.Or(cmp.Compare(roomJ, roomI), cmp.Compare(moreJ, moreI))
 	})
 	for _, i := range first[:rest] {
-		*field(&places[i])++
+		*field(&shares[i])++
 	}
 }
 
 // splitQueue divides the queue in proportion to max, using the largest remainder
 // method.
-func splitQueue(places []NodeShare, queue, limit int) {
+func splitQueue(shares []NodeShare, queue, limit int) {
 	left := queue
-	remainder := make([]int, len(places))
-	first := make([]int, len(places))
-	for i, p := range places {
+	remainder := make([]int, len(shares))
+	first := make([]int, len(shares))
+	for i, p := range shares {
 		first[i] = i
-		places[i].Queue = queue * p.Max / limit
+		shares[i].Queue = queue * p.Max / limit
 		remainder[i] = queue * p.Max % limit
-		left -= places[i].Queue
+		left -= shares[i].Queue
 	}
 	slices.SortStableFunc(first, func(i, j int) int { return cmp.Compare(remainder[j], remainder[i]) })
 	for _, i := range first[:left] {
-		places[i].Queue++
+		shares[i].Queue++
 	}
 }

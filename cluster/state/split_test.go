@@ -28,9 +28,9 @@ func nodeIDs(n int) []NodeID {
 func TestSplitPreservesSmallLimits(t *testing.T) {
 	t.Parallel()
 	// With fewer instances than nodes, some nodes get none and the total is preserved.
-	places := Split(splitVersion(2, 5, 1), nodeIDs(10), nil, 1)
-	if len(places) != 2 || places[0].Max != 1 || places[0].Queue+places[1].Queue != 5 || places[0].Provisioned+places[1].Provisioned != 1 {
-		t.Fatalf("places are %+v", places)
+	shares := Split(splitVersion(2, 5, 1), nodeIDs(10), nil, 1)
+	if len(shares) != 2 || shares[0].Max != 1 || shares[0].Queue+shares[1].Queue != 5 || shares[0].Provisioned+shares[1].Provisioned != 1 {
+		t.Fatalf("places are %+v", shares)
 	}
 	if got := Split(splitVersion(2, 5, 1), nil, nil, 1); got != nil {
 		t.Fatalf("without nodes places are %+v", got)
@@ -73,27 +73,27 @@ func TestSplitProperties(t *testing.T) {
 		before := rapid.SliceOfDistinct(rapid.SampledFrom(all), func(n NodeID) NodeID { return n }).Draw(t, "before")
 		nodes := rapid.SliceOfDistinct(rapid.SampledFrom(all), func(n NodeID) NodeID { return n }).Draw(t, "nodes")
 		prev := Split(v, before, nil, int(minimum))
-		places := Split(v, nodes, prev, int(minimum))
-		checkSplit(t, v, nodes, places)
-		if again := Split(v, nodes, places, int(minimum)); !slices.Equal(again, places) {
-			t.Fatalf("cutting again moved\n%+v to\n%+v", places, again)
+		shares := Split(v, nodes, prev, int(minimum))
+		checkSplit(t, v, nodes, shares)
+		if again := Split(v, nodes, shares, int(minimum)); !slices.Equal(again, shares) {
+			t.Fatalf("cutting again moved\n%+v to\n%+v", shares, again)
 		}
 		slices.Reverse(nodes)
-		if other := Split(v, nodes, prev, int(minimum)); !slices.Equal(other, places) {
+		if other := Split(v, nodes, prev, int(minimum)); !slices.Equal(other, shares) {
 			t.Fatal("the order of the nodes matters")
 		}
 	})
 }
 
-func checkSplit(t *rapid.T, v *Version, nodes []NodeID, places []NodeShare) {
+func checkSplit(t *rapid.T, v *Version, nodes []NodeID, shares []NodeShare) {
 	limit, queue, minimum := int(v.Config.GetMax()), int(v.Config.GetMaxQueued()), int(v.Config.GetMin())
 	var sum NodeShare
 	most, fewest := 0, 1<<30
-	for i, p := range places {
+	for i, p := range shares {
 		sum.Max, sum.Queue, sum.Provisioned = sum.Max+p.Max, sum.Queue+p.Queue, sum.Provisioned+p.Provisioned
 		most, fewest = max(most, p.Max), min(fewest, p.Max)
-		if !slices.Contains(nodes, p.Node) || (i > 0 && places[i-1].Node >= p.Node) {
-			t.Fatalf("place %d of %+v is not in order, or on a foreign node", i, places)
+		if !slices.Contains(nodes, p.Node) || (i > 0 && shares[i-1].Node >= p.Node) {
+			t.Fatalf("place %d of %+v is not in order, or on a foreign node", i, shares)
 		}
 		if limit > 0 && (p.Max == 0 || p.Provisioned > p.Max) {
 			t.Fatalf("place %+v breaks its own share", p)
@@ -108,8 +108,8 @@ func checkSplit(t *rapid.T, v *Version, nodes []NodeID, places []NodeShare) {
 	if sum.Provisioned != minimum {
 		t.Fatalf("%d provisioned, want %d", sum.Provisioned, minimum)
 	}
-	if limit > 0 && (sum.Max != limit || sum.Queue != queue || most-fewest > 1 || len(places) != min(limit, len(nodes))) {
-		t.Fatalf("limit %d, queue %d were cut into %+v", limit, queue, places)
+	if limit > 0 && (sum.Max != limit || sum.Queue != queue || most-fewest > 1 || len(shares) != min(limit, len(nodes))) {
+		t.Fatalf("limit %d, queue %d were cut into %+v", limit, queue, shares)
 	}
 }
 

@@ -253,7 +253,7 @@ func (v *View) Share(key VersionKey, node NodeID) (NodeShare, bool) {
 	}
 	a := v.Assignment(key)
 	if a != nil {
-		if p, ok := a.Place(node); ok {
+		if p, ok := a.Of(node); ok {
 			return p, true
 		}
 	}

@@ -101,7 +101,7 @@ func TestShareFollowsAssignmentAndMax(t *testing.T) {
 	}
 	l.ok(member("n1"))
 	l.ok(member("n2"))
-	a := &Assignment{Version: key("lim", 1), Places: []NodeShare{{Node: "n2", Max: 1, Queue: 8}}}
+	a := &Assignment{Version: key("lim", 1), Shares: []NodeShare{{Node: "n2", Max: 1, Queue: 8}}}
 	l.ok(putAssignment(a))
 	if p, ok := l.view().Share(key("lim", 1), "n2"); !ok || p.Max != 1 || p.Queue != 8 {
 		t.Fatalf("the share is %+v, %v", p, ok)
@@ -124,7 +124,7 @@ func TestAssignmentsAreCheckedAgainWhenApplied(t *testing.T) {
 	cases := []struct {
 		fn         string
 		everywhere bool
-		places     []NodeShare
+		shares     []NodeShare
 		words      string
 	}{
 		{"lim", false, []NodeShare{{Node: "n1", Max: 3}, {Node: "n2", Max: 2}}, "more instances than max"},
@@ -142,15 +142,15 @@ func TestAssignmentsAreCheckedAgainWhenApplied(t *testing.T) {
 	}
 	for _, c := range cases {
 		before := l.view().Assignment(key(c.fn, 1))
-		res := l.ok(putAssignment(&Assignment{Version: key(c.fn, 1), Everywhere: c.everywhere, Places: c.places}))
+		res := l.ok(putAssignment(&Assignment{Version: key(c.fn, 1), Everywhere: c.everywhere, Shares: c.shares}))
 		if len(res.GetSkipped()) != 1 || !strings.Contains(res.GetSkipped()[0], c.words) {
-			t.Errorf("%+v: skipped is %q, want %q", c.places, res.GetSkipped(), c.words)
+			t.Errorf("%+v: skipped is %q, want %q", c.shares, res.GetSkipped(), c.words)
 		}
 		if l.view().Assignment(key(c.fn, 1)) != before {
-			t.Errorf("%+v: a skipped assignment was stored", c.places)
+			t.Errorf("%+v: a skipped assignment was stored", c.shares)
 		}
 	}
-	good := &Assignment{Version: key("free", 1), Everywhere: true, Places: []NodeShare{
+	good := &Assignment{Version: key("free", 1), Everywhere: true, Shares: []NodeShare{
 		{Node: "n1", Queue: 128, Provisioned: 1}, {Node: "n2", Queue: 128, Provisioned: 1},
 	}}
 	if res := l.ok(putAssignment(good)); len(res.GetSkipped()) != 0 || !l.view().Assignment(key("free", 1)).Equal(good) {

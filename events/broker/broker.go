@@ -376,11 +376,11 @@ type clusterDialer Broker
 var _ dialer = (*clusterDialer)(nil)
 
 // dial implements dialer.
-func (p *clusterDialer) dial(ctx context.Context, node string) (eventspb.EventsClient, error) {
-	if node == string(p.cfg.Group.ID) {
-		return localClient{p.server}, nil
+func (d *clusterDialer) dial(ctx context.Context, node string) (eventspb.EventsClient, error) {
+	if node == string(d.cfg.Group.ID) {
+		return localClient{d.server}, nil
 	}
-	conn, err := p.cfg.Dial(ctx, node)
+	conn, err := d.cfg.Dial(ctx, node)
 	if err != nil {
 		return nil, err
 	}
@@ -388,19 +388,19 @@ func (p *clusterDialer) dial(ctx context.Context, node string) (eventspb.EventsC
 }
 
 // whileLed implements dialer.
-func (p *clusterDialer) whileLed(ctx context.Context) (context.Context, context.CancelFunc) {
-	return p.group.WhileLed(ctx)
+func (d *clusterDialer) whileLed(ctx context.Context) (context.Context, context.CancelFunc) {
+	return d.group.WhileLed(ctx)
 }
 
 // guess implements dialer. A non-member picks a node that is likely to be a member.
-func (p *clusterDialer) guess() string {
-	if id, _ := p.group.Leader(); id != "" {
+func (d *clusterDialer) guess() string {
+	if id, _ := d.group.Leader(); id != "" {
 		return string(id)
 	}
 	var likely, others []string
-	for _, s := range p.cfg.Group.Servers() {
+	for _, s := range d.cfg.Group.Servers() {
 		switch {
-		case s.ID == p.cfg.Group.ID:
+		case s.ID == d.cfg.Group.ID:
 		case s.Prefer:
 			likely = append(likely, string(s.ID))
 		default:
@@ -411,7 +411,7 @@ func (p *clusterDialer) guess() string {
 		likely = others
 	}
 	if len(likely) == 0 {
-		return string(p.cfg.Group.ID)
+		return string(d.cfg.Group.ID)
 	}
 	return likely[rand.IntN(len(likely))]
 }

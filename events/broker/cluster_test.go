@@ -69,38 +69,38 @@ func newTestCluster(t testing.TB, n int, p clusterOptions) *testCluster {
 }
 
 // grow adds nodes until there are n.
-func (f *testCluster) grow(n int) {
-	f.t.Helper()
-	for len(f.Nodes()) < n {
-		f.Join()
+func (c *testCluster) grow(n int) {
+	c.t.Helper()
+	for len(c.Nodes()) < n {
+		c.Join()
 	}
-	f.awaitVoters(map[bool]int{true: 3, false: 1}[n >= 3])
+	c.awaitVoters(map[bool]int{true: 3, false: 1}[n >= 3])
 }
 
 // awaitVoters waits until the events group has a leader and want voters.
-func (f *testCluster) awaitVoters(want int) {
-	f.t.Helper()
-	testenv.Eventually(f.t, "settle the events group", func() error {
+func (c *testCluster) awaitVoters(want int) {
+	c.t.Helper()
+	testenv.Eventually(c.t, "settle the events group", func() error {
 		voters := 0
-		for _, node := range f.Up() {
-			if f.broker(node).Role() == raftgroup.Voter {
+		for _, node := range c.Up() {
+			if c.broker(node).Role() == raftgroup.Voter {
 				voters++
 			}
 		}
 		if voters != want {
 			return fmt.Errorf("there are %d voters, want %d", voters, want)
 		}
-		_, err := f.leader()
+		_, err := c.leader()
 		return err
 	})
 }
 
 // open opens a node's broker before the node runs.
-func (f *testCluster) open(c *cluster.Cluster) {
+func (c *testCluster) open(cl *cluster.Cluster) {
 	cfg := broker.Config{
-		Group: c.GroupConfig("events"), Policy: f.policy, ShouldBootstrap: c.BootstrapsEvents, Clock: clock.System{},
+		Group: cl.GroupConfig("events"), Policy: c.policy, ShouldBootstrap: cl.BootstrapsEvents, Clock: clock.System{},
 		Live: func() (live []string) {
-			for _, p := range c.Peers() {
+			for _, p := range cl.Peers() {
 				if p.Alive {
 					live = append(live, string(p.ID))
 				}
@@ -108,7 +108,7 @@ func (f *testCluster) open(c *cluster.Cluster) {
 			return live
 		},
 		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
-			return c.ReadyConn(ctx, state.NodeID(node))
+			return cl.ReadyConn(ctx, state.NodeID(node))
 		},
 		Caller: func(ctx context.Context) string {
 			id, _ := cluster.PeerID(ctx)
@@ -116,62 +116,62 @@ func (f *testCluster) open(c *cluster.Cluster) {
 		},
 	}
 	broker.Tune(&cfg.Group)
-	if f.stableLeader {
+	if c.stableLeader {
 		g := &cfg.Group.Timings
 		g.Heartbeat, g.Election, g.Lease = 3*time.Second, 3*time.Second, 3*time.Second
 	}
-	if f.backup != nil {
-		if err := broker.Restore(cfg.Group.Dir, f.backup); err != nil {
-			f.t.Error(err)
+	if c.backup != nil {
+		if err := broker.Restore(cfg.Group.Dir, c.backup); err != nil {
+			c.t.Error(err)
 		}
-		f.backup = nil
+		c.backup = nil
 	}
 	p, err := broker.Open(cfg)
 	if err != nil {
-		f.t.Errorf("open broker: %v", err)
+		c.t.Errorf("open broker: %v", err)
 		return
 	}
-	p.Register(c)
+	p.Register(cl)
 	ctx, stop := context.WithCancel(context.Background())
 	m := &member{Broker: p, stop: stop, done: make(chan struct{})}
-	f.mu.Lock()
-	f.brokers[c.ID()] = m
-	f.mu.Unlock()
+	c.mu.Lock()
+	c.brokers[cl.ID()] = m
+	c.mu.Unlock()
 	// Exits on stop or Close.
 	go func() {
 		defer close(m.done)
 		if err := p.Run(ctx); err != nil && !errors.Is(err, context.Canceled) {
-			f.t.Errorf("run broker: %v", err)
+			c.t.Errorf("run broker: %v", err)
 		}
 	}()
 }
 
-func (f *testCluster) broker(n *clustertest.Node) *member {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.brokers[n.Cluster().ID()]
+func (c *testCluster) broker(n *clustertest.Node) *member {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.brokers[n.Cluster().ID()]
 }
 
 // closeBroker closes a node's broker without transferring leadership.
-func (f *testCluster) closeBroker(n *clustertest.Node) {
-	m := f.broker(n)
+func (c *testCluster) closeBroker(n *clustertest.Node) {
+	m := c.broker(n)
 	if err := m.Close(); err != nil {
-		f.t.Errorf("close broker: %v", err)
+		c.t.Errorf("close broker: %v", err)
 	}
 	m.stop()
 	<-m.done
 }
 
 // kill simulates kill -9 on a node.
-func (f *testCluster) kill(n *clustertest.Node) {
-	f.closeBroker(n)
+func (c *testCluster) kill(n *clustertest.Node) {
+	c.closeBroker(n)
 	n.Kill()
 }
 
 // leader returns the node that leads the events group.
-func (f *testCluster) leader() (*clustertest.Node, error) {
-	for _, n := range f.Up() {
-		if f.broker(n).Leader() == string(n.Cluster().ID()) {
+func (c *testCluster) leader() (*clustertest.Node, error) {
+	for _, n := range c.Up() {
+		if c.broker(n).Leader() == string(n.Cluster().ID()) {
 			return n, nil
 		}
 	}
@@ -179,8 +179,8 @@ func (f *testCluster) leader() (*clustertest.Node, error) {
 }
 
 // policiesChanged notifies all brokers.
-func (f *testCluster) policiesChanged() {
-	for _, n := range f.Up() {
-		f.broker(n).PoliciesChanged()
+func (c *testCluster) policiesChanged() {
+	for _, n := range c.Up() {
+		c.broker(n).PoliciesChanged()
 	}
 }

@@ -121,7 +121,7 @@ const maxProduced = 60
 
 // produce appends through live nodes until ctx is done. It sends sequentially to define
 // an order per key.
-func (f *testCluster) produce(ctx context.Context, l *ledger, name string) {
+func (c *testCluster) produce(ctx context.Context, l *ledger, name string) {
 	for n := 1; ctx.Err() == nil && n <= testenv.Size(maxProduced, 1_000_000_000); n++ {
 		id := fmt.Sprint(name, "-", n)
 		a := &eventspb.Append{Dedup: id, Message: events.Encode(&eventspb.Message{
@@ -137,7 +137,7 @@ func (f *testCluster) produce(ctx context.Context, l *ledger, name string) {
 		l.note(l.offered, queues, id)
 		// Retry until accepted, since moving on could reorder the key's messages.
 		for ctx.Err() == nil {
-			broker := f.anyMember()
+			broker := c.anyMember()
 			if broker == nil {
 				continue
 			}
@@ -153,9 +153,9 @@ func (f *testCluster) produce(ctx context.Context, l *ledger, name string) {
 }
 
 // consume processes messages until ctx is done.
-func (f *testCluster) consume(ctx context.Context, l *ledger) {
+func (c *testCluster) consume(ctx context.Context, l *ledger) {
 	for ctx.Err() == nil {
-		broker := f.anyMember()
+		broker := c.anyMember()
 		if broker == nil {
 			continue
 		}
@@ -188,11 +188,11 @@ func (m *member) process(ctx context.Context, l *ledger, tasks []*events.Task) {
 }
 
 // anyMember returns a live node's broker, or nil.
-func (f *testCluster) anyMember() *member {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (c *testCluster) anyMember() *member {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	var up []*member
-	for _, m := range f.brokers {
+	for _, m := range c.brokers {
 		select {
 		case <-m.done:
 		default:
@@ -207,11 +207,11 @@ func (f *testCluster) anyMember() *member {
 
 // work runs producers and consumers while do injects faults, then waits for all
 // accepted messages.
-func (f *testCluster) work(t *testing.T, do func()) *ledger {
+func (c *testCluster) work(t *testing.T, do func()) *ledger {
 	t.Helper()
 	l := newLedger()
 	testenv.Eventually(t, "subscribe", func() error { // an election leaves the outcome unknown
-		_, err := f.broker(f.Up()[0]).Commit(t.Context(), &eventspb.Txn{Subscribes: []*eventspb.Subscribe{
+		_, err := c.broker(c.Up()[0]).Commit(t.Context(), &eventspb.Txn{Subscribes: []*eventspb.Subscribe{
 			{Stream: news, Queue: pending}, {Stream: news, Queue: alarms},
 		}})
 		return err
@@ -222,10 +222,10 @@ func (f *testCluster) work(t *testing.T, do func()) *ledger {
 	defer consumers.Wait()
 	defer finish()
 	for i := range 8 {
-		producers.Go(func() { f.produce(producing, l, fmt.Sprint("p", i)) })
+		producers.Go(func() { c.produce(producing, l, fmt.Sprint("p", i)) })
 	}
 	for range 4 {
-		consumers.Go(func() { f.consume(consuming, l) })
+		consumers.Go(func() { c.consume(consuming, l) })
 	}
 	do()
 	stop()
@@ -255,7 +255,7 @@ func TestNoLossUnderRandomFaults(t *testing.T) {
 }
 
 // pause lets the load run for a moment.
-func (f *testCluster) pause(t *testing.T, rng *rand.Rand) {
+func (c *testCluster) pause(t *testing.T, rng *rand.Rand) {
 	select {
 	case <-time.After(time.Duration(200+rng.IntN(800)) * time.Millisecond):
 	case <-t.Context().Done():
@@ -263,34 +263,34 @@ func (f *testCluster) pause(t *testing.T, rng *rand.Rand) {
 }
 
 // injectFault injects one fault and heals it before returning.
-func (f *testCluster) injectFault(t *testing.T, rng *rand.Rand) {
+func (c *testCluster) injectFault(t *testing.T, rng *rand.Rand) {
 	t.Helper()
 	var victim *clustertest.Node
 	testenv.Eventually(t, "find the leader", func() (err error) {
-		victim, err = f.leader()
+		victim, err = c.leader()
 		return err
 	})
 	what := rng.IntN(4)
 	if what == 3 {
-		victim = f.Up()[rng.IntN(3)]
+		victim = c.Up()[rng.IntN(3)]
 	}
 	switch what {
 	case 0:
 		t.Logf("node %d transfers leadership", victim.Number)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if err := f.broker(victim).TransferLeadership(ctx); err != nil {
+		if err := c.broker(victim).TransferLeadership(ctx); err != nil {
 			t.Logf("transfer failed: %v", err)
 		}
 	case 1:
 		t.Logf("node %d is cut off", victim.Number)
-		f.Isolate(victim)
-		f.pause(t, rng)
-		f.Heal(victim)
+		c.Isolate(victim)
+		c.pause(t, rng)
+		c.Heal(victim)
 	default:
 		t.Logf("node %d dies", victim.Number)
-		f.kill(victim)
-		f.pause(t, rng)
+		c.kill(victim)
+		c.pause(t, rng)
 		victim.Start()
 		victim.AwaitReady()
 	}

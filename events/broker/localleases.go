@@ -46,10 +46,10 @@ func refOf(c *eventspb.Lease) messageRef { return messageRef{c.GetQueue(), c.Get
 
 // accept records granted leases and returns their tasks. renewed selects automatic
 // renewal. It returns nil if the grant comes from a stale term.
-func (h *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*events.Work {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if res.GetTerm() < h.term {
+func (l *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*events.Work {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if res.GetTerm() < l.term {
 		return nil
 	}
 	var works []*events.Work
@@ -63,25 +63,25 @@ func (h *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*event
 				one.until = time.Now().Add(time.Duration(d.GetLeaseMs()) * time.Millisecond)
 			}
 			if d.GetLease().GetExclusive() {
-				one.fence = time.AfterFunc(exclusiveHold, func() { h.drop(events.ErrLeaseLost, one.lease) })
+				one.fence = time.AfterFunc(exclusiveHold, func() { l.drop(events.ErrLeaseLost, one.lease) })
 			}
-			h.held[refOf(d.GetLease())] = one
+			l.held[refOf(d.GetLease())] = one
 			w.Tasks = append(w.Tasks, task)
 		}
 		works = append(works, w)
 	}
-	wake.Up(h.wake)
+	wake.Up(l.wake)
 	return works
 }
 
 // report returns all leases for a new leader and fences off earlier terms.
-func (h *localLeases) report(term uint64) []*eventspb.Held {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.term = max(h.term, term)
-	h.sweepLocked()
-	all := make([]*eventspb.Held, 0, len(h.held))
-	for _, one := range h.held {
+func (l *localLeases) report(term uint64) []*eventspb.Held {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.term = max(l.term, term)
+	l.sweepLocked()
+	all := make([]*eventspb.Held, 0, len(l.held))
+	for _, one := range l.held {
 		pb := &eventspb.Held{Lease: one.lease}
 		if !one.until.IsZero() {
 			pb.RemainingMs = max(time.Until(one.until).Milliseconds(), 1)
@@ -92,21 +92,21 @@ func (h *localLeases) report(term uint64) []*eventspb.Held {
 }
 
 // sweepLocked removes expired leases.
-func (h *localLeases) sweepLocked() {
+func (l *localLeases) sweepLocked() {
 	now := time.Now()
-	for s, one := range h.held {
+	for s, one := range l.held {
 		if !one.until.IsZero() && one.until.Before(now) {
-			delete(h.held, s)
+			delete(l.held, s)
 		}
 	}
 }
 
 // renewals returns the leases to renew and reports whether any others exist.
-func (h *localLeases) renewals() (leases []*eventspb.Lease, others bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.sweepLocked()
-	for _, one := range h.held {
+func (l *localLeases) renewals() (leases []*eventspb.Lease, others bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.sweepLocked()
+	for _, one := range l.held {
 		if one.until.IsZero() {
 			leases = append(leases, one.lease)
 		} else {
@@ -117,35 +117,35 @@ func (h *localLeases) renewals() (leases []*eventspb.Lease, others bool) {
 }
 
 // extend records a lease's new expiry time.
-func (h *localLeases) extend(c *eventspb.Lease, until time.Time) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if one := h.held[refOf(c)]; one != nil && one.lease.GetAttempt() == c.GetAttempt() && !one.until.IsZero() {
+func (l *localLeases) extend(c *eventspb.Lease, until time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if one := l.held[refOf(c)]; one != nil && one.lease.GetAttempt() == c.GetAttempt() && !one.until.IsZero() {
 		one.until = until
 	}
 }
 
 // confirm postpones the fences of leases whose renewal, sent at the given time, has succeeded.
-func (h *localLeases) confirm(sent time.Time, leases []*eventspb.Lease) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (l *localLeases) confirm(sent time.Time, leases []*eventspb.Lease) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, c := range leases {
-		if one := h.held[refOf(c)]; one != nil && one.lease == c && one.fence != nil {
+		if one := l.held[refOf(c)]; one != nil && one.lease == c && one.fence != nil {
 			one.fence.Reset(exclusiveHold - time.Since(sent))
 		}
 	}
 }
 
 // drop removes leases and cancels their tasks with the given cause.
-func (h *localLeases) drop(cause error, leases ...*eventspb.Lease) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (l *localLeases) drop(cause error, leases ...*eventspb.Lease) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, c := range leases {
-		one := h.held[refOf(c)]
+		one := l.held[refOf(c)]
 		if one == nil || one.lease.GetAttempt() != c.GetAttempt() {
 			continue
 		}
-		delete(h.held, refOf(c))
+		delete(l.held, refOf(c))
 		if one.fence != nil {
 			one.fence.Stop()
 		}
@@ -156,11 +156,11 @@ func (h *localLeases) drop(cause error, leases ...*eventspb.Lease) {
 }
 
 // cancel tells the tasks of cancelled messages to stop. Their leases remain valid.
-func (h *localLeases) cancel(leases ...*eventspb.Lease) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (l *localLeases) cancel(leases ...*eventspb.Lease) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, c := range leases {
-		if one := h.held[refOf(c)]; one != nil && one.revoke != nil {
+		if one := l.held[refOf(c)]; one != nil && one.revoke != nil {
 			one.revoke(events.ErrCancelled)
 		}
 	}

@@ -48,18 +48,18 @@ func TestBothGroupsOutliveTheRemovalOfTheirLeaders(t *testing.T) {
 
 // removeLeader removes the leader of a group, after it has made sure that another node leads the
 // other group. Two nodes then each hold the only vote of one group.
-func (f *testCluster) removeLeader(group string) *clustertest.Node {
-	f.t.Helper()
+func (c *testCluster) removeLeader(group string) *clustertest.Node {
+	c.t.Helper()
 	leaders := map[string]*clustertest.Node{}
-	testenv.Eventually(f.t, "separate the leaders", func() (err error) {
-		leaders["control"] = f.Leader()
-		if leaders["events"], err = f.leader(); err == nil && leaders["events"] == leaders["control"] && len(f.Up()) > 2 {
-			err = errors.Join(errors.New("one node leads both"), f.broker(leaders["events"]).TransferLeadership(f.t.Context()))
+	testenv.Eventually(c.t, "separate the leaders", func() (err error) {
+		leaders["control"] = c.Leader()
+		if leaders["events"], err = c.leader(); err == nil && leaders["events"] == leaders["control"] && len(c.Up()) > 2 {
+			err = errors.Join(errors.New("one node leads both"), c.broker(leaders["events"]).TransferLeadership(c.t.Context()))
 		}
 		return err
 	})
-	if err := f.Up()[0].Cluster().RemoveMember(f.t.Context(), leaders[group].Cluster().ID()); err != nil {
-		f.t.Fatal(err)
+	if err := c.Up()[0].Cluster().RemoveMember(c.t.Context(), leaders[group].Cluster().ID()); err != nil {
+		c.t.Fatal(err)
 	}
 	return leaders[group]
 }

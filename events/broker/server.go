@@ -149,58 +149,58 @@ type localClient struct{ server eventspb.EventsServer }
 var _ eventspb.EventsClient = localClient{}
 
 // Commit implements eventspb.EventsClient.
-func (d localClient) Commit(ctx context.Context, req *eventspb.CommitRequest, _ ...grpc.CallOption) (*eventspb.CommitResponse, error) {
-	return d.server.Commit(ctx, req)
+func (c localClient) Commit(ctx context.Context, req *eventspb.CommitRequest, _ ...grpc.CallOption) (*eventspb.CommitResponse, error) {
+	return c.server.Commit(ctx, req)
 }
 
 // Lease implements eventspb.EventsClient.
-func (d localClient) Lease(ctx context.Context, req *eventspb.LeaseRequest, _ ...grpc.CallOption) (*eventspb.LeaseResponse, error) {
-	return d.server.Lease(ctx, req)
+func (c localClient) Lease(ctx context.Context, req *eventspb.LeaseRequest, _ ...grpc.CallOption) (*eventspb.LeaseResponse, error) {
+	return c.server.Lease(ctx, req)
 }
 
 // Renew implements eventspb.EventsClient.
-func (d localClient) Renew(ctx context.Context, req *eventspb.RenewRequest, _ ...grpc.CallOption) (*eventspb.RenewResponse, error) {
-	return d.server.Renew(ctx, req)
+func (c localClient) Renew(ctx context.Context, req *eventspb.RenewRequest, _ ...grpc.CallOption) (*eventspb.RenewResponse, error) {
+	return c.server.Renew(ctx, req)
 }
 
 // Read implements eventspb.EventsClient.
-func (d localClient) Read(ctx context.Context, req *eventspb.ReadRequest, _ ...grpc.CallOption) (*eventspb.ReadResponse, error) {
-	return d.server.Read(ctx, req)
+func (c localClient) Read(ctx context.Context, req *eventspb.ReadRequest, _ ...grpc.CallOption) (*eventspb.ReadResponse, error) {
+	return c.server.Read(ctx, req)
 }
 
 // Get implements eventspb.EventsClient.
-func (d localClient) Get(ctx context.Context, req *eventspb.GetRequest, _ ...grpc.CallOption) (*eventspb.GetResponse, error) {
-	return d.server.Get(ctx, req)
+func (c localClient) Get(ctx context.Context, req *eventspb.GetRequest, _ ...grpc.CallOption) (*eventspb.GetResponse, error) {
+	return c.server.Get(ctx, req)
 }
 
 // Range implements eventspb.EventsClient.
-func (d localClient) Range(ctx context.Context, req *eventspb.RangeRequest, _ ...grpc.CallOption) (*eventspb.RangeResponse, error) {
-	return d.server.Range(ctx, req)
+func (c localClient) Range(ctx context.Context, req *eventspb.RangeRequest, _ ...grpc.CallOption) (*eventspb.RangeResponse, error) {
+	return c.server.Range(ctx, req)
 }
 
 // Inspect implements eventspb.EventsClient.
-func (d localClient) Inspect(ctx context.Context, req *eventspb.InspectRequest, _ ...grpc.CallOption) (*eventspb.InspectResponse, error) {
-	return d.server.Inspect(ctx, req)
+func (c localClient) Inspect(ctx context.Context, req *eventspb.InspectRequest, _ ...grpc.CallOption) (*eventspb.InspectResponse, error) {
+	return c.server.Inspect(ctx, req)
 }
 
 // Browse implements eventspb.EventsClient.
-func (d localClient) Browse(ctx context.Context, req *eventspb.BrowseRequest, _ ...grpc.CallOption) (*eventspb.BrowseResponse, error) {
-	return d.server.Browse(ctx, req)
+func (c localClient) Browse(ctx context.Context, req *eventspb.BrowseRequest, _ ...grpc.CallOption) (*eventspb.BrowseResponse, error) {
+	return c.server.Browse(ctx, req)
 }
 
 // Cancel implements eventspb.EventsClient.
-func (d localClient) Cancel(ctx context.Context, req *eventspb.CancelRequest, _ ...grpc.CallOption) (*eventspb.CancelResponse, error) {
-	return d.server.Cancel(ctx, req)
+func (c localClient) Cancel(ctx context.Context, req *eventspb.CancelRequest, _ ...grpc.CallOption) (*eventspb.CancelResponse, error) {
+	return c.server.Cancel(ctx, req)
 }
 
 // Holding implements eventspb.EventsClient.
-func (d localClient) Holding(ctx context.Context, req *eventspb.HoldingRequest, _ ...grpc.CallOption) (*eventspb.HoldingResponse, error) {
-	return d.server.Holding(ctx, req)
+func (c localClient) Holding(ctx context.Context, req *eventspb.HoldingRequest, _ ...grpc.CallOption) (*eventspb.HoldingResponse, error) {
+	return c.server.Holding(ctx, req)
 }
 
 // Blobs implements eventspb.EventsClient.
-func (d localClient) Blobs(ctx context.Context, req *eventspb.BlobsRequest, _ ...grpc.CallOption) (*eventspb.BlobsResponse, error) {
-	return d.server.Blobs(ctx, req)
+func (c localClient) Blobs(ctx context.Context, req *eventspb.BlobsRequest, _ ...grpc.CallOption) (*eventspb.BlobsResponse, error) {
+	return c.server.Blobs(ctx, req)
 }
 
 // notLeader returns the error that redirects a caller to the leader, which may be empty

@@ -83,13 +83,13 @@ type localDialer struct{ service localClient }
 
 var _ dialer = localDialer{}
 
-func (t localDialer) dial(context.Context, string) (eventspb.EventsClient, error) {
-	return t.service, nil
+func (d localDialer) dial(context.Context, string) (eventspb.EventsClient, error) {
+	return d.service, nil
 }
 
-func (t localDialer) guess() string { return soloNode }
+func (d localDialer) guess() string { return soloNode }
 
-func (t localDialer) whileLed(ctx context.Context) (context.Context, context.CancelFunc) {
+func (d localDialer) whileLed(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() {}
 }
 

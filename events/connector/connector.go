@@ -35,7 +35,7 @@ type Engine struct {
 	// Copies means that the leader copies the server's events into the source's built-in
 	// stream. Otherwise every node consumes for the source's triggers.
 	Copies bool
-	// NoJobs means that the server can take an event from a node at any time, which a job cannot bear.
+	// NoJobs means that the server can reassign an event at any time, so a job could run twice at once.
 	NoJobs bool
 	// Open returns a client. It need not connect yet.
 	Open func(*Server) (Client, error)
@@ -126,6 +126,6 @@ func group(name, kind string, unixMs int64) string {
 		}
 		return '_'
 	}, strings.ToLower(name))
-	sum := crc32.ChecksumIEEE([]byte(kind + "/" + name)) // names that differ only in what plain has lost
+	sum := crc32.ChecksumIEEE([]byte(kind + "/" + name)) // separates names such as "a-b" and "a_b"
 	return "covey_" + plain[:min(len(plain), 36)] + "_" + strconv.FormatInt(unixMs, 36) + strconv.FormatUint(uint64(sum), 36)
 }

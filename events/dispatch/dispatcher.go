@@ -128,23 +128,23 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 		d.sendAll(ctx, app, w)
 		return
 	}
-	j := d.runJob(ctx, w)
-	ctx, write := events.BeginWrite(ctx, j.rule.App)
+	b := d.runBatch(ctx, w)
+	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
-	d.settle(ctx, j.queue, j.settlements(ctx))
+	d.settle(ctx, b.queue, b.settlements(ctx))
 }
 
-// runJob determines the outcome of each task of a batch.
-func (d *Dispatcher) runJob(ctx context.Context, w *events.Work) *job {
+// runBatch determines the outcome of each task of a batch.
+func (d *Dispatcher) runBatch(ctx context.Context, w *events.Work) *batch {
 	kind, app, _, _ := events.Split(w.Queue) // a bad name has no rule
-	j := &job{d: d, queue: w.Queue, kind: kind, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
-	if j.rule = d.cfg.Rules(w.Queue); j.rule == nil {
-		j.rule = &Rule{App: app, Retry: DefaultRetry()}
-		j.setAll(outcome{kind: notStarted, reason: "this node has no trigger for the queue"})
+	b := &batch{d: d, queue: w.Queue, kind: kind, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
+	if b.rule = d.cfg.Rules(w.Queue); b.rule == nil {
+		b.rule = &Rule{App: app, Retry: DefaultRetry()}
+		b.setAll(outcome{kind: notStarted, reason: "this node has no trigger for the queue"})
 	} else {
-		j.run(ctx)
+		b.run(ctx)
 	}
-	return j
+	return b
 }
 
 // slots counts how many more messages this node can lease. It is safe for concurrent

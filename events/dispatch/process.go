@@ -21,11 +21,11 @@ import (
 // has a nil verdict. After an error, the caller must acknowledge nothing. Process is safe for
 // concurrent use, and the caller bounds how many batches it holds.
 func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
-	j := d.runJob(ctx, w)
-	ctx, write := events.BeginWrite(ctx, j.rule.App)
+	b := d.runBatch(ctx, w)
+	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
 	verdicts, at := make([]*eventspb.Settle, len(w.Tasks)), 0
-	for _, c := range j.settlements(ctx) { // one at a time, because together they may exceed a transaction
+	for _, c := range b.settlements(ctx) { // one at a time, because together they may exceed a transaction
 		for w.Tasks[at].GetLease() != c.settle.GetLease() {
 			at++
 		}

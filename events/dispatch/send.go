@@ -73,7 +73,7 @@ func sendRetry() Retry {
 
 // sendAll processes a batch from a send queue.
 func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
-	j := &job{
+	b := &batch{
 		d: d, queue: w.Queue, kind: events.KindSend, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks)),
 		rule: &Rule{App: app, Retry: sendRetry()},
 	}
@@ -82,15 +82,15 @@ func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
 	var sending sync.WaitGroup
 	for i, t := range w.Tasks {
 		sending.Go(func() {
-			o, ok := j.admit(ctx, t)
+			o, ok := b.admit(ctx, t)
 			if ok {
 				o = d.send(ctx, app, t)
 			}
-			j.outcomes[i] = o
+			b.outcomes[i] = o
 		})
 	}
 	sending.Wait()
-	d.settle(ctx, w.Queue, j.settlements(ctx))
+	d.settle(ctx, w.Queue, b.settlements(ctx))
 }
 
 // send sends a message to its URL or receiver, or forwards it if its destination now exists.

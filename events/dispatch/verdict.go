@@ -31,28 +31,28 @@ type settlement struct {
 }
 
 // settlements returns a settlement for each task whose lease is still valid.
-func (j *job) settlements(ctx context.Context) []settlement {
-	all := make([]settlement, 0, len(j.tasks))
+func (b *batch) settlements(ctx context.Context) []settlement {
+	all := make([]settlement, 0, len(b.tasks))
 	waiting := keySet{}
-	for i, t := range j.tasks {
-		o, key := &j.outcomes[i], t.GetMessage().GetKey()
+	for i, t := range b.tasks {
+		o, key := &b.outcomes[i], t.GetMessage().GetKey()
 		if o.kind == leaseLost {
-			j.d.metrics.lost.WithLabelValues(j.queue).Inc()
+			b.d.metrics.lost.WithLabelValues(b.queue).Inc()
 			waiting.add(key)
 			continue
 		}
 		if waiting[key] && o.kind == succeeded {
 			*o = outcome{kind: heldBack} // it must run again after the earlier one
 		}
-		c := settlement{settle: j.verdict(t.Delivery, o), revoked: t.Revoked}
+		c := settlement{settle: b.verdict(t.Delivery, o), revoked: t.Revoked}
 		if final(c.settle) && !o.filtered {
-			if err := j.followUpWithRetry(ctx, &c, t, o); err != nil {
+			if err := b.followUpWithRetry(ctx, &c, t, o); err != nil {
 				// The follow-up writes cannot be stored, so retry the message and
 				// record why.
-				j.d.log.Warn().Err(err).Str("queue", j.queue).Str("invocation", t.GetMessage().GetId()).Msg("failed to store an event's result or destination record")
+				b.d.log.Warn().Err(err).Str("queue", b.queue).Str("invocation", t.GetMessage().GetId()).Msg("failed to store an event's result or destination record")
 				c = settlement{revoked: t.Revoked, settle: &eventspb.Settle{
 					Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: err.Error(),
-					DelayMs: j.rule.Retry.delay(t.GetLease().GetAttempt()).Milliseconds(),
+					DelayMs: b.rule.Retry.delay(t.GetLease().GetAttempt()).Milliseconds(),
 				}}
 			}
 		}
@@ -72,7 +72,7 @@ func final(s *eventspb.Settle) bool {
 const maxReason = 4 << 10
 
 // verdict applies the queue's retry policy to an outcome.
-func (j *job) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
+func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	// The reason may come from the function, so it can be huge or invalid UTF-8.
 	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "\uFFFD")
 	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason}
@@ -86,13 +86,13 @@ func (j *job) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 		s.Verdict = eventspb.Verdict_VERDICT_RETRY
 	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
-		if j.d.draining.Err() == nil { // when draining, let another node take it immediately
+		if b.d.draining.Err() == nil { // when draining, let another node take it immediately
 			s.DelayMs = max(o.after, releaseDelay(ageOf(t))).Milliseconds()
 		}
 	case failed:
-		if int(attempt) < j.rule.Retry.Attempts {
+		if int(attempt) < b.rule.Retry.Attempts {
 			s.Verdict = eventspb.Verdict_VERDICT_RETRY
-			s.DelayMs = max(o.after, j.rule.Retry.delay(attempt)).Milliseconds()
+			s.DelayMs = max(o.after, b.rule.Retry.delay(attempt)).Milliseconds()
 			break
 		}
 		fallthrough
@@ -110,10 +110,10 @@ func (j *job) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 const followUpAttempts = 6
 
 // followUpWithRetry calls followUp with retries.
-func (j *job) followUpWithRetry(ctx context.Context, c *settlement, t *events.Task, o *outcome) error {
+func (b *batch) followUpWithRetry(ctx context.Context, c *settlement, t *events.Task, o *outcome) error {
 	for n := uint32(1); ; n++ {
 		next := *c
-		err := j.followUp(ctx, &next, t.Delivery, o)
+		err := b.followUp(ctx, &next, t.Delivery, o)
 		if err == nil {
 			*c = next
 			return nil
@@ -126,20 +126,20 @@ func (j *job) followUpWithRetry(ctx context.Context, c *settlement, t *events.Ta
 
 // followUp adds the writes for a finished message: its result, callback and destination
 // record.
-func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery, o *outcome) error {
+func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery, o *outcome) error {
 	if o.next != nil {
 		c.appends = append(c.appends, o.next)
 	}
-	url, to := t.GetMessage().GetAttributes()[attrCallback], j.rule.OnFailure
+	url, to := t.GetMessage().GetAttributes()[attrCallback], b.rule.OnFailure
 	if o.kind == succeeded {
-		to = j.rule.OnSuccess
+		to = b.rule.OnSuccess
 	}
-	if url == "" && to == nil && j.rule.ResultRetention <= 0 {
+	if url == "" && to == nil && b.rule.ResultRetention <= 0 {
 		return nil // most events end here, without reading the clock
 	}
-	now := j.d.cfg.Clock.Now()
-	if j.rule.ResultRetention > 0 {
-		put, err := j.result(ctx, t, o, now)
+	now := b.d.cfg.Clock.Now()
+	if b.rule.ResultRetention > 0 {
+		put, err := b.result(ctx, t, o, now)
 		if err != nil {
 			return err
 		}
@@ -149,7 +149,7 @@ func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery,
 		return nil // a destination record could continue the loop
 	}
 	if url != "" {
-		m, err := j.callback(ctx, url, t, o, now)
+		m, err := b.callback(ctx, url, t, o, now)
 		if err != nil {
 			return err
 		}
@@ -158,11 +158,11 @@ func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery,
 	if to == nil {
 		return nil
 	}
-	body, err := recordOf(j.rule, t, o, now)
+	body, err := recordOf(b.rule, t, o, now)
 	if err != nil {
 		return fmt.Errorf("encode the record for %s %s: %w", to.Kind, to.Name, err)
 	}
-	m, err := j.d.message(ctx, t.GetMessage(), "application/json", body, now)
+	m, err := b.d.message(ctx, t.GetMessage(), "application/json", body, now)
 	if err != nil {
 		return err
 	}
@@ -171,18 +171,18 @@ func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery,
 	if o.kind == succeeded {
 		m.Attributes[events.AttrType] = "Lambda Function Invocation Result - Success"
 	}
-	c.appends = append(c.appends, j.d.forward(j.rule, *to, m))
+	c.appends = append(c.appends, b.d.forward(b.rule, *to, m))
 	return nil
 }
 
 // result returns the write that stores a message's result under its ID.
-func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
-	res := resultOf(j.rule, t, o, now)
-	put := &eventspb.Put{Keyspace: ResultKeyspace(j.rule.App), Key: CallID(j.queue, t.GetMessage().GetId()), TtlMs: j.rule.ResultRetention.Milliseconds()}
+func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
+	res := resultOf(b.rule, t, o, now)
+	put := &eventspb.Put{Keyspace: ResultKeyspace(b.rule.App), Key: CallID(b.queue, t.GetMessage().GetId()), TtlMs: b.rule.ResultRetention.Milliseconds()}
 	if o.response != nil {
 		res.Body, res.Bytes = o.response.body, int64(len(o.response.body))
 		if len(res.Body) > maxInlineResult {
-			digest, _, err := j.d.cfg.Blobs.Put(ctx, bytes.NewReader(res.Body))
+			digest, _, err := b.d.cfg.Blobs.Put(ctx, bytes.NewReader(res.Body))
 			switch res.Body = nil; {
 			case errors.Is(err, events.ErrQuota):
 				res.Dropped = true
@@ -203,7 +203,7 @@ func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now 
 
 // callback returns the message that posts the function's response to a URL, in OpenFaaS
 // format.
-func (j *job) callback(ctx context.Context, url string, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Append, error) {
+func (b *batch) callback(ctx context.Context, url string, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Append, error) {
 	body, contentType, status, took := []byte(nil), "", 500, time.Duration(0)
 	if a := o.response; a != nil {
 		body, contentType, took = a.body, a.contentType, a.took
@@ -216,17 +216,17 @@ func (j *job) callback(ctx context.Context, url string, t *eventspb.Delivery, o 
 			status = 200
 		}
 	}
-	m, err := j.d.message(ctx, t.GetMessage(), contentType, body, now)
+	m, err := b.d.message(ctx, t.GetMessage(), contentType, body, now)
 	if err != nil {
 		return nil, err
 	}
 	for name, value := range map[string]string{
-		"X-Call-Id": t.GetMessage().GetId(), "X-Function-Name": j.rule.Function, "X-Function-Status": strconv.Itoa(status),
+		"X-Call-Id": t.GetMessage().GetId(), "X-Function-Name": b.rule.Function, "X-Function-Status": strconv.Itoa(status),
 		"X-Duration-Seconds": strconv.FormatFloat(took.Seconds(), 'f', 6, 64),
 	} {
 		m.Attributes[attrHeader+name] = value
 	}
-	return j.d.forward(j.rule, Destination{Kind: ToURL, Name: url}, m), nil
+	return b.d.forward(b.rule, Destination{Kind: ToURL, Name: url}, m), nil
 }
 
 // message creates a follow-up message. A large payload goes to the blob store.

@@ -58,27 +58,27 @@ func (st *Store) snapshot(sync bool) (*Snapshot, error) {
 }
 
 // Size returns the number of bytes that WriteTo writes.
-func (c *Snapshot) Size() int64 { return c.tx.Size() }
+func (s *Snapshot) Size() int64 { return s.tx.Size() }
 
 // WriteTo writes the state in the format that Replace reads. It verifies the state first,
 // so that damage does not spread to other nodes or to backups.
-func (c *Snapshot) WriteTo(w io.Writer) (int64, error) {
-	if err := c.verify(context.Background()); err != nil {
+func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
+	if err := s.verify(context.Background()); err != nil {
 		return 0, err
 	}
-	return c.tx.WriteTo(w)
+	return s.tx.WriteTo(w)
 }
 
-func (c *Snapshot) verify(ctx context.Context) error {
-	err := verifyPages(ctx, c.store.path, c.verifier.Walk)
-	c.store.mu.Lock()
-	defer c.store.mu.Unlock()
-	return c.store.guard(func() error { return err })
+func (s *Snapshot) verify(ctx context.Context) error {
+	err := verifyPages(ctx, s.store.path, s.verifier.Walk)
+	s.store.mu.Lock()
+	defer s.store.mu.Unlock()
+	return s.store.guard(func() error { return err })
 }
 
 // Close releases the snapshot. It must be called exactly once.
-func (c *Snapshot) Close() error {
-	return errors.Join(c.verifier.Close(), c.tx.Rollback(), c.file.release())
+func (s *Snapshot) Close() error {
+	return errors.Join(s.verifier.Close(), s.tx.Rollback(), s.file.release())
 }
 
 // WriteTo writes a snapshot to w. Entries can be applied concurrently.

@@ -48,7 +48,7 @@ func jobSlots(view *state.View, v *state.Version, node state.NodeID) int {
 		slots = min(slots, share.Max)
 	}
 	if v.Config.GetMaxConcurrency() > 0 {
-		slots = min(slots, view.Reservation(v.Key.FunctionKey()).Place(node).Share)
+		slots = min(slots, view.Reservation(v.Key.FunctionKey()).Of(node).Share)
 	}
 	return slots
 }

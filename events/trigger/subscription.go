@@ -186,20 +186,20 @@ type Syncer struct {
 
 // Run reconciles after each definition change and periodically, until ctx is done. It
 // retries failures at the next poll.
-func (k *Syncer) Run(ctx context.Context) {
+func (s *Syncer) Run(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var done *state.View // the last view reconciled
 	var at time.Time
 	failing := false
 	for {
-		view := k.View()
+		view := s.View()
 		if !view.SameTriggers(done) || time.Since(at) > resyncInterval {
-			err := k.Sync(ctx)
+			err := s.Sync(ctx)
 			if err == nil {
 				done, at = view, time.Now()
 			} else if !failing && ctx.Err() == nil {
-				k.Logger.Warn().Err(err).Msg("failed to sync trigger subscriptions; retrying")
+				s.Logger.Warn().Err(err).Msg("failed to sync trigger subscriptions; retrying")
 			}
 			failing = err != nil
 		}
@@ -213,17 +213,17 @@ func (k *Syncer) Run(ctx context.Context) {
 
 // Sync reconciles once. It inspects the broker before reading the definitions, so
 // anything without a definition must have been deleted.
-func (k *Syncer) Sync(ctx context.Context) error {
-	found, err := k.Broker.Inspect(ctx, "")
+func (s *Syncer) Sync(ctx context.Context) error {
+	found, err := s.Broker.Inspect(ctx, "")
 	if err != nil {
 		return fmt.Errorf("inspect the event broker: %w", err)
 	}
-	view, err := k.Fresh(ctx)
+	view, err := s.Fresh(ctx)
 	if err != nil {
 		return fmt.Errorf("read trigger definitions: %w", err)
 	}
 	for _, txn := range differences(view, found) {
-		if _, err := k.Broker.Commit(ctx, txn); err != nil {
+		if _, err := s.Broker.Commit(ctx, txn); err != nil {
 			return fmt.Errorf("update subscriptions: %w", err)
 		}
 	}

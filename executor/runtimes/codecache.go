@@ -94,32 +94,32 @@ func removeAll(dir string) error {
 
 // acquire returns the unpacked code for a digest. The caller must release it.
 // Concurrent callers share one unpacking, which continues if they cancel.
-func (ts *codeCache) acquire(ctx context.Context, digest string) (*codeDir, error) {
+func (c *codeCache) acquire(ctx context.Context, digest string) (*codeDir, error) {
 	if digest == "" || strings.ContainsAny(digest, "/.") {
 		return nil, fmt.Errorf("invalid digest %q", digest)
 	}
-	ts.mu.Lock()
-	t := ts.all[digest]
+	c.mu.Lock()
+	t := c.all[digest]
 	if t == nil {
 		t = &codeDir{
 			// A colon would split the path in lists such as PYTHONPATH.
-			digest: digest, path: filepath.Join(ts.dir, strings.ReplaceAll(digest, ":", "-")), ready: make(chan struct{}),
+			digest: digest, path: filepath.Join(c.dir, strings.ReplaceAll(digest, ":", "-")), ready: make(chan struct{}),
 			caches: map[string]string{}, prepared: map[string]chan struct{}{},
 		}
-		ts.all[digest] = t
+		c.all[digest] = t
 		t.refs++ // fill holds its own reference, because callers may cancel
-		ts.work.Go(func() { ts.fill(context.WithoutCancel(ctx), t) })
+		c.work.Go(func() { c.fill(context.WithoutCancel(ctx), t) })
 	}
 	t.refs++
-	ts.mu.Unlock()
+	c.mu.Unlock()
 	select {
 	case <-t.ready:
 	case <-ctx.Done():
-		ts.release(t)
+		c.release(t)
 		return nil, fmt.Errorf("wait for code: %w", context.Cause(ctx))
 	}
 	if t.err != nil {
-		ts.release(t)
+		c.release(t)
 		return nil, t.err
 	}
 	return t, nil
@@ -127,22 +127,22 @@ func (ts *codeCache) acquire(ctx context.Context, digest string) (*codeDir, erro
 
 // fill unpacks t and drops its reference. An error goes to all current waiters and is
 // not cached.
-func (ts *codeCache) fill(ctx context.Context, t *codeDir) {
+func (c *codeCache) fill(ctx context.Context, t *codeDir) {
 	ctx, cancel := context.WithTimeout(ctx, unpackTimeout)
 	defer cancel()
-	t.size, t.err = ts.unpack(ctx, t)
-	ts.mu.Lock()
+	t.size, t.err = c.unpack(ctx, t)
+	c.mu.Lock()
 	if t.err != nil {
-		delete(ts.all, t.digest)
+		delete(c.all, t.digest)
 	}
-	ts.releaseLocked(t) // before the waiters wake, so that their releases decide the LRU order
+	c.releaseLocked(t) // before the waiters wake, so that their releases decide the LRU order
 	close(t.ready)
-	ts.mu.Unlock()
-	ts.trim()
+	c.mu.Unlock()
+	c.trim()
 }
 
-func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
-	code, err := ts.code(ctx, t.digest)
+func (c *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
+	code, err := c.code(ctx, t.digest)
 	if err != nil {
 		return 0, fmt.Errorf("open code: %w", err)
 	}
@@ -152,11 +152,11 @@ func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
 		return 0, fmt.Errorf("open code: %w", err)
 	}
 	limits := archive.DefaultLimits()
-	limits.Bytes = min(limits.Bytes, ts.room(0))
+	limits.Bytes = min(limits.Bytes, c.room(0))
 	err = archive.Unpack(ctx, code, info.Size(), t.path, limits)
 	switch {
 	case errors.Is(err, errdefs.ErrTooLarge) && limits.Bytes < archive.MaxBytes:
-		return 0, fmt.Errorf("unpack code: %w; free some disk space for %s", err, ts.dir)
+		return 0, fmt.Errorf("unpack code: %w; free some disk space for %s", err, c.dir)
 	case errors.Is(err, archive.ErrNotZip), errors.Is(err, archive.ErrRefused), errors.Is(err, errdefs.ErrTooLarge):
 		return 0, fmt.Errorf("%w: %w", ErrCode, err)
 	case err != nil:
@@ -169,9 +169,9 @@ func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
 
 // room returns half of the disk space that is spare once reclaimable bytes are deleted.
 // Quotas count only the archive, which can be a thousand times smaller than its files.
-func (ts *codeCache) room(reclaimable int64) int64 {
+func (c *codeCache) room(reclaimable int64) int64 {
 	var st syscall.Statfs_t
-	if syscall.Statfs(ts.dir, &st) != nil {
+	if syscall.Statfs(c.dir, &st) != nil {
 		return maxUnusedBytes
 	}
 	return max((int64(st.Bavail*uint64(st.Bsize))+reclaimable-keepFree)/2, minRoom)
@@ -201,26 +201,26 @@ func scanDir(dir string) (size int64, programs []string, err error) {
 }
 
 // release drops a reference from acquire.
-func (ts *codeCache) release(t *codeDir) {
-	ts.mu.Lock()
-	ts.releaseLocked(t)
-	ts.mu.Unlock()
-	ts.trim()
+func (c *codeCache) release(t *codeDir) {
+	c.mu.Lock()
+	c.releaseLocked(t)
+	c.mu.Unlock()
+	c.trim()
 }
 
-func (ts *codeCache) releaseLocked(t *codeDir) {
-	ts.clock++
+func (c *codeCache) releaseLocked(t *codeDir) {
+	c.clock++
 	t.refs--
-	t.used = ts.clock
+	t.used = c.clock
 }
 
 // trim deletes unused directories in LRU order until the rest fit in maxUnusedBytes
 // and on the disk.
-func (ts *codeCache) trim() {
-	ts.mu.Lock()
+func (c *codeCache) trim() {
+	c.mu.Lock()
 	var idle []*codeDir
 	var kept int64
-	for _, t := range ts.all {
+	for _, t := range c.all {
 		if t.refs == 0 {
 			idle = append(idle, t)
 			kept += t.size
@@ -228,18 +228,18 @@ func (ts *codeCache) trim() {
 	}
 	slices.SortFunc(idle, func(a, b *codeDir) int { return int(int64(a.used) - int64(b.used)) })
 	var gone []string
-	allowed := min(maxUnusedBytes, ts.room(kept))
+	allowed := min(maxUnusedBytes, c.room(kept))
 	for _, t := range idle {
 		if kept <= allowed {
 			break
 		}
 		kept -= t.size
-		delete(ts.all, t.digest)
+		delete(c.all, t.digest)
 		// Rename under the lock, so that the same code can be unpacked again
 		// immediately.
 		old := t.path + ".old"
 		if err := os.Rename(t.path, old); err != nil {
-			ts.log.Warn().Str("digest", t.digest).Err(err).Msg("cannot rename unpacked code")
+			c.log.Warn().Str("digest", t.digest).Err(err).Msg("cannot rename unpacked code")
 			continue
 		}
 		gone = append(gone, old)
@@ -247,26 +247,26 @@ func (ts *codeCache) trim() {
 			gone = append(gone, cache)
 		}
 	}
-	ts.mu.Unlock()
+	c.mu.Unlock()
 	for _, path := range gone {
 		if err := archive.Remove(path); err != nil {
-			ts.log.Warn().Str("path", path).Err(err).Msg("cannot remove unpacked code")
+			c.log.Warn().Str("path", path).Err(err).Msg("cannot remove unpacked code")
 		}
 	}
 }
 
 // cache returns the directory prepared for a runtime, or "".
-func (ts *codeCache) cache(t *codeDir, runtime string) string {
-	ts.mu.Lock()
-	defer ts.mu.Unlock()
+func (c *codeCache) cache(t *codeDir, runtime string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	return t.caches[runtime]
 }
 
 // beginPrepare reports whether the caller is the first to prepare t for a runtime. If
 // so, the caller holds a reference and must call finishPrepare, which closes done.
-func (ts *codeCache) beginPrepare(t *codeDir, runtime string) (mine bool, done <-chan struct{}) {
-	ts.mu.Lock()
-	defer ts.mu.Unlock()
+func (c *codeCache) beginPrepare(t *codeDir, runtime string) (mine bool, done <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if claim := t.prepared[runtime]; claim != nil {
 		return false, claim
 	}
@@ -278,12 +278,12 @@ func (ts *codeCache) beginPrepare(t *codeDir, runtime string) (mine bool, done <
 
 // finishPrepare records the result of a preparation. An empty path means that it
 // failed; it is not retried, since it would fail again.
-func (ts *codeCache) finishPrepare(t *codeDir, runtime, path string) {
-	ts.mu.Lock()
+func (c *codeCache) finishPrepare(t *codeDir, runtime, path string) {
+	c.mu.Lock()
 	if path != "" {
 		t.caches[runtime] = path
 	}
 	close(t.prepared[runtime])
-	ts.mu.Unlock()
-	ts.release(t)
+	c.mu.Unlock()
+	c.release(t)
 }

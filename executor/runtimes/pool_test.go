@@ -126,10 +126,10 @@ func load(t *testing.T, h *Host) *plugins.Conn {
 }
 
 // waiting returns the number of prewarmed processes.
-func (s *warmPool) waiting() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.ready)
+func (p *warmPool) waiting() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.ready)
 }
 
 func TestTakeGivesAProcessThatSeesTheCode(t *testing.T) {

@@ -141,8 +141,8 @@ func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (_ string, err e
 }
 
 // prepare sends a SETUP with Preparing set and waits for the process to exit.
-func (b *prewarmed) prepare(ctx context.Context, handler string) error {
-	conn := plugins.NewConn(b.conn, plugins.ConnConfig{})
+func (p *prewarmed) prepare(ctx context.Context, handler string) error {
+	conn := plugins.NewConn(p.conn, plugins.ConnConfig{})
 	defer conn.Close()
 	if err := conn.Setup(&plugins.Setup{
 		Handler: handler, Code: sandbox.TaskDir, Cache: sandbox.CacheDir, Memory: prepareMemory, Concurrency: 1, Preparing: true,
@@ -151,20 +151,20 @@ func (b *prewarmed) prepare(ctx context.Context, handler string) error {
 	}
 	_, ready := conn.Ready(ctx)
 	select {
-	case <-b.process.Done():
+	case <-p.process.Done():
 	case <-ctx.Done():
 		return fmt.Errorf("prepare: %w", context.Cause(ctx))
 	}
-	if st := b.process.State(); st.Code != 0 {
-		return fmt.Errorf("process exited with code %d, signal %d, output %q: %w", st.Code, st.Signal, b.stderrTail(), ready)
+	if st := p.process.State(); st.Code != 0 {
+		return fmt.Errorf("process exited with code %d, signal %d, output %q: %w", st.Code, st.Signal, p.stderrTail(), ready)
 	}
 	return nil
 }
 
 // stderrTail returns the last stderr output of an exited process.
-func (b *prewarmed) stderrTail() string {
-	_ = b.stderr.SetReadDeadline(time.Now().Add(time.Second))
-	text, _ := io.ReadAll(io.LimitReader(b.stderr, 64<<10)) // partial output is still useful
+func (p *prewarmed) stderrTail() string {
+	_ = p.stderr.SetReadDeadline(time.Now().Add(time.Second))
+	text, _ := io.ReadAll(io.LimitReader(p.stderr, 64<<10)) // partial output is still useful
 	return string(text[max(0, len(text)-maxStderrTail):])
 }
 

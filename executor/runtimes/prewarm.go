@@ -98,23 +98,23 @@ func DefaultEnvironment() map[string]string {
 }
 
 // discard kills the process and closes its descriptors.
-func (b *prewarmed) discard() {
-	if b.process != nil {
-		b.process.Kill()
+func (p *prewarmed) discard() {
+	if p.process != nil {
+		p.process.Kill()
 	}
-	if b.conn != nil {
-		_ = b.conn.Close()
+	if p.conn != nil {
+		_ = p.conn.Close()
 	}
-	for _, f := range []*os.File{b.stdout, b.stderr} {
+	for _, f := range []*os.File{p.stdout, p.stderr} {
 		if f != nil {
 			_ = f.Close()
 		}
 	}
 }
 
-func (b *prewarmed) dead() bool {
+func (p *prewarmed) dead() bool {
 	select {
-	case <-b.process.Done():
+	case <-p.process.Done():
 		return true
 	default:
 		return false
@@ -135,43 +135,43 @@ type warmPool struct {
 }
 
 // want enables or disables prewarming.
-func (s *warmPool) want(wanted bool) {
-	s.mu.Lock()
-	changed := s.wanted != wanted
-	s.wanted = wanted
-	s.mu.Unlock()
+func (p *warmPool) want(wanted bool) {
+	p.mu.Lock()
+	changed := p.wanted != wanted
+	p.wanted = wanted
+	p.mu.Unlock()
 	if changed {
-		s.notify()
+		p.notify()
 	}
 }
 
-func (s *warmPool) notify() { wake.Up(s.wake) }
+func (p *warmPool) notify() { wake.Up(p.wake) }
 
 // take returns a prewarmed process, or nil.
-func (s *warmPool) take() *prewarmed {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.taken = time.Now()
-	defer s.notify()
-	for len(s.ready) > 0 {
-		b := s.ready[0] // the oldest is the most likely to be ready
-		s.ready = s.ready[1:]
+func (p *warmPool) take() *prewarmed {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.taken = time.Now()
+	defer p.notify()
+	for len(p.ready) > 0 {
+		b := p.ready[0] // the oldest is the most likely to be ready
+		p.ready = p.ready[1:]
 		if !b.dead() {
 			return b
 		}
-		s.pool.work.Go(b.discard)
+		p.pool.work.Go(b.discard)
 	}
 	return nil
 }
 
 // maintain keeps the pool full while prewarming is enabled and empty otherwise, until
 // ctx is done.
-func (s *warmPool) maintain(ctx context.Context) {
-	defer s.clear()
+func (p *warmPool) maintain(ctx context.Context) {
+	defer p.clear()
 	for {
-		wait, idle := s.next()
+		wait, idle := p.next()
 		if wait == 0 && !idle {
-			wait = s.add(ctx)
+			wait = p.add(ctx)
 		}
 		var later <-chan time.Time
 		if wait > 0 {
@@ -183,54 +183,54 @@ func (s *warmPool) maintain(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-later:
-		case <-s.wake:
+		case <-p.wake:
 		}
 	}
 }
 
 // next returns the delay before starting another process, or idle if none is needed.
-func (s *warmPool) next() (wait time.Duration, idle bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.wanted {
-		for _, b := range s.ready {
-			s.pool.work.Go(b.discard)
+func (p *warmPool) next() (wait time.Duration, idle bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.wanted {
+		for _, b := range p.ready {
+			p.pool.work.Go(b.discard)
 		}
-		s.ready = nil
+		p.ready = nil
 		return 0, true
 	}
-	if len(s.ready) >= warmPoolSize {
+	if len(p.ready) >= warmPoolSize {
 		return 0, true
 	}
-	if len(s.ready) == 0 {
+	if len(p.ready) == 0 {
 		return 0, false
 	}
-	return max(0, refillAfter-time.Since(s.taken)), false
+	return max(0, refillAfter-time.Since(p.taken)), false
 }
 
 // add starts a process and returns the delay before the next.
-func (s *warmPool) add(ctx context.Context) time.Duration {
-	b, err := s.pool.start(ctx, s.rt, nil)
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (p *warmPool) add(ctx context.Context) time.Duration {
+	b, err := p.pool.start(ctx, p.rt, nil)
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if err != nil {
-		if !s.failed && !errors.Is(err, context.Canceled) {
-			s.pool.log.Warn().Str("runtime", s.rt.Name).Err(err).Msg("cannot prewarm runtime")
+		if !p.failed && !errors.Is(err, context.Canceled) {
+			p.pool.log.Warn().Str("runtime", p.rt.Name).Err(err).Msg("cannot prewarm runtime")
 		}
-		s.failed = true
+		p.failed = true
 		return prewarmBackoff
 	}
-	s.failed = false
-	s.ready = append(s.ready, b)
+	p.failed = false
+	p.ready = append(p.ready, b)
 	return 0
 }
 
 // clear kills all prewarmed processes.
-func (s *warmPool) clear() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, b := range s.ready {
+func (p *warmPool) clear() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, b := range p.ready {
 		b.discard()
 	}
-	s.ready = nil
+	p.ready = nil
 }

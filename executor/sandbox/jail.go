@@ -73,8 +73,8 @@ func (s *Sandbox) startJailPool(network bool) error {
 
 // fill creates jails until close. It needs a dedicated thread because it enters each
 // new network namespace.
-func (b *jailPool) fill(first chan<- error) {
-	next, err := b.makeParked()
+func (p *jailPool) fill(first chan<- error) {
+	next, err := p.makeParked()
 	first <- err
 	if err != nil {
 		return
@@ -83,69 +83,69 @@ func (b *jailPool) fill(first chan<- error) {
 		if err != nil {
 			// Retry only when a start receives the error. See take.
 			select {
-			case b.failed <- err:
-			case <-b.stop:
+			case p.failed <- err:
+			case <-p.stop:
 				return
 			}
 		} else {
 			select {
-			case b.ready <- next:
-			case <-b.stop:
-				b.drop(next)
+			case p.ready <- next:
+			case <-p.stop:
+				p.drop(next)
 				return
 			}
 		}
-		if !b.awaitRefill() {
+		if !p.awaitRefill() {
 			return
 		}
-		next, err = b.makeParked()
+		next, err = p.makeParked()
 	}
 }
 
 // makeParked creates a jail with a parked shim, if the mode supports parking.
-func (b *jailPool) makeParked() (*jail, error) {
-	next, err := b.create()
-	if err != nil || !b.sandbox.mode.template {
+func (p *jailPool) makeParked() (*jail, error) {
+	next, err := p.create()
+	if err != nil || !p.sandbox.mode.template {
 		return next, err
 	}
-	if err := b.sandbox.park(next); err != nil {
+	if err := p.sandbox.park(next); err != nil {
 		return nil, fmt.Errorf("park shim: %w", err)
 	}
 	return next, nil
 }
 
 // newJail creates a jail without a shim, for an instance that cannot use a parked one.
-func (b *jailPool) newJail() (next *jail, err error) {
+func (p *jailPool) newJail() (next *jail, err error) {
 	var done sync.WaitGroup
-	ownThread(&done, func() { next, err = b.create() })
+	ownThread(&done, func() { next, err = p.create() })
 	done.Wait()
 	return next, err
 }
 
 // drop releases an unused jail.
-func (b *jailPool) drop(old *jail) {
+func (p *jailPool) drop(old *jail) {
 	if old.parked != nil {
 		old.parked.Kill()
 		return
 	}
-	b.discard(old)
+	p.discard(old)
 }
 
 // awaitRefill waits until the next jail is due. It returns false if the pool is
 // closing.
-func (b *jailPool) awaitRefill() bool {
+func (p *jailPool) awaitRefill() bool {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		wait := refillAfter - time.Since(time.Unix(0, b.latest.Load()))
-		if len(b.ready) < jailsReady/2 || wait <= 0 || wait > refillAfter { // the clock was set back
+		wait := refillAfter - time.Since(time.Unix(0, p.latest.Load()))
+		if len(p.ready) < jailsReady/2 || wait <= 0 || wait > refillAfter { // the clock was set back
 			return true
 		}
 		timer.Reset(wait)
 		select {
 		case <-timer.C:
-		case <-b.low:
-		case <-b.stop:
+		case <-p.low:
+		case <-p.stop:
 			return false
 		}
 	}
@@ -153,35 +153,35 @@ func (b *jailPool) awaitRefill() bool {
 
 // take returns a jail, waiting if none is ready. It ignores the first error, which may
 // be stale.
-func (b *jailPool) take() (next *jail, err error) {
-	b.latest.Store(time.Now().UnixNano())
-	if len(b.ready) <= jailsReady/2 {
-		wake.Up(b.low)
+func (p *jailPool) take() (next *jail, err error) {
+	p.latest.Store(time.Now().UnixNano())
+	if len(p.ready) <= jailsReady/2 {
+		wake.Up(p.low)
 	}
 	select {
-	case next = <-b.ready:
+	case next = <-p.ready:
 		return next, nil
 	default:
 	}
 	for range 2 {
 		select {
-		case next = <-b.ready:
+		case next = <-p.ready:
 			return next, nil
-		case err = <-b.failed:
+		case err = <-p.failed:
 		}
 	}
 	return nil, err
 }
 
 // close stops the pool and discards the unused jails.
-func (b *jailPool) close() {
-	close(b.stop)
-	b.done.Wait()
+func (p *jailPool) close() {
+	close(p.stop)
+	p.done.Wait()
 	for {
 		select {
-		case left := <-b.ready:
-			b.drop(left)
-		case ns := <-b.used:
+		case left := <-p.ready:
+			p.drop(left)
+		case ns := <-p.used:
 			_ = ns.Close()
 		default:
 			return
@@ -190,24 +190,24 @@ func (b *jailPool) close() {
 }
 
 // create creates a jail. It must run on a dedicated thread; see freshNet.
-func (b *jailPool) create() (*jail, error) {
-	s := b.sandbox
+func (p *jailPool) create() (*jail, error) {
+	s := p.sandbox
 	slot, err := s.slots.take()
 	if err != nil {
 		return nil, err
 	}
 	next := &jail{slot: slot}
 	if err := s.makeDir(next); err != nil {
-		b.discard(next)
+		p.discard(next)
 		return nil, err
 	}
 	if next.cgroup, err = s.tree.create(filepath.Base(next.dir)); err != nil {
-		b.discard(next)
+		p.discard(next)
 		return nil, err
 	}
-	if b.network {
-		if next.net, err = b.freshNet(); err != nil {
-			b.discard(next)
+	if p.network {
+		if next.net, err = p.freshNet(); err != nil {
+			p.discard(next)
 			return nil, err
 		}
 	}
@@ -237,13 +237,13 @@ func (s *Sandbox) makeDir(b *jail) error {
 }
 
 // discard releases a jail's resources. old may be nil.
-func (b *jailPool) discard(old *jail) {
+func (p *jailPool) discard(old *jail) {
 	if old == nil {
 		return
 	}
 	if old.net != nil {
 		select {
-		case b.used <- old.net:
+		case p.used <- old.net:
 		default: // enough are already kept for reuse
 			_ = old.net.Close()
 		}
@@ -252,11 +252,11 @@ func (b *jailPool) discard(old *jail) {
 	if old.dir != "" {
 		if err := removeAll(old.dir); err != nil {
 			// Leak the slot rather than expose its files to the next instance.
-			b.sandbox.log.Warn().Err(err).Msg("cannot remove private directory")
+			p.sandbox.log.Warn().Err(err).Msg("cannot remove private directory")
 			return
 		}
 	}
-	b.sandbox.slots.release(old.slot)
+	p.sandbox.slots.release(old.slot)
 }
 
 // slots allocates small numbers to instances. A number determines the private directory
@@ -310,10 +310,10 @@ func (s *slots) uid(slot uint32) uint32 { return s.base + (s.offset+slot)%s.coun
 
 // freshNet moves the calling thread into an empty network namespace, reusing one if
 // possible, and returns its descriptor.
-func (b *jailPool) freshNet() (*os.File, error) {
+func (p *jailPool) freshNet() (*os.File, error) {
 	for {
 		select {
-		case ns := <-b.used:
+		case ns := <-p.used:
 			if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err == nil && netnsIsEmpty() {
 				return ns, nil
 			}

@@ -128,30 +128,30 @@ func startNSThread() (*nsThread, error) {
 }
 
 // run calls f in the instance's mount namespace. f must only make system calls.
-func (v *nsThread) run(p *Process, f func() error) error {
+func (t *nsThread) run(p *Process, f func() error) error {
 	done := make(chan error, 1)
 	request := func() {
-		err := v.enter(p)
+		err := t.enter(p)
 		if err == nil {
 			err = f()
 		}
 		done <- err // the caller need not wait for the switch back
-		if err := unix.Setns(int(v.home.Fd()), unix.CLONE_NEWNS); err != nil {
+		if err := unix.Setns(int(t.home.Fd()), unix.CLONE_NEWNS); err != nil {
 			// A thread stuck in an instance's namespace must not be reused. Exit it;
 			// later requests get ErrClosed.
 			runtime.Goexit()
 		}
 	}
 	select {
-	case v.requests <- request:
+	case t.requests <- request:
 		return <-done
-	case <-v.ended:
+	case <-t.ended:
 		return ErrClosed
 	}
 }
 
 // enter moves the calling thread into the instance's mount namespace.
-func (v *nsThread) enter(p *Process) error {
+func (t *nsThread) enter(p *Process) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.reaped {
@@ -165,7 +165,7 @@ func (v *nsThread) enter(p *Process) error {
 }
 
 // close stops the thread.
-func (v *nsThread) close() {
-	close(v.requests)
-	v.done.Wait()
+func (t *nsThread) close() {
+	close(t.requests)
+	t.done.Wait()
 }

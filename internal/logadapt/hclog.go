@@ -229,26 +229,26 @@ type repeatFilter struct {
 }
 
 // allow reports whether a message should be logged.
-func (d *repeatFilter) allow(msg string, args []any) bool {
+func (f *repeatFilter) allow(msg string, args []any) bool {
 	kind := msg
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i] == "peer" || args[i] == "id" {
 			kind += " " + fmt.Sprint(render(args[i+1]))
 		}
 	}
-	d.mu.Lock()
-	if len(d.kinds) >= dampKinds {
-		d.kinds = nil
+	f.mu.Lock()
+	if len(f.kinds) >= dampKinds {
+		f.kinds = nil
 	}
-	if d.kinds == nil {
-		d.kinds = map[string]*rate.Sometimes{}
+	if f.kinds == nil {
+		f.kinds = map[string]*rate.Sometimes{}
 	}
-	s := d.kinds[kind]
+	s := f.kinds[kind]
 	if s == nil {
 		s = &rate.Sometimes{First: dampFirst, Interval: dampEvery}
-		d.kinds[kind] = s
+		f.kinds[kind] = s
 	}
-	d.mu.Unlock()
+	f.mu.Unlock()
 	pass := false
 	s.Do(func() { pass = true })
 	return pass

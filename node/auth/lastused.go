@@ -62,8 +62,8 @@ func (u *Uses) Committed(uses map[state.TokenID]time.Time) {
 }
 
 // used records the use of an access key whose signature is verified, and returns p.
-func (q *Verifier) used(p Principal) Principal {
-	credentials := q.Credentials()
-	noteUse(credentials, credentials.Token(p.ID), q.Clock.Now())
+func (v *Verifier) used(p Principal) Principal {
+	credentials := v.Credentials()
+	noteUse(credentials, credentials.Token(p.ID), v.Clock.Now())
 	return p
 }

@@ -36,31 +36,31 @@ type Verifier struct {
 // Object authenticates an S3 request from its headers, by signature or bearer token.
 // hostBucket is the bucket in the host name, if any. The returned body is verified only once
 // it has been read to EOF.
-func (q *Verifier) Object(r *http.Request, hostBucket string) (Principal, *sigv4.Body, error) {
+func (v *Verifier) Object(r *http.Request, hostBucket string) (Principal, *sigv4.Body, error) {
 	if sigv2.KeyID(r) != "" {
-		claim, err := sigv2.Parse(r, hostBucket, q.Clock.Now())
+		claim, err := sigv2.Parse(r, hostBucket, v.Clock.Now())
 		if err != nil {
 			return Principal{}, nil, err
 		}
-		principal, err := q.verifyV2(r.Context(), claim)
+		principal, err := v.verifyV2(r.Context(), claim)
 		return principal, sigv4.UnsignedBody(r), err
 	}
 	if header := r.Header.Get("Authorization"); header != "" && !strings.HasPrefix(header, "AWS") {
-		principal, err := Authenticate(q.Credentials(), header, q.Clock.Now())
+		principal, err := Authenticate(v.Credentials(), header, v.Clock.Now())
 		return principal, sigv4.UnsignedBody(r), err
 	}
-	principal, claim, day, err := q.signer(r, sigv4.ServiceS3)
+	principal, claim, day, err := v.signer(r, sigv4.ServiceS3)
 	if err != nil {
 		return Principal{}, nil, err
 	}
-	return q.used(principal), claim.Body(day), nil
+	return v.used(principal), claim.Body(day), nil
 }
 
 // Signed authenticates a request to a service other than S3, where the signature covers
 // the whole body. It calls read only if the access key exists; read must limit the
 // body's size.
-func (q *Verifier) Signed(r *http.Request, service string, read func() ([]byte, error)) (Principal, []byte, error) {
-	principal, claim, day, err := q.signer(r, service)
+func (v *Verifier) Signed(r *http.Request, service string, read func() ([]byte, error)) (Principal, []byte, error) {
+	principal, claim, day, err := v.signer(r, service)
 	if err != nil {
 		return Principal{}, nil, err
 	}
@@ -74,23 +74,23 @@ func (q *Verifier) Signed(r *http.Request, service string, read func() ([]byte, 
 	if err := claim.VerifyBody(day, body); err != nil {
 		return Principal{}, nil, err
 	}
-	return q.used(principal), body, nil
+	return v.used(principal), body, nil
 }
 
 // signer returns the principal of the request's access key. For S3 it also verifies the
 // headers. For other services the caller must call VerifyBody.
-func (q *Verifier) signer(r *http.Request, service string) (Principal, *sigv4.Claim, sigv4.Key, error) {
+func (v *Verifier) signer(r *http.Request, service string) (Principal, *sigv4.Claim, sigv4.Key, error) {
 	fail := func(err error) (Principal, *sigv4.Claim, sigv4.Key, error) { return Principal{}, nil, sigv4.Key{}, err }
 	if !sigv4.Signed(r) {
 		return fail(ErrNoToken)
 	}
-	now := q.Clock.Now()
+	now := v.Clock.Now()
 	claim, err := sigv4.Parse(r, service, now)
 	if err != nil {
 		return fail(err)
 	}
 	presigned := service == sigv4.ServiceS3 && len(r.Header["Authorization"]) == 0
-	principal, day, err := q.dayKey(r.Context(), claim.KeyID, claim.Day, presigned)
+	principal, day, err := v.dayKey(r.Context(), claim.KeyID, claim.Day, presigned)
 	if err != nil {
 		return fail(err)
 	}
@@ -102,71 +102,71 @@ func (q *Verifier) signer(r *http.Request, service string) (Principal, *sigv4.Cl
 
 // Form authenticates a browser's upload by the signature of its policy. The caller must
 // enforce the policy.
-func (q *Verifier) Form(ctx context.Context, fields http.Header) (principal Principal, err error) {
+func (v *Verifier) Form(ctx context.Context, fields http.Header) (principal Principal, err error) {
 	policy := fields.Get("Policy")
 	if policy == "" {
 		return Principal{}, ErrNoToken
 	}
 	if id := fields.Get("AWSAccessKeyId"); id != "" {
-		return q.verifyV2(ctx, sigv2.Claim{KeyID: id, Signature: fields.Get("Signature"), Texts: []string{policy}})
+		return v.verifyV2(ctx, sigv2.Claim{KeyID: id, Signature: fields.Get("Signature"), Texts: []string{policy}})
 	}
 	err = sigv4.VerifyPolicy(fields.Get("X-Amz-Credential"), policy, fields.Get("X-Amz-Signature"), func(id, day string) (key sigv4.Key, err error) {
-		principal, key, err = q.dayKey(ctx, id, day, true)
+		principal, key, err = v.dayKey(ctx, id, day, true)
 		return key, err
 	})
 	if err != nil {
 		return Principal{}, err
 	}
-	return q.used(principal), nil
+	return v.used(principal), nil
 }
 
 // AppOf returns the app that a request's access key is limited to, or "". It verifies nothing.
-func (q *Verifier) AppOf(r *http.Request) state.AppName {
+func (v *Verifier) AppOf(r *http.Request) state.AppName {
 	id, _ := sigv4.Scope(r)
 	id = cmp.Or(sigv2.KeyID(r), id)
-	if key := q.Credentials().Token(state.TokenID(id)); key != nil {
+	if key := v.Credentials().Token(state.TokenID(id)); key != nil {
 		return key.App
 	}
 	version, _ := versionOfKey(id)
 	return version.App
 }
 
-func (q *Verifier) ofFunction(id string) bool {
-	return q.Functions != nil && strings.HasPrefix(id, functionKeyPrefix)
+func (v *Verifier) ofFunction(id string) bool {
+	return v.Functions != nil && strings.HasPrefix(id, functionKeyPrefix)
 }
 
 // dayKey returns the principal of an access key, and its signing key for a day.
-func (q *Verifier) dayKey(ctx context.Context, id, day string, presigned bool) (Principal, sigv4.Key, error) {
-	if q.ofFunction(id) {
-		principal, secret, err := q.Functions.find(id, presigned)
+func (v *Verifier) dayKey(ctx context.Context, id, day string, presigned bool) (Principal, sigv4.Key, error) {
+	if v.ofFunction(id) {
+		principal, secret, err := v.Functions.find(id, presigned)
 		return principal, sigv4.DayKey(secret, day), err
 	}
-	key, err := FindKey(q.Credentials(), id, q.Clock.Now())
+	key, err := FindKey(v.Credentials(), id, v.Clock.Now())
 	if err != nil {
 		return Principal{}, sigv4.Key{}, err
 	}
-	signing, err := q.DayKey(ctx, key, day)
+	signing, err := v.DayKey(ctx, key, day)
 	return PrincipalOf(key), signing, err
 }
 
-func (q *Verifier) verifyV2(ctx context.Context, claim sigv2.Claim) (Principal, error) {
+func (v *Verifier) verifyV2(ctx context.Context, claim sigv2.Claim) (Principal, error) {
 	var mismatch error = &sigv4.Error{
 		Code:    sigv4.InvalidSignature,
 		Message: fmt.Sprintf("The request signature we calculated does not match the signature you provided. The string to sign was %.1024q.", claim.Texts[0]),
 	}
-	if q.ofFunction(claim.KeyID) {
-		principal, secret, err := q.Functions.find(claim.KeyID, true)
+	if v.ofFunction(claim.KeyID) {
+		principal, secret, err := v.Functions.find(claim.KeyID, true)
 		if err != nil || !claim.Matches(secret) {
 			return Principal{}, cmp.Or(err, mismatch)
 		}
 		return principal, nil
 	}
-	key, err := FindKey(q.Credentials(), claim.KeyID, q.Clock.Now())
+	key, err := FindKey(v.Credentials(), claim.KeyID, v.Clock.Now())
 	if err != nil {
 		return Principal{}, err
 	}
-	if ok, err := q.MatchesV2(ctx, key, claim); err != nil || !ok {
+	if ok, err := v.MatchesV2(ctx, key, claim); err != nil || !ok {
 		return Principal{}, cmp.Or(err, mismatch)
 	}
-	return q.used(PrincipalOf(key)), nil
+	return v.used(PrincipalOf(key)), nil
 }

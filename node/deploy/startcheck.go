@@ -87,8 +87,8 @@ func (s *Instances) imageHome(ver *state.Version, able []*state.Member) state.No
 			ids = append(ids, m.ID)
 		}
 	}
-	places := state.Split(ver, ids, nil, int(ver.Config.GetMin()))
-	runners := s.Scheduler.Runners(ver, &state.Assignment{Version: ver.Key, Places: places, Everywhere: len(places) == 0})
+	shares := state.Split(ver, ids, nil, int(ver.Config.GetMin()))
+	runners := s.Scheduler.Runners(ver, &state.Assignment{Version: ver.Key, Shares: shares, Everywhere: len(shares) == 0})
 	return append(runners, "")[0]
 }
 

@@ -23,7 +23,7 @@ func TestCappedFunctionRunsOnlyWhereItHasAShare(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, &clusterpb.VersionConfig{MaxConcurrency: 1})
 	view := w.store.View()
-	holder := view.Reservation(fKey).Places[0].Node
+	holder := view.Reservation(fKey).Shares[0].Node
 	for _, m := range view.Members() {
 		spec, ok := SpecOn(view, m.ID, w.version())
 		if ok != (m.ID == holder) || (ok && (!spec.Capped || spec.Max != 1)) {
@@ -51,7 +51,7 @@ func TestInstancesAreNoMoreThanTheShareFills(t *testing.T) {
 		t.Errorf("a share of 3 with 2 calls an instance has %d instances, max allows 2: %v", spec.Max, ok)
 	}
 	a := assignmentOf(w.store.View(), w.version())
-	if a.Everywhere || len(a.Places) != 3 || a.Places[0].Max != 2 {
+	if a.Everywhere || len(a.Shares) != 3 || a.Shares[0].Max != 2 {
 		t.Errorf("calls may go to %+v", a)
 	}
 }

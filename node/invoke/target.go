@@ -77,7 +77,7 @@ func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target 
 	if spec, ok := SpecOn(view, self, ver); ok {
 		t.spec = &spec
 		t.cpus = view.Member(self).CPUs
-		t.callShare = view.Reservation(ver.Key.FunctionKey()).Place(self).Share
+		t.callShare = view.Reservation(ver.Key.FunctionKey()).Of(self).Share
 	}
 	return t
 }
@@ -92,7 +92,7 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 	}
 	limited := isCapped(view, ver)
 	if limited {
-		entered := view.Reservation(ver.Key.FunctionKey()).Place(node).Share
+		entered := view.Reservation(ver.Key.FunctionKey()).Of(node).Share
 		if entered == 0 {
 			return executor.Spec{}, false
 		}
@@ -161,10 +161,10 @@ func assignmentOf(view *state.View, ver *state.Version) *state.Assignment {
 	if r == nil {
 		return a
 	}
-	for _, p := range r.Places {
+	for _, p := range r.Shares {
 		if place, ok := view.Share(ver.Key, p.Node); ok && p.Share > 0 {
 			place.Node = p.Node
-			a.Places = append(a.Places, capped(place, p.Share, ver.Config))
+			a.Shares = append(a.Shares, capped(place, p.Share, ver.Config))
 		}
 	}
 	return a

@@ -41,7 +41,7 @@ func TestSharesFollowTheLabelsOfNodes(t *testing.T) {
 		}
 		var nodes []string
 		for _, a := range s.store.View().Assignments() {
-			for _, p := range a.Places {
+			for _, p := range a.Shares {
 				nodes = append(nodes, string(p.Node))
 			}
 		}

@@ -101,7 +101,7 @@ func (l *Lease) Share(app, function string) (int, error) {
 		return 0, errNoLease
 	}
 	key := state.FunctionKey{App: state.AppName(app), Name: state.FunctionName(function)}
-	return l.cluster.View().Reservation(key).Place(l.cluster.ID()).Share, nil
+	return l.cluster.View().Reservation(key).Of(l.cluster.ID()).Share, nil
 }
 
 // settled returns the shares that this node has finished releasing: its running
@@ -110,7 +110,7 @@ func (l *Lease) Share(app, function string) (int, error) {
 func (l *Lease) settled() []settledShare {
 	var settled []settledShare
 	for _, r := range l.cluster.View().Reservations() {
-		p := r.Place(l.cluster.ID())
+		p := r.Of(l.cluster.ID())
 		if p.Releasing > 0 && l.running(string(r.Function.App), string(r.Function.Name)) <= p.Share {
 			settled = append(settled, settledShare{r.Function, p.Since})
 		}

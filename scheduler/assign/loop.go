@@ -157,7 +157,7 @@ func (r *run) once(ctx context.Context) error {
 		return nil
 	}
 	changes := Plan(view, live, now)
-	reservations := PlanReservations(view, live, now, func(res *state.Reservation, p state.ReservedPlace) bool {
+	reservations := PlanReservations(view, live, now, func(res *state.Reservation, p state.ReservedShare) bool {
 		return r.waits.settled(res, p, now)
 	})
 	r.metrics.plans.Inc()

@@ -74,15 +74,15 @@ func (p *planner) version(v *state.Version, provisioned int) (Change, bool) {
 	}
 	var prev []state.NodeShare
 	if old != nil {
-		prev = old.Places
+		prev = old.Shares
 	}
-	places := state.Split(v, p.nodes(v.Config, old), prev, provisioned)
-	if len(places) == 0 {
+	shares := state.Split(v, p.nodes(v.Config, old), prev, provisioned)
+	if len(shares) == 0 {
 		// Drop the assignment. The version then runs nowhere if it has a max, and
 		// everywhere otherwise.
 		return Change{Version: v.Key}, old != nil
 	}
-	next := &state.Assignment{Version: v.Key, Everywhere: !limited, Places: places}
+	next := &state.Assignment{Version: v.Key, Everywhere: !limited, Shares: shares}
 	return Change{Version: v.Key, Put: next}, old == nil || !old.Equal(next)
 }
 
@@ -99,7 +99,7 @@ func (p *planner) nodes(cfg *clusterpb.VersionConfig, old *state.Assignment) []s
 			continue
 		}
 		if old != nil {
-			if _, holds := old.Place(m.ID); holds {
+			if _, holds := old.Of(m.ID); holds {
 				holders = append(holders, m.ID)
 			}
 		}
@@ -180,14 +180,14 @@ const (
 func Commands(changes []Change) []*clusterpb.Command {
 	var cmds []*clusterpb.Command
 	var op *clusterpb.PutAssignments
-	count, places := 0, 0
+	count, shares := 0, 0
 	for _, c := range changes {
 		size := 0
 		if c.Put != nil {
-			size = len(c.Put.Places)
+			size = len(c.Put.Shares)
 		}
-		if op == nil || count == batchChanges || places+size > batchPlaces {
-			op, count, places = new(clusterpb.PutAssignments), 0, 0
+		if op == nil || count == batchChanges || shares+size > batchPlaces {
+			op, count, shares = new(clusterpb.PutAssignments), 0, 0
 			cmds = append(cmds, &clusterpb.Command{Op: &clusterpb.Command_PutAssignments{PutAssignments: op}})
 		}
 		if c.Put != nil {
@@ -195,7 +195,7 @@ func Commands(changes []Change) []*clusterpb.Command {
 		} else {
 			op.Drop = append(op.Drop, c.Version.Ref())
 		}
-		count, places = count+1, places+size
+		count, shares = count+1, shares+size
 	}
 	return cmds
 }

@@ -152,7 +152,7 @@ func checkVersion(t *rapid.T, s *scenario, view *state.View, live map[state.Node
 		return
 	}
 	var sum state.NodeShare
-	for _, p := range a.Places {
+	for _, p := range a.Shares {
 		sum.Max, sum.Queue, sum.Provisioned = sum.Max+p.Max, sum.Queue+p.Queue, sum.Provisioned+p.Provisioned
 		if m := view.Member(p.Node); m == nil || m.Draining || !m.Eligible(v.Config) {
 			t.Fatalf("%s has a place on %+v", v.Key, m)
@@ -170,8 +170,8 @@ func checkVersion(t *rapid.T, s *scenario, view *state.View, live map[state.Node
 	if sum.Provisioned != minimum {
 		t.Fatalf("%s has %d provisioned, want %d", v.Key, sum.Provisioned, minimum)
 	}
-	if len(able) > 0 && limit > 0 && len(a.Places) != min(limit, len(able)) {
-		t.Fatalf("%s has %d places, able are %v", v.Key, len(a.Places), able)
+	if len(able) > 0 && limit > 0 && len(a.Shares) != min(limit, len(able)) {
+		t.Fatalf("%s has %d places, able are %v", v.Key, len(a.Shares), able)
 	}
 }
 
@@ -196,7 +196,7 @@ func TestCommandsKeepTheirBounds(t *testing.T) {
 		key := state.VersionKey{App: "a", Function: "f", Number: state.VersionNumber(i + 1)}
 		c := Change{Version: key}
 		if i%2 == 0 {
-			c.Put = &state.Assignment{Version: key, Places: make([]state.NodeShare, 100)}
+			c.Put = &state.Assignment{Version: key, Shares: make([]state.NodeShare, 100)}
 		}
 		changes = append(changes, c)
 	}
@@ -205,7 +205,7 @@ func TestCommandsKeepTheirBounds(t *testing.T) {
 		op := cmd.GetPutAssignments()
 		n, places := len(op.GetPut())+len(op.GetDrop()), 0
 		for _, a := range op.GetPut() {
-			places += len(a.GetPlaces())
+			places += len(a.GetShares())
 		}
 		if n > batchChanges || places > batchPlaces || n == 0 {
 			t.Fatalf("a command holds %d changes and %d places", n, places)
@@ -218,7 +218,7 @@ func TestCommandsKeepTheirBounds(t *testing.T) {
 	if Commands(nil) != nil {
 		t.Fatal("no change makes a command")
 	}
-	one := Change{Put: &state.Assignment{Places: make([]state.NodeShare, batchPlaces+1)}}
+	one := Change{Put: &state.Assignment{Shares: make([]state.NodeShare, batchPlaces+1)}}
 	if got := len(Commands([]Change{one, one})); got != 2 {
 		t.Fatalf("two changes above the bound make %d commands", got)
 	}

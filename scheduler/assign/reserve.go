@@ -25,7 +25,7 @@ type ReservationChange struct {
 
 // Settled reports whether a node has definitely stopped using the capacity it is
 // releasing.
-type Settled func(fn *state.Reservation, place state.ReservedPlace) bool
+type Settled func(fn *state.Reservation, place state.ReservedShare) bool
 
 // PlanReservations returns the required changes to the concurrency limit, sorted by
 // function. It spreads shares evenly over the live members that may run a function, as
@@ -43,7 +43,7 @@ func PlanReservations(view *state.View, live map[state.NodeID]Liveness, now time
 		}
 		r := view.Reservation(f.Key())
 		shares := state.SplitConcurrency(f, r, view.Runners(f, members),
-			func(p state.ReservedPlace) bool { return settled(r, p) })
+			func(p state.ReservedShare) bool { return settled(r, p) })
 		if len(shares) > 0 {
 			changes = append(changes, ReservationChange{f.Key(), shares})
 		}
@@ -103,7 +103,7 @@ type waits struct {
 func (w *waits) observe(view *state.View, now time.Time) (due bool) {
 	seen := make(map[wait]time.Time)
 	for _, r := range view.Reservations() {
-		for _, p := range r.Places {
+		for _, p := range r.Shares {
 			if p.Releasing == 0 {
 				continue
 			}
@@ -117,7 +117,7 @@ func (w *waits) observe(view *state.View, now time.Time) (due bool) {
 	}
 	w.first = seen
 	for _, r := range view.Reservations() {
-		for _, p := range r.Places {
+		for _, p := range r.Shares {
 			due = due || (p.Releasing > 0 && w.settled(r, p, now))
 		}
 	}
@@ -126,7 +126,7 @@ func (w *waits) observe(view *state.View, now time.Time) (due bool) {
 
 // settled reports whether releasing capacity may be reassigned. Either the node has
 // confirmed the release, or its lease and any call started under it have expired.
-func (w *waits) settled(r *state.Reservation, p state.ReservedPlace, now time.Time) bool {
+func (w *waits) settled(r *state.Reservation, p state.ReservedShare, now time.Time) bool {
 	first, known := w.first[wait{r.Function, p.Node, p.Since}]
 	return known && (now.Sub(first) >= ReserveLease+r.Longest+reserveGrace || w.confirmed(r.Function, p.Node, p.Since))
 }

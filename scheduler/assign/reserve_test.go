@@ -30,7 +30,7 @@ const reserveTimeout = state.DefaultTimeout
 func (w *worker) sync(s *scenario) {
 	view := s.store.View()
 	w.synced, w.index = s.now, view.Index()
-	w.share = view.Reservation(cappedFn).Place(state.NodeID(w.id)).Share
+	w.share = view.Reservation(cappedFn).Of(state.NodeID(w.id)).Share
 }
 
 // begin fills the node's share.
@@ -76,7 +76,7 @@ func TestMaxConcurrencyIsNeverExceeded(t *testing.T) {
 			case 2:
 				w.begun = w.begun[rapid.IntRange(0, len(w.begun)).Draw(t, "ended"):]
 			case 3:
-				if p := s.store.View().Reservation(cappedFn).Place(state.NodeID(w.id)); w.index >= p.Since && len(w.begun) <= p.Share {
+				if p := s.store.View().Reservation(cappedFn).Of(state.NodeID(w.id)); w.index >= p.Since && len(w.begun) <= p.Share {
 					s.confirmRelease(w.id)
 				}
 			case 4, 5, 6:
@@ -136,10 +136,10 @@ func TestReservationIsFullyAssigned(t *testing.T) {
 			return
 		}
 		sum, minimum, maximum := 0, 0, 0
-		if len(r.Places) == able {
-			minimum = r.Places[0].Share
+		if len(r.Shares) == able {
+			minimum = r.Shares[0].Share
 		}
-		for _, p := range r.Places {
+		for _, p := range r.Shares {
 			sum, minimum, maximum = sum+p.Share, min(minimum, p.Share), max(maximum, p.Share)
 		}
 		if sum != f.MaxConcurrency() || maximum-minimum > 1 {

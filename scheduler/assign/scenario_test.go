@@ -92,7 +92,7 @@ func (s *scenario) node(id string, arch string, runtimes ...string) error {
 func (s *scenario) planShares() []ReservationChange {
 	view := s.store.View()
 	s.waits.observe(view, s.now)
-	return PlanReservations(view, s.live(), s.now, func(r *state.Reservation, p state.ReservedPlace) bool {
+	return PlanReservations(view, s.live(), s.now, func(r *state.Reservation, p state.ReservedShare) bool {
 		return s.waits.settled(r, p, s.now)
 	})
 }
@@ -125,7 +125,7 @@ func (s *scenario) shares() string {
 	var b strings.Builder
 	for _, r := range s.store.View().Reservations() {
 		fmt.Fprintf(&b, "%s:", r.Function)
-		for _, p := range r.Places {
+		for _, p := range r.Shares {
 			fmt.Fprintf(&b, " %s %d", p.Node, p.Share)
 			if p.Releasing > 0 {
 				fmt.Fprintf(&b, "(+%d releasing)", p.Releasing)
@@ -139,7 +139,7 @@ func (s *scenario) shares() string {
 // confirmRelease makes a node confirm that it is within its shares.
 func (s *scenario) confirmRelease(node string) {
 	for _, r := range s.store.View().Reservations() {
-		if p := r.Place(state.NodeID(node)); p.Releasing > 0 {
+		if p := r.Of(state.NodeID(node)); p.Releasing > 0 {
 			s.settled[wait{r.Function, p.Node, p.Since}] = true
 		}
 	}
@@ -299,7 +299,7 @@ func describe(c Change) string {
 	if c.Put.Everywhere {
 		b.WriteString(" everywhere")
 	}
-	for _, p := range c.Put.Places {
+	for _, p := range c.Put.Shares {
 		fmt.Fprintf(&b, " %s(max %d queue %d warm %d)", p.Node, p.Max, p.Queue, p.Provisioned)
 	}
 	return b.String() + "\n"

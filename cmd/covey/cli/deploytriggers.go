@@ -66,9 +66,9 @@ func planTriggers(ctx context.Context, c *client.Client, m *manifest.Manifest, a
 }
 
 // trigger plans one trigger.
-func (d *triggerPlan) trigger(existing []wire.Trigger, name string, spec wire.TriggerSpec) {
+func (p *triggerPlan) trigger(existing []wire.Trigger, name string, spec wire.TriggerSpec) {
 	ch := change{name: name, status: "new", text: triggerText(&spec), route: spec.Route, domains: spec.Domains, put: func(ctx context.Context, c *client.Client) ([]string, error) {
-		t, err := c.PutTrigger(ctx, d.app, name, spec, 0)
+		t, err := c.PutTrigger(ctx, p.app, name, spec, 0)
 		return t.Warnings, err
 	}}
 	for _, t := range existing {
@@ -79,12 +79,12 @@ func (d *triggerPlan) trigger(existing []wire.Trigger, name string, spec wire.Tr
 			}
 		}
 	}
-	d.triggers = append(d.triggers, ch)
+	p.triggers = append(p.triggers, ch)
 }
 
 // planSources plans the sources that the file declares, plus any missing ones that its
 // triggers use.
-func (d *triggerPlan) planSources(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
+func (p *triggerPlan) planSources(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
 	needed := maps.Clone(m.Sources)
 	if needed == nil {
 		needed = map[string]manifest.Source{}
@@ -99,7 +99,7 @@ func (d *triggerPlan) planSources(ctx context.Context, c *client.Client, m *mani
 	if len(needed) == 0 {
 		return nil
 	}
-	existing, err := c.Sources(ctx, d.app, "")
+	existing, err := c.Sources(ctx, p.app, "")
 	if err != nil {
 		return fmt.Errorf("list sources: %w", err)
 	}
@@ -112,7 +112,7 @@ func (d *triggerPlan) planSources(ctx context.Context, c *client.Client, m *mani
 		old, exists := known[name]
 		spec, changes := mergeSource(kind, old.SourceSpec, needed[name])
 		ch := change{name: name, status: "new", put: func(ctx context.Context, c *client.Client) ([]string, error) {
-			_, err := c.PutSource(ctx, d.app, kind, rest, spec, old.Revision)
+			_, err := c.PutSource(ctx, p.app, kind, rest, spec, old.Revision)
 			return nil, err
 		}}
 		if exists && len(changes) == 0 {
@@ -123,7 +123,7 @@ func (d *triggerPlan) planSources(ctx context.Context, c *client.Client, m *mani
 		if _, err := trigger.ParseSource(state.SourceKey{Kind: state.SourceKind(kind), Name: rest}, setting.StructOf(&spec)); err != nil {
 			return usagef("%s: source %s: %v", manifest.FileName, name, err)
 		}
-		d.sources = append(d.sources, ch)
+		p.sources = append(p.sources, ch)
 	}
 	return nil
 }
@@ -167,43 +167,43 @@ func sourcesOf(t *wire.TriggerSpec) []string {
 }
 
 // show prints the plan.
-func (d *triggerPlan) show(sess *session, prune bool) {
-	for _, s := range d.sources {
+func (p *triggerPlan) show(sess *session, prune bool) {
+	for _, s := range p.sources {
 		sess.say("%s %s", s.status, strings.TrimSuffix(s.name+": "+s.text, ": "))
 	}
-	for _, t := range d.triggers {
+	for _, t := range p.triggers {
 		sess.say("%s trigger %s: %s", t.status, t.name, t.text)
 	}
-	for _, name := range d.extra {
+	for _, name := range p.extra {
 		if prune {
 			sess.say("trigger %s is not in %s and will be deleted", name, manifest.FileName)
 		} else {
 			sess.say("trigger %s is not in %s; use --prune to delete it", name, manifest.FileName)
 		}
 	}
-	if !prune && len(d.extra) > 0 && slices.ContainsFunc(d.triggers, func(t change) bool { return t.status == "new" }) {
+	if !prune && len(p.extra) > 0 && slices.ContainsFunc(p.triggers, func(t change) bool { return t.status == "new" }) {
 		sess.say("warning: if you renamed a trigger, its events are handled twice until you deploy with --prune")
 	}
 }
 
 // createSources creates the missing sources, which the function may need in order to start.
-func (d *triggerPlan) createSources(ctx context.Context, c *client.Client) error {
-	for i, ch := range d.sources {
+func (p *triggerPlan) createSources(ctx context.Context, c *client.Client) error {
+	for i, ch := range p.sources {
 		if ch.status != "new" {
 			continue
 		}
 		if _, err := ch.put(ctx, c); err != nil {
 			return fmt.Errorf("create %s: %w", ch.name, err)
 		}
-		d.sources[i].status = "unchanged"
+		p.sources[i].status = "unchanged"
 	}
 	return nil
 }
 
 // apply makes the changes, sources first.
-func (d *triggerPlan) apply(ctx context.Context, sess *session, c *client.Client, prune bool) error {
+func (p *triggerPlan) apply(ctx context.Context, sess *session, c *client.Client, prune bool) error {
 	done := 0
-	for _, ch := range append(slices.Clone(d.sources), d.triggers...) {
+	for _, ch := range append(slices.Clone(p.sources), p.triggers...) {
 		if ch.status == "unchanged" {
 			continue
 		}
@@ -215,20 +215,20 @@ func (d *triggerPlan) apply(ctx context.Context, sess *session, c *client.Client
 			sess.say("warning: trigger %s: %s", ch.name, w)
 		}
 		if ch.route != "" {
-			sess.say("route %s: serving %s", ch.name, routeAddress(c, d.app, ch.route, ch.domains))
+			sess.say("route %s: serving %s", ch.name, routeAddress(c, p.app, ch.route, ch.domains))
 		}
 		done++
 	}
 	if prune {
-		for _, name := range d.extra {
-			if err := c.DeleteTrigger(ctx, d.app, name); err != nil && !errors.Is(err, client.ErrNotFound) {
+		for _, name := range p.extra {
+			if err := c.DeleteTrigger(ctx, p.app, name); err != nil && !errors.Is(err, client.ErrNotFound) {
 				return fmt.Errorf("the function was deployed, but deleting trigger %s failed: %w", name, err)
 			}
 			done++
 		}
 	}
 	if done > 0 {
-		sess.say("%s/%s: applied the triggers", d.app, d.function)
+		sess.say("%s/%s: applied the triggers", p.app, p.function)
 	}
 	return nil
 }

@@ -184,20 +184,20 @@ func (l *runFlags) logger(sess *session) zerolog.Logger {
 }
 
 // start deploys the function and, unless it is called only once, watches its files.
-func (w *localFunction) start(ctx context.Context, watchers *errgroup.Group) error {
-	if w.once {
-		return w.update(ctx)
+func (f *localFunction) start(ctx context.Context, watchers *errgroup.Group) error {
+	if f.once {
+		return f.update(ctx)
 	}
-	watcher, err := localrun.NewWatcher(w.path)
+	watcher, err := localrun.NewWatcher(f.path)
 	if err != nil {
 		return err
 	}
 	before, err := watcher.Scan()
 	if err == nil {
-		err = w.update(ctx)
+		err = f.update(ctx)
 	}
 	if errors.Is(err, errNoStart) {
-		w.say("%v; waiting for a change", err)
+		f.say("%v; waiting for a change", err)
 		err = nil
 	}
 	// Scan before printing the address, so that any later save counts as an edit.
@@ -207,19 +207,19 @@ func (w *localFunction) start(ctx context.Context, watchers *errgroup.Group) err
 	}
 	watchers.Go(func() error {
 		defer watcher.Close()
-		return w.reload(ctx, watcher, before, after)
+		return f.reload(ctx, watcher, before, after)
 	})
 	return nil
 }
 
 // update builds the function, and deploys it if anything changed.
-func (w *localFunction) update(ctx context.Context) error {
-	src, err := w.flags.load(w.path)
+func (f *localFunction) update(ctx context.Context) error {
+	src, err := f.flags.load(f.path)
 	if err != nil {
 		return err
 	}
-	c, m := w.runner.Client, src.Manifest
-	w.builds = m.Build != ""
+	c, m := f.runner.Client, src.Manifest
+	f.builds = m.Build != ""
 	m.NodeSelector, m.Provisioned, m.Min, m.MaxConcurrency = nil, nil, 0, 0 // they describe the real cluster
 	for name, t := range m.Triggers {
 		if t.Domains, t.Function = nil, ""; t.Schedule == "" {
@@ -228,56 +228,56 @@ func (w *localFunction) update(ctx context.Context) error {
 			delete(m.Triggers, name)
 		}
 	}
-	spec, err := buildAndUpload(ctx, w.session, c, w.app, src, new(deployFlags))
+	spec, err := buildAndUpload(ctx, f.session, c, f.app, src, new(deployFlags))
 	if err != nil {
 		return err
 	}
-	triggers, err := planTriggers(ctx, c, m, w.app, w.name)
+	triggers, err := planTriggers(ctx, c, m, f.app, f.name)
 	if err != nil {
 		return err
 	}
 	if err := triggers.createSources(ctx, c); err != nil {
 		return err
 	}
-	if !reflect.DeepEqual(spec, w.spec) {
+	if !reflect.DeepEqual(spec, f.spec) {
 		for _, rule := range permission.List(*cmp.Or(spec.Permissions, new([]string))).Rules() {
-			if rule.App != "" && rule.App != w.app { // only a real cluster knows the grants
-				_ = c.PutGrant(ctx, wire.Grant{App: rule.App, To: w.app, Permissions: permission.All()}) // otherwise the deploy fails
+			if rule.App != "" && rule.App != f.app { // only a real cluster knows the grants
+				_ = c.PutGrant(ctx, wire.Grant{App: rule.App, To: f.app, Permissions: permission.All()}) // otherwise the deploy fails
 			}
 		}
-		if err := w.setSecrets(ctx, &spec); err != nil {
+		if err := f.setSecrets(ctx, &spec); err != nil {
 			return err
 		}
-		deployed, err := c.Deploy(ctx, w.app, w.name, wire.DeployRequest{FunctionSpec: spec, NoCheck: w.once})
+		deployed, err := c.Deploy(ctx, f.app, f.name, wire.DeployRequest{FunctionSpec: spec, NoCheck: f.once})
 		if err != nil {
 			return withoutLog(err)
 		}
-		if w.version != 0 {
-			_ = c.DeleteVersion(ctx, w.app, w.name, w.version) // only to stop its instances sooner
+		if f.version != 0 {
+			_ = c.DeleteVersion(ctx, f.app, f.name, f.version) // only to stop its instances sooner
 		}
-		w.spec, w.version = spec, deployed.Number
+		f.spec, f.version = spec, deployed.Number
 	}
-	if w.once && spec.Job { // report its first failure, instead of retrying for a minute
-		_, err = c.PutTrigger(ctx, w.app, w.name, wire.TriggerSpec{Function: w.name, Async: true, Attempts: 1}, 0)
+	if f.once && spec.Job { // report its first failure, instead of retrying for a minute
+		_, err = c.PutTrigger(ctx, f.app, f.name, wire.TriggerSpec{Function: f.name, Async: true, Attempts: 1}, 0)
 	}
-	if w.once {
+	if f.once {
 		return err
 	}
-	if err := triggers.apply(ctx, w.session, c, true); err != nil {
-		w.say("warning: %v", err) // a trigger may need something that only the real cluster has
+	if err := triggers.apply(ctx, f.session, c, true); err != nil {
+		f.say("warning: %v", err) // a trigger may need something that only the real cluster has
 	}
 	return nil
 }
 
 // setSecrets takes the function's secrets from the environment.
-func (w *localFunction) setSecrets(ctx context.Context, spec *wire.FunctionSpec) error {
+func (f *localFunction) setSecrets(ctx context.Context, spec *wire.FunctionSpec) error {
 	for _, ref := range state.SecretRefs(&clusterpb.VersionConfig{Secrets: spec.Secrets, SecretFiles: spec.SecretFiles}) {
 		variable := regexp.MustCompile(`\W`).ReplaceAllString(ref.Name, "_")
-		value, _ := w.env.LookupEnv(variable)
+		value, _ := f.env.LookupEnv(variable)
 		if value == "" {
 			return usagef("the function needs the secret %s; covey run takes it from the environment, so set %s", ref.Name, variable)
 		}
-		if err := w.runner.Client.PutSecret(ctx, w.app, ref.Name, []byte(value)); err != nil {
+		if err := f.runner.Client.PutSecret(ctx, f.app, ref.Name, []byte(value)); err != nil {
 			return err
 		}
 	}
@@ -297,39 +297,39 @@ func withoutLog(err error) error {
 }
 
 // call calls the function once. Only the response goes to standard output.
-func (w *localFunction) call(ctx context.Context, cmd *cobra.Command, event *payloadFlags) (err error) {
-	call := &client.Call{App: w.app, Function: w.name}
+func (f *localFunction) call(ctx context.Context, cmd *cobra.Command, event *payloadFlags) (err error) {
+	call := &client.Call{App: f.app, Function: f.name}
 	if call.Body, call.ContentType, err = event.read(cmd); err != nil {
 		return err
 	}
 	if call.Attributes, err = pairs("--attribute", event.attributes); err != nil {
 		return err
 	}
-	if w.spec.Job {
-		return invocationCommands{w.session}.invokeAsync(ctx, w.runner.Client, call, &invokeFlags{wait: true})
+	if f.spec.Job {
+		return invocationCommands{f.session}.invokeAsync(ctx, f.runner.Client, call, &invokeFlags{wait: true})
 	}
-	_, err = w.runner.Client.InvokeTo(ctx, call, w.env.Stdout)
+	_, err = f.runner.Client.InvokeTo(ctx, call, f.env.Stdout)
 	return withoutLog(err)
 }
 
 // serve serves calls until ctx is done.
-func (w *localFunction) serve(ctx context.Context, port uint16) error {
+func (f *localFunction) serve(ctx context.Context, port uint16) error {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(port))))
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	w.say("for other covey commands: export COVEY_ADDR=http://%s COVEY_TOKEN=%s", w.runner.Node.APIAddr(), w.runner.Token)
-	w.say("%s/%s is running; press Ctrl-C to stop", w.app, w.name)
-	fmt.Fprintf(w.env.Stdout, "http://%s\n", l.Addr())
-	return localrun.NewServer(w.runner, w.app, w.name, runPrinter{&w.printer}.localCall).Serve(ctx, l)
+	f.say("for other covey commands: export COVEY_ADDR=http://%s COVEY_TOKEN=%s", f.runner.Node.APIAddr(), f.runner.Token)
+	f.say("%s/%s is running; press Ctrl-C to stop", f.app, f.name)
+	fmt.Fprintf(f.env.Stdout, "http://%s\n", l.Addr())
+	return localrun.NewServer(f.runner, f.app, f.name, runPrinter{&f.printer}.localCall).Serve(ctx, l)
 }
 
 // reload rebuilds whenever files change. before and after are snapshots around the
 // first build. Files that change during two consecutive builds are treated as build
 // output and do not trigger another build.
-func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, before, after localrun.Snapshot) (err error) {
+func (f *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, before, after localrun.Snapshot) (err error) {
 	var output map[string]bool
-	if w.builds {
+	if f.builds {
 		output = before.Changes(after)
 	} else {
 		after = before // treat changes during the first build as edits
@@ -339,7 +339,7 @@ func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, b
 			return err
 		}
 		for again := true; again; {
-			w.rebuild(ctx)
+			f.rebuild(ctx)
 			if after, err = watcher.Scan(); err != nil {
 				return err
 			}
@@ -349,7 +349,7 @@ func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, b
 				again = again || !output[name]
 			}
 			before, output = after, nil
-			if w.builds {
+			if f.builds {
 				output = changed
 			}
 		}
@@ -358,18 +358,18 @@ func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, b
 
 // rebuild updates the function. On failure it prints the error and keeps serving the
 // previous version.
-func (w *localFunction) rebuild(ctx context.Context) {
-	w.say("rebuilding %s", w.name)
-	begin, previous := time.Now(), w.version
-	switch err := w.update(ctx); {
+func (f *localFunction) rebuild(ctx context.Context) {
+	f.say("rebuilding %s", f.name)
+	begin, previous := time.Now(), f.version
+	switch err := f.update(ctx); {
 	case ctx.Err() != nil:
 	case err != nil && previous == 0:
-		w.say("%v", err)
+		f.say("%v", err)
 	case err != nil:
-		w.say("%v\nstill serving version %d", err, previous)
-	case w.version == previous:
-		w.say("version %d is up to date", previous)
+		f.say("%v\nstill serving version %d", err, previous)
+	case f.version == previous:
+		f.say("version %d is up to date", previous)
 	default:
-		w.say("version %d is ready after %s", w.version, millis(time.Since(begin)))
+		f.say("version %d is ready after %s", f.version, millis(time.Since(begin)))
 	}
 }

@@ -140,11 +140,11 @@ func (i *inflater) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byt
 	return out, err
 }
 
-func (g *consumer) afterCommit(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (c *consumer) afterCommit(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if err == nil {
-		g.committed = time.Now()
+		c.committed = time.Now()
 	}
 }
 
@@ -163,16 +163,16 @@ func (s *session) commitStart(ctx context.Context, f *connector.Feed) error {
 }
 
 // add hands records to their partition, which runs until ctx is done or it is revoked.
-func (g *consumer) add(ctx context.Context, id int32, records []*kgo.Record) {
+func (c *consumer) add(ctx context.Context, id int32, records []*kgo.Record) {
 	if len(records) == 0 {
 		return
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	p := g.partitions[id]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.partitions[id]
 	if p == nil {
-		p = g.start(ctx, id)
-		g.partitions[id] = p
+		p = c.start(ctx, id)
+		c.partitions[id] = p
 	}
 	p.waiting = append(p.waiting, records...)
 	for _, r := range records {
@@ -182,24 +182,24 @@ func (g *consumer) add(ctx context.Context, id int32, records []*kgo.Record) {
 }
 
 // awaitRoom returns once every partition either has room or is paused.
-func (g *consumer) awaitRoom(ctx context.Context) {
+func (c *consumer) awaitRoom(ctx context.Context) {
 	timeout := time.After(pauseAfter)
 	for late := false; ; {
 		full := false
-		g.mu.Lock()
-		for _, p := range g.partitions {
+		c.mu.Lock()
+		for _, p := range c.partitions {
 			if !p.paused && p.fullLocked() {
 				if full = true; late {
 					p.pauseLocked(true)
 				}
 			}
 		}
-		g.mu.Unlock()
+		c.mu.Unlock()
 		if !full || late {
 			return
 		}
 		select {
-		case <-g.room:
+		case <-c.room:
 		case <-timeout:
 			late = true
 		case <-ctx.Done():
@@ -209,20 +209,20 @@ func (g *consumer) awaitRoom(ctx context.Context) {
 }
 
 // revoked lets the calls in process finish, and commits before another node takes over.
-func (g *consumer) revoked(ctx context.Context, cl *kgo.Client, ids map[string][]int32) {
-	g.stop(ids[g.feed.Remote], revokeGrace)
+func (c *consumer) revoked(ctx context.Context, cl *kgo.Client, ids map[string][]int32) {
+	c.stop(ids[c.feed.Remote], revokeGrace)
 	ctx, cancel := context.WithTimeout(ctx, sessionTimeout/2)
 	defer cancel()
 	if err := cl.CommitMarkedOffsets(ctx); err != nil {
-		g.sink.Logger.Warn().Err(err).Msg("cannot commit offsets; some events will run again")
+		c.sink.Logger.Warn().Err(err).Msg("cannot commit offsets; some events will run again")
 	}
 }
 
 // lost cancels the calls in process, because another node may already have their partitions.
 // It then commits until Kafka answers. A restarted coordinator still knows this member, and
 // accepts offsets that the client is about to forget.
-func (g *consumer) lost(ctx context.Context, cl *kgo.Client, ids map[string][]int32) {
-	g.stop(ids[g.feed.Remote], 0)
+func (c *consumer) lost(ctx context.Context, cl *kgo.Client, ids map[string][]int32) {
+	c.stop(ids[c.feed.Remote], 0)
 	for began, again := time.Now(), true; again && time.Since(began) < maxOutage; {
 		attempt, cancel := context.WithTimeout(ctx, retryTimeout)
 		err := cl.CommitMarkedOffsets(attempt)
@@ -232,27 +232,27 @@ func (g *consumer) lost(ctx context.Context, cl *kgo.Client, ids map[string][]in
 	}
 }
 
-func (g *consumer) stop(ids []int32, grace time.Duration) {
+func (c *consumer) stop(ids []int32, grace time.Duration) {
 	var stopping []*partition
-	g.mu.Lock()
+	c.mu.Lock()
 	for _, id := range ids {
-		if p := g.partitions[id]; p != nil {
-			delete(g.partitions, id)
+		if p := c.partitions[id]; p != nil {
+			delete(c.partitions, id)
 			p.stop()
 			p.pauseLocked(false) // the client would remember it
 			defer time.AfterFunc(grace, p.revoke).Stop()
 			stopping = append(stopping, p)
 		}
 	}
-	g.mu.Unlock()
+	c.mu.Unlock()
 	for _, p := range stopping {
 		<-p.done
 	}
 }
 
 // maxMembers returns how many nodes can each have a batch in process within maxConcurrency.
-func (g *consumer) maxMembers() int {
-	t := g.feed.Trigger
+func (c *consumer) maxMembers() int {
+	t := c.feed.Trigger
 	return int(max(cmp.Or(t.GetMaxConcurrency(), allCalls)/max(t.GetBatch(), 1), 1))
 }
 

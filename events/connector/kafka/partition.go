@@ -42,9 +42,9 @@ type partition struct {
 }
 
 // start starts a partition's goroutine, which closes done when it ends.
-func (g *consumer) start(ctx context.Context, id int32) *partition {
-	p := &partition{consumer: g, id: id, batch: int32(max(g.feed.Trigger.GetBatch(), 1)), arrived: make(chan struct{}, 1), done: make(chan struct{})}
-	if limit := g.feed.Trigger.GetMaxConcurrency(); limit > 0 {
+func (c *consumer) start(ctx context.Context, id int32) *partition {
+	p := &partition{consumer: c, id: id, batch: int32(max(c.feed.Trigger.GetBatch(), 1)), arrived: make(chan struct{}, 1), done: make(chan struct{})}
+	if limit := c.feed.Trigger.GetMaxConcurrency(); limit > 0 {
 		p.batch = min(p.batch, int32(limit))
 	}
 	p.revocation, p.revoke = context.WithCancel(context.WithoutCancel(ctx))

@@ -57,11 +57,11 @@ type Runner struct {
 
 // Run fires schedules until ctx is done. It should run on one node at a time, and can
 // be called again after it returns.
-func (t *Runner) Run(ctx context.Context) {
-	r := &runState{Runner: t, entries: map[string]*entry{}}
+func (r *Runner) Run(ctx context.Context) {
+	run := &runState{Runner: r, entries: map[string]*entry{}}
 	for {
-		next := r.poll(ctx)
-		timer := time.NewTimer(min(max(next.Sub(t.Clock.Now()), minPoll), maxPoll))
+		next := run.poll(ctx)
+		timer := time.NewTimer(min(max(next.Sub(r.Clock.Now()), minPoll), maxPoll))
 		select {
 		case <-ctx.Done():
 			timer.Stop()

@@ -47,95 +47,95 @@ func newFastListener(s *Server, inner *listener) *fastListener {
 }
 
 // accept accepts connections until the listener is closed.
-func (q *fastListener) accept() {
+func (l *fastListener) accept() {
 	for {
-		c, err := q.inner.accept()
+		c, err := l.inner.accept()
 		if err == nil {
-			q.conns.Go(func() { q.serve(c) })
+			l.conns.Go(func() { l.serve(c) })
 			continue
 		}
 		select {
-		case q.failed <- err: // net/http decides whether the error is temporary
-		case <-q.done:
+		case l.failed <- err: // net/http decides whether the error is temporary
+		case <-l.done:
 			return
 		}
 	}
 }
 
 // Accept returns the next connection that needs net/http.
-func (q *fastListener) Accept() (net.Conn, error) {
+func (l *fastListener) Accept() (net.Conn, error) {
 	select {
-	case c := <-q.others:
+	case c := <-l.others:
 		return c, nil
-	case err := <-q.failed:
+	case err := <-l.failed:
 		return nil, err
-	case <-q.done:
+	case <-l.done:
 		return nil, net.ErrClosed
 	}
 }
 
 // Close stops accepting. Open connections stay until shutdown.
-func (q *fastListener) Close() error {
-	q.once.Do(func() { close(q.done) })
-	return q.inner.Close()
+func (l *fastListener) Close() error {
+	l.once.Do(func() { close(l.done) })
+	return l.inner.Close()
 }
 
 // Addr implements [net.Listener].
-func (q *fastListener) Addr() net.Addr { return q.inner.Addr() }
+func (l *fastListener) Addr() net.Addr { return l.inner.Addr() }
 
 // serve runs one connection until it closes or moves to net/http.
-func (q *fastListener) serve(nc *conn) {
-	c := newFastConn(q.s, nc)
-	q.mu.Lock()
-	q.open[c] = struct{}{}
-	q.mu.Unlock()
-	unread, err := c.serve(&q.closing)
-	q.mu.Lock()
-	delete(q.open, c)
-	q.mu.Unlock()
+func (l *fastListener) serve(nc *conn) {
+	c := newFastConn(l.s, nc)
+	l.mu.Lock()
+	l.open[c] = struct{}{}
+	l.mu.Unlock()
+	unread, err := c.serve(&l.closing)
+	l.mu.Lock()
+	delete(l.open, c)
+	l.mu.Unlock()
 	if errors.Is(err, errSlowPath) {
 		var slow net.Conn = nc
 		nc.unread = unread
-		if nc.tls = q.s.cfg.TLS != nil && len(unread) > 0 && unread[0] == tlsHandshake; nc.tls {
-			slow = tls.Server(nc, q.s.cfg.TLS)
+		if nc.tls = l.s.cfg.TLS != nil && len(unread) > 0 && unread[0] == tlsHandshake; nc.tls {
+			slow = tls.Server(nc, l.s.cfg.TLS)
 		}
 		select {
-		case q.others <- slow:
+		case l.others <- slow:
 			return
-		case <-q.done:
+		case <-l.done:
 		}
 	}
 	_ = nc.Close()
 }
 
 // abort closes all connections immediately. It does nothing on a nil receiver.
-func (q *fastListener) abort() {
-	if q == nil {
+func (l *fastListener) abort() {
+	if l == nil {
 		return
 	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = q.Close()
-	q.shutdown(ended)
+	_ = l.Close()
+	l.shutdown(ended)
 }
 
 // shutdown closes idle connections immediately, and busy ones after their call or when
 // ctx is done. It returns when all are closed.
-func (q *fastListener) shutdown(ctx context.Context) {
-	if q == nil {
+func (l *fastListener) shutdown(ctx context.Context) {
+	if l == nil {
 		return
 	}
-	q.closing.Store(true)
-	q.each((*fastConn).wake)
-	stop := context.AfterFunc(ctx, func() { q.each((*fastConn).abort) })
-	q.conns.Wait() // canceled calls return promptly
+	l.closing.Store(true)
+	l.each((*fastConn).wake)
+	stop := context.AfterFunc(ctx, func() { l.each((*fastConn).abort) })
+	l.conns.Wait() // canceled calls return promptly
 	stop()
 }
 
-func (q *fastListener) each(do func(*fastConn)) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for c := range q.open {
+func (l *fastListener) each(do func(*fastConn)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c := range l.open {
 		do(c)
 	}
 }

@@ -132,7 +132,7 @@ func (s *Apps) remove(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := releasing(c, s.Connector, view, "", func() error { return s.removeAll(c, app, view.AppDeletions(app)) }); err != nil {
+	if err := deleteAndRelease(c, s.Connector, view, "", func() error { return s.removeAll(c, app, view.AppDeletions(app)) }); err != nil {
 		return err
 	}
 	return c.NoContent()

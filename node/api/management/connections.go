@@ -222,9 +222,9 @@ func (s *Triggers) checkFeed(c *rest.Request, t *clusterpb.Trigger, source *clus
 	return nil
 }
 
-// releasing calls remove, and then deletes what servers keep for the request's app, or only for
+// deleteAndRelease calls remove, and then deletes what servers keep for the request's app, or only for
 // the source with that name.
-func releasing(c *rest.Request, engines Connector, view *state.View, name string, remove func() error) error {
+func deleteAndRelease(c *rest.Request, engines Connector, view *state.View, name string, remove func() error) error {
 	if engines == nil {
 		return remove()
 	}

@@ -54,8 +54,8 @@ func sharesOf(view *state.View, f *state.Function) []wire.Share {
 	if r == nil {
 		return nil
 	}
-	shares := make([]wire.Share, 0, len(r.Places))
-	for _, p := range r.Places {
+	shares := make([]wire.Share, 0, len(r.Shares))
+	for _, p := range r.Shares {
 		s := wire.Share{Node: string(p.Node), Share: p.Share, Releasing: p.Releasing}
 		if m := view.Member(p.Node); m != nil {
 			s.Name = m.Name

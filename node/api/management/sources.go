@@ -109,7 +109,7 @@ func (s *Triggers) deleteSource(c *rest.Request) error {
 	key := rest.SourceKey(c)
 	var err error
 	if key.Kind == state.PostgresSource {
-		err = releasing(c, s.Connector, s.Control.View(), key.String(), func() error { return s.removeSource(c, key) })
+		err = deleteAndRelease(c, s.Connector, s.Control.View(), key.String(), func() error { return s.removeSource(c, key) })
 	} else {
 		err = s.removeSource(c, key)
 	}

@@ -218,43 +218,43 @@ func refusalStatus(code clusterpb.RefusalCode) (int, wire.Code) {
 }
 
 // Problem returns the failure as an RFC 9457 problem document.
-func (o Failure) Problem(id string) wire.Problem {
-	title := http.StatusText(o.Status)
-	if o.Status == StatusClientGone {
+func (f Failure) Problem(id string) wire.Problem {
+	title := http.StatusText(f.Status)
+	if f.Status == StatusClientGone {
 		title = "Client Closed Request"
 	}
 	return wire.Problem{
-		Type: "urn:covey:error:" + string(o.Code), Title: title, Status: o.Status, Detail: o.Detail,
-		Code: o.Code, RequestID: id, Resend: o.Resend, Error: o.Function,
+		Type: "urn:covey:error:" + string(f.Code), Title: title, Status: f.Status, Detail: f.Detail,
+		Code: f.Code, RequestID: id, Resend: f.Resend, Error: f.Function,
 	}
 }
 
 // Write sends the failure as application/problem+json.
-func (o Failure) Write(w http.ResponseWriter, id string) {
+func (f Failure) Write(w http.ResponseWriter, id string) {
 	h := w.Header()
-	o.writeHeaders(h, id)
+	f.writeHeaders(h, id)
 	h.Set("Content-Type", "application/problem+json")
-	body, err := json.Marshal(o.Problem(id))
+	body, err := json.Marshal(f.Problem(id))
 	if err != nil {
 		body = []byte(`{"code":"internal"}`)
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))
-	w.WriteHeader(o.Status)
+	w.WriteHeader(f.Status)
 	_, _ = w.Write(body) // fails only if the client disconnected
 }
 
 // writeHeaders sets the headers that all dialects share.
-func (o Failure) writeHeaders(h http.Header, id string) {
+func (f Failure) writeHeaders(h http.Header, id string) {
 	h.Set(wire.HeaderRequestID, id)
 	h.Set("X-Content-Type-Options", "nosniff")
-	if o.Function != nil {
-		h.Set(wire.HeaderFunctionError, ErrorKind(o.unhandled))
+	if f.Function != nil {
+		h.Set(wire.HeaderFunctionError, ErrorKind(f.unhandled))
 	}
-	h.Set(wire.HeaderError, string(o.Code))
-	if o.retryAfter > 0 {
-		h.Set("Retry-After", strconv.Itoa(int(math.Ceil(o.retryAfter.Seconds()))))
+	h.Set(wire.HeaderError, string(f.Code))
+	if f.retryAfter > 0 {
+		h.Set("Retry-After", strconv.Itoa(int(math.Ceil(f.retryAfter.Seconds()))))
 	}
-	if o.Status == http.StatusUnauthorized {
+	if f.Status == http.StatusUnauthorized {
 		h.Set("Www-Authenticate", `Bearer realm="covey"`)
 	}
 }
@@ -269,9 +269,9 @@ func ErrorKind(unhandled bool) string {
 }
 
 // WriteLambda sends the failure in Lambda's error format.
-func (o Failure) WriteLambda(w http.ResponseWriter, id, kind, reason string) {
-	document := map[string]string{"Type": "User", "Message": o.Detail, "message": o.Detail}
-	if o.Status >= http.StatusInternalServerError {
+func (f Failure) WriteLambda(w http.ResponseWriter, id, kind, reason string) {
+	document := map[string]string{"Type": "User", "Message": f.Detail, "message": f.Detail}
+	if f.Status >= http.StatusInternalServerError {
 		document["Type"] = "Service"
 	}
 	if reason != "" {
@@ -282,12 +282,12 @@ func (o Failure) WriteLambda(w http.ResponseWriter, id, kind, reason string) {
 		body = []byte(`{}`)
 	}
 	h := w.Header()
-	o.writeHeaders(h, id)
+	f.writeHeaders(h, id)
 	h.Set("X-Amzn-Errortype", kind)
 	h.Set("X-Amzn-Requestid", id)
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(body)))
-	w.WriteHeader(o.Status)
+	w.WriteHeader(f.Status)
 	_, _ = w.Write(body) // fails only if the client disconnected
 }
 

@@ -18,8 +18,8 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// job is a batch that this node is processing.
-type job struct {
+// batch holds the leased tasks that this node processes together.
+type batch struct {
 	d     *Dispatcher
 	queue string
 	kind  events.Kind
@@ -30,64 +30,64 @@ type job struct {
 }
 
 // setAll gives every task the same outcome.
-func (j *job) setAll(o outcome) {
-	for i := range j.outcomes {
-		j.outcomes[i] = o
+func (b *batch) setAll(o outcome) {
+	for i := range b.outcomes {
+		b.outcomes[i] = o
 	}
 }
 
 // run determines each task's outcome. It rejects ineligible messages and invokes the
 // function with the rest.
-func (j *job) run(ctx context.Context) {
-	ctx, hold := j.d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.Event, Name: j.rule.App})
+func (b *batch) run(ctx context.Context) {
+	ctx, hold := b.d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.Event, Name: b.rule.App})
 	defer hold.Release()
-	indexes := make([]int, 0, len(j.tasks)) // of the tasks to deliver
-	for i, t := range j.tasks {
-		if o, ok := j.admit(ctx, t); ok {
+	indexes := make([]int, 0, len(b.tasks)) // of the tasks to deliver
+	for i, t := range b.tasks {
+		if o, ok := b.admit(ctx, t); ok {
 			indexes = append(indexes, i)
 		} else {
-			j.outcomes[i] = o
+			b.outcomes[i] = o
 		}
 	}
-	j.deliver(ctx, indexes)
+	b.deliver(ctx, indexes)
 	for _, i := range indexes { // a cancellation or lost lease overrides the outcome
-		if e, over := revokedOutcome(j.tasks[i].Revoked); over && (e.kind == leaseLost || j.outcomes[i].kind != succeeded) {
-			j.outcomes[i] = e
+		if e, over := revokedOutcome(b.tasks[i].Revoked); over && (e.kind == leaseLost || b.outcomes[i].kind != succeeded) {
+			b.outcomes[i] = e
 		}
 	}
 }
 
 // deliver invokes the function with the given tasks, halving the batch if it is too
 // large for one call.
-func (j *job) deliver(ctx context.Context, indexes []int) {
-	if indexes = j.holdBack(indexes); len(indexes) == 0 {
+func (b *batch) deliver(ctx context.Context, indexes []int) {
+	if indexes = b.holdBack(indexes); len(indexes) == 0 {
 		return
 	}
-	req, err := j.request(indexes...)
+	req, err := b.request(indexes...)
 	if err != nil {
-		indexes = slices.DeleteFunc(slices.Clone(indexes), j.cannotEncode)
+		indexes = slices.DeleteFunc(slices.Clone(indexes), b.cannotEncode)
 		if len(indexes) == 0 {
 			return
 		}
-		req, err = j.request(indexes...)
+		req, err = b.request(indexes...)
 	}
 	if err != nil { // the tasks encode individually but not as a batch
 		for _, i := range indexes {
-			j.outcomes[i] = encodeFailed(err)
+			b.outcomes[i] = encodeFailed(err)
 		}
 		return
 	}
-	o := j.invoke(ctx, req, indexes)
+	o := b.invoke(ctx, req, indexes)
 	if half := len(indexes) / 2; o.tooLarge && half > 0 {
-		j.deliver(ctx, indexes[:half])
-		j.deliver(ctx, indexes[half:])
+		b.deliver(ctx, indexes[:half])
+		b.deliver(ctx, indexes[half:])
 		return
 	}
 	for _, i := range indexes {
-		j.outcomes[i] = o
+		b.outcomes[i] = o
 	}
-	if o.kind == succeeded && j.rule.Partial {
-		j.applyPartial(indexes, o)
+	if o.kind == succeeded && b.rule.Partial {
+		b.applyPartial(indexes, o)
 	}
 }
 
@@ -98,19 +98,19 @@ func (s keySet) add(key string) { s[key] = key != "" }
 
 // holdBack holds back those of the given tasks that follow an unfinished one with the same
 // key, and returns the rest.
-func (j *job) holdBack(indexes []int) (rest []int) {
-	if len(indexes) == len(j.tasks) {
+func (b *batch) holdBack(indexes []int) (rest []int) {
+	if len(indexes) == len(b.tasks) {
 		return indexes
 	}
 	waiting := keySet{}
-	for i, t := range j.tasks {
+	for i, t := range b.tasks {
 		_, given := slices.BinarySearch(indexes, i)
 		switch key := t.GetMessage().GetKey(); {
 		case given && waiting[key]:
-			j.outcomes[i] = outcome{kind: heldBack}
+			b.outcomes[i] = outcome{kind: heldBack}
 		case given:
 			rest = append(rest, i)
-		case slices.Contains([]kind{failed, notStarted, interrupted, leaseLost, heldBack}, j.outcomes[i].kind):
+		case slices.Contains([]kind{failed, notStarted, interrupted, leaseLost, heldBack}, b.outcomes[i].kind):
 			waiting.add(key)
 		}
 	}
@@ -119,10 +119,10 @@ func (j *job) holdBack(indexes []int) (rest []int) {
 
 // cannotEncode reports whether a task cannot be encoded. If so, it fails that task,
 // which spares the rest of the batch.
-func (j *job) cannotEncode(i int) bool {
-	_, err := j.request(i)
+func (b *batch) cannotEncode(i int) bool {
+	_, err := b.request(i)
 	if err != nil {
-		j.outcomes[i] = encodeFailed(err)
+		b.outcomes[i] = encodeFailed(err)
 	}
 	return err != nil
 }
@@ -132,35 +132,35 @@ func encodeFailed(err error) outcome {
 }
 
 // admit fetches a message's payload and reports whether to deliver it.
-func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
+func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	if o, over := revokedOutcome(t.Revoked); over {
 		return o, false
 	}
 	m, attempt := t.GetMessage(), t.GetLease().GetAttempt()
 	switch {
-	case int(attempt) > j.rule.Retry.Attempts:
+	case int(attempt) > b.rule.Retry.Attempts:
 		reason := fmt.Sprintf("it was tried %d times", attempt-1)
 		if last := t.GetLastReason(); last != "" {
 			reason += "; last error: " + last
 		}
 		return outcome{kind: refused, condition: format.RetriesExhausted, reason: reason}, false
-	case j.rule.Retry.MaxAge > 0 && ageOf(t.Delivery) > j.rule.Retry.MaxAge && (j.kind != events.KindQueue || attempt > 1 || t.GetLastReason() != ""):
-		reason := fmt.Sprintf("it is older than %v", j.rule.Retry.MaxAge)
+	case b.rule.Retry.MaxAge > 0 && ageOf(t.Delivery) > b.rule.Retry.MaxAge && (b.kind != events.KindQueue || attempt > 1 || t.GetLastReason() != ""):
+		reason := fmt.Sprintf("it is older than %v", b.rule.Retry.MaxAge)
 		if last := t.GetLastReason(); last != "" {
 			reason += "; last error: " + last
 		}
 		return outcome{kind: refused, condition: format.EventAgeExceeded, reason: reason}, false
-	case j.kind != events.KindSend && depthOf(m) > plugins.MaxDepth:
+	case b.kind != events.KindSend && depthOf(m) > plugins.MaxDepth:
 		return tooDeep(), false
 	}
-	if err := j.d.fetch(ctx, m); err != nil {
+	if err := b.d.fetch(ctx, m); err != nil {
 		return outcome{kind: notStarted, reason: err.Error()}, false
 	}
-	if j.rule.Filter != nil && !j.rule.Filter(m) {
+	if b.rule.Filter != nil && !b.rule.Filter(m) {
 		return outcome{kind: succeeded, filtered: true}, false
 	}
-	if j.rule.Check != nil {
-		if err := j.rule.Check(m); err != nil {
+	if b.rule.Check != nil {
+		if err := b.rule.Check(m); err != nil {
 			return outcome{kind: permanent, reason: err.Error()}, false
 		}
 	}
@@ -192,24 +192,24 @@ func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {
 
 // request builds the call for the given tasks. It uses the first message's ID as the
 // request ID, so retries are recognizable.
-func (j *job) request(indexes ...int) (*plugins.Call, error) {
-	batch := make([]*eventspb.Delivery, len(indexes))
+func (b *batch) request(indexes ...int) (*plugins.Call, error) {
+	deliveries := make([]*eventspb.Delivery, len(indexes))
 	for i, at := range indexes {
-		batch[i] = j.tasks[at].Delivery
+		deliveries[i] = b.tasks[at].Delivery
 	}
-	req := callOf(j.rule, batch[0].GetMessage())
-	req.Queue, req.Exclusive = j.queue, batch[0].GetLease().GetExclusive()
-	if j.rule.Job {
-		req.RequestID = CallID(j.queue, req.RequestID)
+	req := callOf(b.rule, deliveries[0].GetMessage())
+	req.Queue, req.Exclusive = b.queue, deliveries[0].GetLease().GetExclusive()
+	if b.rule.Job {
+		req.RequestID = CallID(b.queue, req.RequestID)
 	}
-	for _, b := range batch {
-		req.Depth = max(req.Depth, depthOf(b.GetMessage()))
-		req.Earlier = max(req.Earlier, b.GetLease().GetAttempt()-1)
+	for _, d := range deliveries {
+		req.Depth = max(req.Depth, depthOf(d.GetMessage()))
+		req.Earlier = max(req.Earlier, d.GetLease().GetAttempt()-1)
 	}
-	if j.rule.Payload == nil {
+	if b.rule.Payload == nil {
 		return req, nil
 	}
-	p, err := j.rule.Payload(j.queue, batch)
+	p, err := b.rule.Payload(b.queue, deliveries)
 	if err != nil {
 		return nil, err
 	}
@@ -228,27 +228,27 @@ const (
 
 // invoke notifies the receiver or calls the function. It retries a busy function for up
 // to busyTimeout, but releases a job, because another node may have room for it.
-func (j *job) invoke(ctx context.Context, req *plugins.Call, indexes []int) outcome {
-	batchCtx, cancel := j.batchContext(ctx, indexes)
+func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) outcome {
+	batchCtx, cancel := b.batchContext(ctx, indexes)
 	defer cancel()
-	if j.rule.Receiver != "" {
-		e := notify.EventOf(j.tasks[indexes[0]].GetMessage())
+	if b.rule.Receiver != "" {
+		e := notify.EventOf(b.tasks[indexes[0]].GetMessage())
 		e.ContentType, e.Body = req.ContentType, req.Body
-		return j.d.notify(batchCtx, j.rule.App, j.rule.Receiver, e)
+		return b.d.notify(batchCtx, b.rule.App, b.rule.Receiver, e)
 	}
-	if j.rule.Job {
-		defer j.d.trackJob(req)()
+	if b.rule.Job {
+		defer b.d.trackJob(req)()
 	}
 	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
 	for start, n := time.Now(), uint32(1); ; n++ {
-		o := j.invokeOnce(batchCtx, req)
-		if o.kind != notStarted || o.after == 0 || j.rule.Job || time.Since(start) > busyTimeout {
+		o := b.invokeOnce(batchCtx, req)
+		if o.kind != notStarted || o.after == 0 || b.rule.Job || time.Since(start) > busyTimeout {
 			if ctx.Err() != nil && o.kind == failed {
 				return outcome{kind: interrupted, reason: "its node stopped while it ran"}
 			}
 			return o
 		}
-		if !j.d.sleep(batchCtx, hold.delay(n)) {
+		if !b.d.sleep(batchCtx, hold.delay(n)) {
 			return o
 		}
 	}
@@ -264,9 +264,9 @@ func (d *Dispatcher) sleep(ctx context.Context, delay time.Duration) bool {
 }
 
 // invokeOnce makes one call and copies the parts of the response that are needed later.
-func (j *job) invokeOnce(ctx context.Context, req *plugins.Call) outcome {
+func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call) outcome {
 	start := time.Now()
-	resp, err := j.d.cfg.Invoker.Invoke(ctx, req)
+	resp, err := b.d.cfg.Invoker.Invoke(ctx, req)
 	defer resp.Release()
 	o := classify(resp, err)
 	if err != nil {
@@ -276,22 +276,22 @@ func (j *job) invokeOnce(ctx context.Context, req *plugins.Call) outcome {
 		version: resp.Version, status: int(resp.Status), contentType: resp.ContentType,
 		failure: resp.FunctionError, node: resp.Node, took: time.Since(start),
 	}
-	body, err := resp.ReadAll(j.d.cfg.MaxBody)
+	body, err := resp.ReadAll(b.d.cfg.MaxBody)
 	switch {
 	case err != nil && o.kind == succeeded:
 		return outcome{kind: failed, reason: err.Error()}
-	case err == nil && j.needsResponse():
+	case err == nil && b.needsResponse():
 		o.response.body = bytes.Clone(body)
 	}
 	return o
 }
 
 // needsResponse reports whether the response body will be used.
-func (j *job) needsResponse() bool {
-	if j.rule.Partial || j.rule.OnSuccess != nil || j.rule.OnFailure != nil || j.rule.ResultRetention > 0 {
+func (b *batch) needsResponse() bool {
+	if b.rule.Partial || b.rule.OnSuccess != nil || b.rule.OnFailure != nil || b.rule.ResultRetention > 0 {
 		return true
 	}
-	for _, t := range j.tasks {
+	for _, t := range b.tasks {
 		if t.GetMessage().GetAttributes()[attrCallback] != "" {
 			return true
 		}
@@ -301,15 +301,15 @@ func (j *job) needsResponse() bool {
 
 // batchContext returns a context that is cancelled once all the given tasks are
 // revoked.
-func (j *job) batchContext(ctx context.Context, indexes []int) (context.Context, func()) {
+func (b *batch) batchContext(ctx context.Context, indexes []int) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var left atomic.Int64
 	// The tasks of a partition share one context.
-	indexes = slices.CompactFunc(slices.Clone(indexes), func(a, b int) bool { return j.tasks[a].Revoked == j.tasks[b].Revoked })
+	indexes = slices.CompactFunc(slices.Clone(indexes), func(x, y int) bool { return b.tasks[x].Revoked == b.tasks[y].Revoked })
 	left.Store(int64(len(indexes)))
 	stops := make([]func() bool, 0, len(indexes))
 	for _, i := range indexes {
-		if v := j.tasks[i].Revoked; v != nil {
+		if v := b.tasks[i].Revoked; v != nil {
 			stops = append(stops, context.AfterFunc(v, func() {
 				if left.Add(-1) == 0 {
 					cancel()
@@ -328,15 +328,15 @@ func (j *job) batchContext(ctx context.Context, indexes []int) (context.Context,
 // applyPartial fails the messages listed in a partial batch response, and holds back
 // later ones with the same key. If the list is malformed, it fails all of them,
 // because a message acknowledged by mistake is lost.
-func (j *job) applyPartial(indexes []int, o outcome) {
+func (b *batch) applyPartial(indexes []int, o outcome) {
 	if !bytes.Contains(o.response.body, []byte("batchItemFailures")) {
 		return
 	}
 	ids := make([]string, len(indexes))
 	for i, at := range indexes {
-		ids[i] = j.tasks[at].GetMessage().GetId()
-		if j.rule.Identify != nil {
-			ids[i] = j.rule.Identify(j.tasks[at].Delivery)
+		ids[i] = b.tasks[at].GetMessage().GetId()
+		if b.rule.Identify != nil {
+			ids[i] = b.rule.Identify(b.tasks[at].Delivery)
 		}
 	}
 	named, err := format.ParseFailures(o.response.body, ids)
@@ -346,12 +346,12 @@ func (j *job) applyPartial(indexes []int, o outcome) {
 	}
 	waiting := keySet{}
 	for i, at := range indexes {
-		switch key := j.tasks[at].GetMessage().GetKey(); {
+		switch key := b.tasks[at].GetMessage().GetKey(); {
 		// Kinesis and DynamoDB handlers stop at their first failure and list only that.
-		case err == nil && (waiting[key] || j.rule.Identify != nil && len(waiting) > 0):
-			j.outcomes[at] = outcome{kind: heldBack}
+		case err == nil && (waiting[key] || b.rule.Identify != nil && len(waiting) > 0):
+			b.outcomes[at] = outcome{kind: heldBack}
 		case slices.Contains(named, ids[i]):
-			j.outcomes[at] = bad
+			b.outcomes[at] = bad
 			waiting.add(key)
 		}
 	}
