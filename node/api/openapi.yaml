@@ -3229,9 +3229,9 @@ components:
           description: '`placements` are the nodes that have instances. Lists omit them.'
           items: {$ref: '#/components/schemas/Placement'}
           type: array
-        quotas:
-          description: '`quotas` divide the concurrency limit among nodes. Lists omit them.'
-          items: {$ref: '#/components/schemas/Quota'}
+        shares:
+          description: '`shares` divide the concurrency limit among nodes. Lists omit them.'
+          items: {$ref: '#/components/schemas/Share'}
           type: array
         updated: {format: date-time, type: string}
         versions: {type: integer}
@@ -3597,8 +3597,8 @@ components:
           description: '`labels` are set by the operator and matched by node selectors.'
           type: object
         leader: {type: boolean}
-        memory_limit_bytes: {type: integer}
         memory_bytes: {type: integer}
+        memory_limit_bytes: {type: integer}
         memory_used_bytes: {type: integer}
         name: {type: string}
         network:
@@ -3777,17 +3777,6 @@ components:
           type: integer
       required: [kind, name, ready, delayed, leased, dead, bytes]
       type: object
-    Quota:
-      description: Quota is a node's part of a function's concurrency limit.
-      properties:
-        name: {type: string}
-        node: {type: string}
-        quota: {description: '`quota` is the node''s limit on concurrent calls.', type: integer}
-        releasing:
-          description: '`releasing` is former quota that the node may still be using. It is reassigned once the node confirms the release or its calls must have timed out.'
-          type: integer
-      required: [node, name, quota]
-      type: object
     ReceiveRequest:
       description: ReceiveRequest asks a queue for messages.
       properties:
@@ -3962,6 +3951,17 @@ components:
           enum: [done, retry, release, dead]
           type: string
       required: [lease, verdict]
+      type: object
+    Share:
+      description: Share is a node's part of a function's concurrency limit.
+      properties:
+        name: {type: string}
+        node: {type: string}
+        releasing:
+          description: '`releasing` is former share that the node may still be using. It is reassigned once the node confirms the release or its calls must have timed out.'
+          type: integer
+        share: {description: '`share` is the node''s limit on concurrent calls.', type: integer}
+      required: [node, name, share]
       type: object
     Source:
       description: Source is a queue, topic, bus, stream, bucket or table.
