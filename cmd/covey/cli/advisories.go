@@ -58,7 +58,7 @@ func (g advisoryCommands) printData(data []wire.AdvisoryData) error {
 }
 
 func forceFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("force", false, "accept data that is older or much smaller than the cluster's")
+	return cmd.Flags().Bool("force", false, "skip a safety check (accept data that is older or much smaller than the cluster's)")
 }
 
 func (g advisoryCommands) importCommand() *cobra.Command {

@@ -289,7 +289,7 @@ nodes copy those in the background, so keep the node running and try again.`,
 			return nil
 		}),
 	}, "delete node %s, whose ID can never rejoin")
-	cmd.Flags().BoolVar(&force, "force", false, "delete the node even if it may hold the only copy of some data")
+	cmd.Flags().BoolVar(&force, "force", false, "skip a safety check (delete the node even if it may hold the only copy of some data)")
 	return cmd
 }
 
