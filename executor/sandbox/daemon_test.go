@@ -139,7 +139,11 @@ func measureLeaks(id, dataDir string) leakReport {
 	r.Descriptors = len(fds)
 	r.Children = len((&Process{shim: os.Getpid()}).processes()) - 1
 	mounts, _ := os.ReadFile("/proc/self/mountinfo")
-	r.Mounts = string(mounts)
+	for line := range strings.Lines(string(mounts)) {
+		if !strings.Contains(line, " /run/netns") { // other programs run `ip netns add` meanwhile
+			r.Mounts += line
+		}
+	}
 	r.Namespace, _ = os.Readlink("/proc/self/ns/mnt")
 	for _, m := range must(cgroupMounts()) {
 		found, _ := filepath.Glob(filepath.Join(m.dir, "covey-"+id))
