@@ -134,15 +134,19 @@ func mergeSource(kind string, old wire.SourceSpec, file manifest.Source) (merged
 	values := func(spec *wire.SourceSpec) setting.List {
 		list := trigger.Lookup(kind).SourceSettings()
 		_ = list.Read(setting.StructOf(spec)) // the caller validates the result
-		list.SetDefaults()
 		return list
 	}
 	text := func(s setting.Setting) string { return cmp.Or(fmt.Sprint(s.Get()), `""`) }
-	list := values(&old)
-	for i, given := range values(&file.Spec) {
-		if slices.Contains(file.Given, given.Name) && text(given) != text(list[i]) {
-			changes = append(changes, given.Name+" "+text(list[i])+" -> "+text(given))
-			list[i] = given
+	// The defaults serve only to compare. The server chooses them, and they can depend on other settings.
+	list, before, after := values(&old), values(&old), values(&file.Spec)
+	before.SetDefaults()
+	after.SetDefaults()
+	for i, given := range after {
+		if !slices.Contains(file.Given, given.Name) {
+			continue
+		}
+		if list[i] = given; text(given) != text(before[i]) {
+			changes = append(changes, given.Name+" "+text(before[i])+" -> "+text(given))
 		}
 	}
 	list.CopyTo(&merged)
