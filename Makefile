@@ -57,8 +57,10 @@ demo: build ## three nodes on loopback, a photograph through each, the leader ki
 	@scripts/compile -ldflags '-s -w' -o build/functions/ ./plugins/examples/thumbnail
 	@KEEP=$(KEEP) scripts/demo
 
-bench: build examples ## the benchmark table (QUICK=1 for six minutes, PARTS=defaults,calls for some of it)
-	$(GO) run ./cmd/covey-bench $(if $(QUICK),-quick) $(if $(PARTS),-parts $(PARTS))
+bench: build examples ## benchmarks (root; QUICK=1 shortens them, PARTS=spike,paths or ONLY=REGEXP selects some, BASELINE=BINARY compares starts)
+	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
+	$(GO) run ./cmd/covey-bench $(if $(QUICK),-quick) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
+		$(if $(or $(WRITE),$(if $(PARTS)$(value ONLY),,all)),-write docs/internals/benchmarks.md)
 
 sim: ## simulate placement at 1,000 nodes (QUICK=1: a small part, in two minutes; HUGE=1: 10,000 nodes too)
 	$(GO) run ./cmd/covey-sim $(if $(QUICK),-quick,-write docs/internals/scheduling.md) $(if $(HUGE),-huge)

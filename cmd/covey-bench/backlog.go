@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
@@ -12,27 +13,35 @@ import (
 // backlogBytes is the payload size of each queued event.
 const backlogBytes = 100
 
+// waitingBacklog drains a queue with the Node.js handler that waits, one event per call.
+func (b *bench) waitingBacklog(ctx context.Context) error {
+	on, events := b.cluster, b.sized(50_000/batchEvents)*batchEvents
+	if err := errors.Join(b.deployWaiter(ctx, waiters()["nodejs"]), on.createQueue(ctx, "backlog")); err != nil {
+		return err
+	}
+	batch := slices.Repeat([]wire.Publication{{Event: wire.Event{ContentType: "application/json", Text: waitEvent}}}, batchEvents)
+	if _, err := fill(ctx, on, "backlog", events, batch); err != nil {
+		return err
+	}
+	x, err := drain(ctx, on, wire.TriggerSpec{Function: "wait", Queue: "backlog"}, events)
+	if err != nil {
+		return err
+	}
+	x.Name, x.note = "backlog_drain_waiting", x.note+", one per call of the Node.js handler that waits 100 ms"
+	b.report.add(x)
+	return nil
+}
+
 // backlog measures a large backlog on one node: fill rate, memory, restart time and
 // drain rate.
-func (b *bench) backlog(ctx context.Context) (err error) {
-	dir, err := b.subdir("backlog")
-	if err != nil {
-		return err
-	}
-	on, err := startCluster(ctx, b.covey, dir, 1)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, on.stop()) }()
-	if err := on.deploy(ctx, "worker", b.echo, wire.FunctionSpec{Concurrency: 64}); err != nil {
-		return err
-	}
-	if _, err := on.client.PutSource(ctx, "default", "queue", "backlog", wire.SourceSpec{}, 0); err != nil {
+func (b *bench) backlog(ctx context.Context) error {
+	on := b.cluster
+	if err := errors.Join(on.deploy(ctx, "worker", b.echo, wire.FunctionSpec{Concurrency: 64}), on.createQueue(ctx, "backlog")); err != nil {
 		return err
 	}
 	node := on.members[0]
 	before := anonymous(node.pid())
-	filling, err := fill(ctx, on, "backlog", b.plan.backlog, backlogBytes)
+	filling, err := fill(ctx, on, "backlog", b.plan.backlog, eventBatch(backlogBytes))
 	if err != nil {
 		return err
 	}
@@ -42,7 +51,7 @@ func (b *bench) backlog(ctx context.Context) (err error) {
 		return err
 	}
 	again := anonymous(node.pid())
-	draining, err := drain(ctx, on)
+	drained, err := drain(ctx, on, wire.TriggerSpec{Function: "worker", Queue: "backlog", Batch: batchEvents}, b.plan.backlog)
 	if err != nil {
 		return err
 	}
@@ -56,19 +65,22 @@ func (b *bench) backlog(ctx context.Context) (err error) {
 	add("backlog_memory", "B/event", (full-before)*1024/events,
 		fmt.Sprintf("anonymous memory: %s MiB empty, %s with the full backlog, %s after a restart", number(before/1024), number(full/1024), number(again/1024)))
 	add("backlog_restart", "s", restart.Seconds(), "from kill -9 with a full backlog to the next accepted event")
-	add("backlog_drain", "events/s", events/draining.Seconds(), fmt.Sprintf("processed by a function in batches of %d", batchEvents))
+	add("backlog_drain", "events/s", drained.Value, fmt.Sprintf("%s, in batches of %d", drained.note, batchEvents))
 	return nil
 }
 
-// fill writes events into a queue in batches and returns how long it took.
-func fill(ctx context.Context, on *nodes, queue string, events, bytes int) (time.Duration, error) {
-	// The events group bootstraps shortly after the cluster.
-	if err := awaitPublish(ctx, on, queue); err != nil {
-		return 0, err
+// createQueue creates a queue. It waits for the events group, which bootstraps shortly after the cluster.
+func (c *nodes) createQueue(ctx context.Context, name string) error {
+	if _, err := c.client.PutSource(ctx, "default", "queue", name, wire.SourceSpec{}, 0); err != nil {
+		return err
 	}
-	batch := eventBatch(bytes)
+	return await(ctx, time.Minute, func() error { _, err := c.client.Backlog(ctx, "default"); return err })
+}
+
+// fill writes events into a queue in batches and returns how long it took.
+func fill(ctx context.Context, on *nodes, queue string, events int, batch []wire.Publication) (time.Duration, error) {
 	started := time.Now()
-	for range events / batchEvents {
+	for range events / len(batch) {
 		if _, err := on.client.Publish(ctx, "default", "queue", queue, batch...); err != nil {
 			return 0, err
 		}
@@ -98,24 +110,35 @@ func restartFull(ctx context.Context, on *nodes, node *member) (time.Duration, e
 	return time.Since(started), nil
 }
 
-// drain processes the backlog with a function and returns how long it took.
-func drain(ctx context.Context, on *nodes) (time.Duration, error) {
+// drain creates a trigger, and returns the rate at which it processes events within a minute.
+func drain(ctx context.Context, on *nodes, trigger wire.TriggerSpec, events int) (row, error) {
 	started := time.Now()
-	spec := wire.TriggerSpec{Function: "worker", Queue: "backlog", Batch: batchEvents}
-	if _, err := on.client.PutTrigger(ctx, "default", "backlog", spec, 0); err != nil {
-		return 0, err
+	if _, err := on.client.PutTrigger(ctx, "default", "backlog", trigger, 0); err != nil {
+		return row{}, err
 	}
-	err := await(ctx, time.Hour, func() error {
-		left, err := on.client.Backlog(ctx, "default")
+	queues, err := on.awaitEmpty(ctx, trigger.Queue, time.Minute)
+	done := events - pending(queues[trigger.Queue]) - int(queues[trigger.Queue].Dead)
+	return row{Unit: "events/s", Value: float64(done) / time.Since(started).Seconds(), note: count(done) + " of " + count(events) + " events processed"}, err
+}
+
+// awaitEmpty waits until a queue is empty or the timeout has passed. It returns the last state of
+// all queues, by name.
+func (c *nodes) awaitEmpty(ctx context.Context, queue string, timeout time.Duration) (map[string]wire.QueueStatus, error) {
+	for end := time.Now().Add(timeout); ; pause(ctx, 50*time.Millisecond) {
+		backlog, err := c.client.Backlog(ctx, "default")
 		if err != nil {
-			return err
+			return nil, err
 		}
-		for _, q := range left.Queues {
-			if n := q.Ready + q.Delayed + q.Leased; n > 0 {
-				return fmt.Errorf("%d events are left in %s", n, q.Name)
+		queues := map[string]wire.QueueStatus{}
+		for _, q := range backlog.Queues {
+			if q.Kind == "queue" {
+				queues[q.Name] = q
 			}
 		}
-		return nil
-	})
-	return time.Since(started), err
+		if pending(queues[queue]) == 0 || time.Now().After(end) {
+			return queues, nil
+		}
+	}
 }
+
+func pending(q wire.QueueStatus) int { return int(q.Ready + q.Delayed + q.Leased) }

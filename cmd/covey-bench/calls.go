@@ -3,13 +3,16 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey-bench/loadgen"
@@ -29,16 +32,22 @@ func echoBody(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body)
 }
 
-// serveHTTP prints its address and serves until ctx is done.
-func serveHTTP(ctx context.Context, port string, handler http.Handler) error {
+// serveHTTP prints its address and serves until ctx is done, over TLS if config is set.
+func serveHTTP(ctx context.Context, port string, handler http.Handler, config *tls.Config) error {
 	l, err := net.Listen("tcp", "127.0.0.1:"+port)
 	if err != nil {
 		return err
 	}
 	fmt.Println(l.Addr())
-	srv := &http.Server{Handler: handler}
+	// Load generators hang up in the middle of handshakes, which is not worth a log line.
+	srv := &http.Server{Handler: handler, TLSConfig: config, ErrorLog: log.New(io.Discard, "", 0)}
 	context.AfterFunc(ctx, func() { _ = srv.Close() })
-	if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+	if config == nil {
+		err = srv.Serve(l)
+	} else {
+		err = srv.ServeTLS(l, "", "")
+	}
+	if !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil
@@ -74,10 +83,15 @@ type target struct {
 	cpu func() time.Duration
 	// callers, if set, overrides the number of callers in a comparison.
 	callers int
+	// reference makes this the baseline of the targets after it. The first target always is one.
+	reference bool
+	note      string
+	// warmUps is the number of further runs to discard after the first. [bench.compare] counts it down.
+	warmUps int
 }
 
 // calls measures the baseline, a direct plugin call, a local warm call and a one-hop
-// call, interleaved.
+// call, interleaved. It then overloads the node.
 func (b *bench) calls(ctx context.Context) error {
 	if err := b.cluster.deploy(ctx, "echo", b.echo, wire.FunctionSpec{}); err != nil {
 		return err
@@ -111,7 +125,11 @@ func (b *bench) calls(ctx context.Context) error {
 			}
 		}
 	}
-	return b.drainOthers(ctx, false)
+	var crowds []target
+	for _, callers := range []int{usualCallers, 500, 2000} {
+		crowds = append(crowds, target{name: "overload", run: targets[2].run, cpu: targets[2].cpu, callers: callers})
+	}
+	return errors.Join(b.compare(ctx, crowds, 0, 100), b.drainOthers(ctx, false))
 }
 
 // http returns a load function that sends authenticated POST requests.
@@ -128,31 +146,36 @@ func (b *bench) http(addr, path string) func(context.Context, int, int) (loadgen
 type sample struct{ rate, cpu, client, p50, p99 float64 }
 
 // compare measures all targets at the same concurrency and payload size, over several
-// rounds.
+// rounds. Failed calls do not count towards a rate, and the row's note reports them.
 func (b *bench) compare(ctx context.Context, targets []target, callers, bytes int) error {
-	samples := make([][]sample, len(targets))
-	for round := range b.plan.rounds + 1 { // the first round is a warm-up
-		for i, t := range targets {
-			before, callers := t.cpu(), cmp.Or(t.callers, callers)
-			r, err := t.run(ctx, callers, bytes)
-			if err != nil {
+	for i := range targets {
+		for t := &targets[i]; t.warmUps >= 0; t.warmUps-- {
+			if _, err := t.run(ctx, cmp.Or(t.callers, callers), bytes); err != nil {
 				return fmt.Errorf("%s: %w", t.name, err)
 			}
-			if r.Calls == 0 || r.Errors > r.Calls/100 {
-				return fmt.Errorf("%s with %d callers and %d bytes: %d calls, %d errors; first error: %w", t.name, callers, bytes, r.Calls, r.Errors, r.FirstError)
+		}
+	}
+	samples, totals := make([][]sample, len(targets)), make([]loadgen.Result, len(targets))
+	for range b.plan.rounds {
+		for i, t := range targets {
+			before := t.cpu()
+			r, err := t.run(ctx, cmp.Or(t.callers, callers), bytes)
+			if err := cmp.Or(err, ctx.Err()); err != nil {
+				return fmt.Errorf("%s: %w", t.name, err)
 			}
-			if round == 0 {
-				continue
-			}
-			used := t.cpu() - before
+			sum := &totals[i]
+			sum.Calls, sum.Errors, sum.FirstError = sum.Calls+r.Calls, sum.Errors+r.Errors, cmp.Or(sum.FirstError, r.FirstError)
 			samples[i] = append(samples[i], sample{
-				rate: r.PerSecond(), cpu: micros(used) / float64(r.Calls), client: micros(r.CPUPerCall()),
+				rate: r.PerSecond(), cpu: micros(t.cpu()-before) / float64(max(r.Calls, 1)), client: micros(r.CPUPerCall()),
 				p50: micros(r.P50) / 1000, p99: micros(r.P99) / 1000,
 			})
 		}
 	}
 	reference := samples[0]
 	for i, t := range targets {
+		if t.reference {
+			reference = samples[i]
+		}
 		of := func(get func(sample) float64) []float64 {
 			var xs []float64
 			for _, s := range samples[i] {
@@ -170,6 +193,8 @@ func (b *bench) compare(ctx context.Context, targets []target, callers, bytes in
 			spread:      [2]float64{quantile(rates, 0), quantile(rates, 1)},
 		}
 		x.Ratio, x.CPURatio = ratios(reference, samples[i])
+		sum := totals[i]
+		x.reference, x.note = t.reference, strings.Trim(t.note+"; "+failureNote(sum.Errors, sum.Calls+sum.Errors, sum.FirstError), "; ")
 		b.report.add(x)
 	}
 	return nil
@@ -180,7 +205,9 @@ func (b *bench) compare(ctx context.Context, targets []target, callers, bytes in
 func ratios(reference, these []sample) (rate, cpu float64) {
 	var rates, cpus []float64
 	for i := range these {
-		rates = append(rates, these[i].rate/reference[i].rate)
+		if reference[i].rate > 0 {
+			rates = append(rates, these[i].rate/reference[i].rate)
+		}
 		if these[i].cpu > 0 {
 			cpus = append(cpus, reference[i].cpu/these[i].cpu)
 		}

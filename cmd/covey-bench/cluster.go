@@ -23,6 +23,9 @@ import (
 // leaderKills measures the time from kill -9 of the control leader to the next
 // successful write.
 func (b *bench) leaderKills(ctx context.Context) error {
+	if err := b.cluster.deploy(ctx, "aliased", b.echo, wire.FunctionSpec{}); err != nil {
+		return err
+	}
 	var took []float64
 	for i := range b.plan.kills {
 		if err := b.cluster.settled(ctx); err != nil {
@@ -37,7 +40,7 @@ func (b *bench) leaderKills(ctx context.Context) error {
 		err = await(ctx, 30*time.Second, func() error {
 			short, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
-			_, err := b.cluster.client.PutAlias(short, "default", "echo", fmt.Sprintf("kill-%d", i), wire.AliasChange{Version: 1}, 0)
+			_, err := b.cluster.client.PutAlias(short, "default", "aliased", fmt.Sprintf("kill-%d", i), wire.AliasChange{Version: 1}, 0)
 			return err
 		})
 		if err != nil {

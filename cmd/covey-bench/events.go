@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -18,35 +17,19 @@ const (
 	batchEvents = 100
 )
 
-// events measures durable publish throughput on three nodes and on one, and end-to-end
-// delivery latency.
-func (b *bench) events(ctx context.Context) (err error) {
-	if err := b.accepted(ctx, b.cluster, "on three nodes"); err != nil {
+// events measures durable publish throughput on three nodes, and end-to-end delivery latency.
+func (b *bench) events(ctx context.Context) error {
+	if err := b.accepted(ctx, "on three nodes"); err != nil {
 		return err
 	}
-	if err := b.delivery(ctx); err != nil {
-		return err
-	}
-	dir, err := b.subdir("alone")
-	if err != nil {
-		return err
-	}
-	alone, err := startCluster(ctx, b.covey, dir, 1)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, alone.stop()) }()
-	return b.accepted(ctx, alone, "on one node")
+	return b.delivery(ctx)
 }
 
 // accepted measures single and batched publishing to a queue with no consumer.
-func (b *bench) accepted(ctx context.Context, on *nodes, where string) error {
+func (b *bench) accepted(ctx context.Context, where string) error {
 	const queue = "accepted"
-	if _, err := on.client.PutSource(ctx, "default", "queue", queue, wire.SourceSpec{}, 0); err != nil {
-		return err
-	}
-	// The events group bootstraps shortly after the cluster.
-	if err := awaitPublish(ctx, on, queue); err != nil {
+	on := b.cluster
+	if err := on.createQueue(ctx, queue); err != nil {
 		return err
 	}
 	batch := eventBatch(eventBytes)

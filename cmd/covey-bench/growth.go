@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -21,32 +19,22 @@ const (
 	steadyPause   = 10 * time.Millisecond
 	// grownVoters is the number of voters in a large cluster.
 	grownVoters = 5
-	// grownBacklog is the initial backlog. It exceeds what the log retains, so new
-	// members need a snapshot.
-	grownBacklog = 100_000
 )
 
 // growth measures write stalls while the cluster grows. Starting daemons slows the
 // whole machine, so a control run starts the same number of unrelated nodes.
-func (b *bench) growth(ctx context.Context) (err error) {
-	dir, err := b.subdir("growing")
-	if err != nil {
+// In a full run, the initial backlog exceeds what the log retains, so new members need a snapshot.
+func (b *bench) growth(ctx context.Context) error {
+	growing := b.cluster
+	if err := growing.createQueue(ctx, "written"); err != nil {
 		return err
 	}
-	growing, err := startCluster(ctx, b.covey, dir, 1)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, growing.stop()) }()
-	if _, err := growing.client.PutSource(ctx, "default", "queue", "written", wire.SourceSpec{}, 0); err != nil {
-		return err
-	}
-	if _, err := fill(ctx, growing, "written", grownBacklog, eventBytes); err != nil {
+	if _, err := fill(ctx, growing, "written", b.plan.grownBacklog, eventBatch(eventBytes)); err != nil {
 		return err
 	}
 	grown, err := measureStalls(ctx, growing, "growth", "while the cluster grows", func() error {
 		for _, n := range b.plan.grown {
-			if err := growing.grow(ctx, dir, n); err != nil {
+			if err := growing.grow(ctx, n); err != nil {
 				return err
 			}
 			if err := growing.awaitVoters(ctx, min(n, grownVoters)); err != nil {
@@ -64,31 +52,21 @@ func (b *bench) growth(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	none.Ratio, grown.Ratio = 1, grown.Value/none.Value
+	none.Ratio, grown.Ratio = 1, grown.Value/max(none.Value, 0.001)
 	b.report.add(none, grown)
 	return nil
 }
 
 // startOthers starts n single-node clusters in sequence and then stops them.
 func (b *bench) startOthers(ctx context.Context, n int) error {
-	for i := range n {
-		dir, err := b.subdir(fmt.Sprint("apart-", i))
-		if err != nil {
-			return err
-		}
-		other, err := startCluster(ctx, b.covey, dir, 1)
+	for range n {
+		other, err := startCluster(ctx, b.covey, b.dir, 1)
 		if err != nil {
 			return err
 		}
 		defer other.stop()
 	}
 	return nil
-}
-
-// subdir creates a directory for additional nodes.
-func (b *bench) subdir(name string) (string, error) {
-	dir := filepath.Join(b.dir, name)
-	return dir, os.Mkdir(dir, 0o700)
 }
 
 // measureStalls runs writers during an action and reports the slowest write.

@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 
@@ -27,9 +26,9 @@ import (
 
 // images runs one static web server from a zip and from an image of four layers, and compares
 // their cold starts and warm calls.
-func (b *bench) images(ctx context.Context, here *member) error {
-	if hosted, err := b.hosted(ctx, here); err != nil || !slices.Contains(hosted, "image") {
-		fmt.Fprint(os.Stderr, " (no images here)")
+func (b *bench) images(ctx context.Context) error {
+	here := b.cluster.members[0]
+	if ok, err := b.hosts(ctx, "image"); !ok {
 		return err
 	}
 	if err := b.largeImage(ctx, here); err != nil { // first, while the node's heap is small
@@ -41,7 +40,7 @@ func (b *bench) images(ctx context.Context, here *member) error {
 	}
 	zips, images := names("zip", b.plan.colds+1), names("image", b.plan.colds+1)
 	spec := wire.FunctionSpec{Runtime: "http", Handler: "server hello $PORT", MemoryBytes: 64 << 20}
-	if err := b.deployAll(ctx, zips, zip, spec); err != nil {
+	if err := b.cluster.deployAll(ctx, zips, zip, spec); err != nil {
 		return err
 	}
 	if _, err := b.deployImage(ctx, images[0], 0, "1", "2", "3"); err != nil {
@@ -78,12 +77,12 @@ func (b *bench) images(ctx context.Context, here *member) error {
 	}, 64, 100)
 }
 
-// largeImage deploys an image of 1 GiB, and then one with another top layer.
+// largeImage deploys a large image, and then one with another top layer.
 func (b *bench) largeImage(ctx context.Context, here *member) error {
 	_, before := memory(here.pid())
 	deployed := make(chan error, 1)
 	go func() { // ends with the deploy
-		_, err := b.deployImage(ctx, "large", 1<<30, "old")
+		_, err := b.deployImage(ctx, "large", b.plan.imageBytes, "old")
 		deployed <- err
 	}()
 	for peak := before; ; {
@@ -95,9 +94,9 @@ func (b *bench) largeImage(ctx context.Context, here *member) error {
 			if err != nil {
 				return err
 			}
-			progress, err := b.deployImage(ctx, "large", 1<<30, "new")
+			progress, err := b.deployImage(ctx, "large", b.plan.imageBytes, "new")
 			b.report.add(
-				row{Name: "image_1gib_node_growth", Unit: "MiB", Value: (peak - before) / 1024, note: "peak RSS of the node that stores, unpacks and starts it"},
+				row{Name: "image_node_growth", Bytes: int(b.plan.imageBytes), Unit: "MiB", Value: (peak - before) / 1024, note: "peak RSS of the node that stores, unpacks and starts it"},
 				row{Name: "image_layers_sent_again", Unit: "of 3", Value: float64(strings.Count(progress, ": uploaded")), note: "after a change of the top layer"},
 			)
 			return err

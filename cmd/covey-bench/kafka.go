@@ -27,10 +27,10 @@ const (
 // kafka measures a Kafka trigger next to a bare consumer, and the memory of a backlog.
 func (b *bench) kafka(ctx context.Context) error {
 	if _, err := os.Stat(kafkatest.Jars); err != nil {
-		fmt.Fprint(os.Stderr, " not measured: Kafka is not installed; run scripts/install-test-deps")
+		b.report.add(row{Name: "kafka", note: "not measured: Kafka is not installed; run scripts/install-test-deps"})
 		return nil
 	}
-	dir, err := b.subdir("kafka")
+	dir, err := os.MkdirTemp(b.dir, "kafka-")
 	port, err1 := freePort()
 	controller, err2 := freePort()
 	if err := errors.Join(err, err1, err2); err != nil {
@@ -185,6 +185,7 @@ func (b *bench) kafkaBacklog(ctx context.Context, address, dir string) error {
 	if err != nil {
 		return err
 	}
+	defer on.stop()
 	self, err := os.Executable()
 	err = errors.Join(err, on.deploy(ctx, sleeperFunction, self, wire.FunctionSpec{Concurrency: 64}))
 	before, peak := anonymous(on.members[0].pid()), 0.0
@@ -199,5 +200,5 @@ func (b *bench) kafkaBacklog(ctx context.Context, address, dir string) error {
 		Name: "kafka_backlog", Unit: "MiB", Value: (peak - before) / 1024,
 		note: fmt.Sprintf("added to one node by a backlog of %d, of which a slow function took %v", b.plan.kafkaEvents, done["done"]),
 	})
-	return errors.Join(err, err1, on.stop())
+	return errors.Join(err, err1)
 }

@@ -1,9 +1,8 @@
-// Command covey-bench runs the benchmarks described in docs/internals/benchmarks.md. It
-// starts real nodes on loopback in their default configuration and drives all targets
-// with one load generator. Targets are interleaved, and each result is the median of
-// several rounds, shown next to a baseline from the same run.
+// Command covey-bench runs the benchmarks of docs/internals/benchmarks.md, and fills in that
+// document's tables and charts. It starts real nodes on loopback in their default configuration.
 //
-// It prints a table and writes build/bench.json. There are no pass or fail thresholds.
+// It prints the tables and writes build/bench.json. There are no pass or fail thresholds. If a
+// step cannot be measured, its row says why, the run continues, and the exit status is 1.
 package main
 
 import (
@@ -15,52 +14,74 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/node/client/wire"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
 // options holds the command-line flags.
 type options struct {
-	quick     bool
-	parts     string
-	covey     string
-	functions string
-	out       string
+	quick           bool
+	shrink          int
+	parts           string
+	only            *regexp.Regexp
+	covey, baseline string
+	functions       string
+	out, document   string
 }
 
 // plan holds the sizes and durations for a full or quick run.
 type plan struct {
-	rounds      int
-	each        time.Duration // per target and round
-	bytes       []int
-	callers     []int
-	colds       int
-	starts      int // functions started in the burst
-	kills       int
-	observers   int
-	idleWindow  time.Duration
-	events      int // sequential events for the latency measurement
-	backlog     int
-	kafkaEvents int
-	grown       []int // the cluster sizes to grow to
+	timeout      time.Duration // per step
+	rounds       int
+	each         time.Duration // per target and round
+	eachPath     time.Duration // the same for paths, in whole seconds
+	bytes        []int
+	callers      []int
+	colds        int
+	starts       int // functions started in a burst
+	kills        int
+	observers    int
+	idleWindow   time.Duration
+	events       int // sequential events for the latency measurement
+	backlog      int
+	kafkaEvents  int
+	grown        []int // the cluster sizes to grow to
+	grownBacklog int
+	imageBytes   int64
+	advisories   int
 }
 
 func (o options) plan() plan {
 	if o.quick {
 		return plan{
-			rounds: 3, each: 700 * time.Millisecond, bytes: []int{100}, callers: []int{1, 16, 64},
-			colds: 12, starts: 24, kills: 2, observers: 20, idleWindow: 4 * time.Second,
-			events: 100, backlog: 20_000, kafkaEvents: 200_000, grown: []int{3},
+			timeout: 2 * time.Minute, rounds: 3, each: 250 * time.Millisecond, eachPath: time.Second, bytes: []int{100}, callers: []int{64},
+			colds: 6, starts: o.sized(40), kills: 1, observers: o.sized(10), idleWindow: 2 * time.Second,
+			events: 100, backlog: o.sized(20_000), kafkaEvents: o.sized(100_000), grown: []int{3}, grownBacklog: o.sized(20_000),
+			imageBytes: 64 << 20, advisories: 20_000,
 		}
 	}
 	return plan{
-		rounds: 5, each: 1500 * time.Millisecond, bytes: []int{100, 10 << 10, 1 << 20}, callers: []int{1, 16, 64},
-		colds: 40, starts: 64, kills: 20, observers: 100, idleWindow: 10 * time.Second,
-		events: 1000, backlog: 1_000_000, kafkaEvents: 1_000_000, grown: []int{3, 7},
+		timeout: 30 * time.Minute, rounds: 5, each: 1500 * time.Millisecond, eachPath: 2 * time.Second,
+		bytes: []int{100, 10 << 10, 1 << 20}, callers: []int{1, 16, 64},
+		colds: 40, starts: o.sized(64), kills: 20, observers: o.sized(100), idleWindow: 10 * time.Second,
+		events: 1000, backlog: o.sized(1_000_000), kafkaEvents: o.sized(1_000_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
+		imageBytes: 1 << 30, advisories: 250_000,
 	}
+}
+
+// sized applies -shrink to a rate or a count.
+func (o options) sized(n int) int { return max(1, n/o.shrink) }
+
+// wants reports whether the flags select a step.
+func (o options) wants(name string) bool {
+	return o.only.MatchString(name) && slices.ContainsFunc(strings.Split(o.parts, ","), func(word string) bool {
+		return strings.HasPrefix(name, word)
+	})
 }
 
 func main() {
@@ -77,99 +98,49 @@ func main() {
 	}
 }
 
-func run(args []string) error {
+func run(args []string) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	if len(args) > 0 {
 		switch args[0] {
 		case "hello":
-			return serveHTTP(ctx, args[1], http.HandlerFunc(echoBody))
+			return serveHTTP(ctx, args[1], http.HandlerFunc(echoBody), nil)
+		case "hello-tls":
+			config, err := selfSigned()
+			if err != nil {
+				return err
+			}
+			return serveHTTP(ctx, args[1], http.HandlerFunc(echoBody), config)
+		case "wait":
+			return serveHTTP(ctx, "0", http.HandlerFunc(waitAndEcho), nil)
 		case "proxy":
-			return serveHTTP(ctx, "0", bareProxy(args[1]))
+			return serveHTTP(ctx, "0", bareProxy(args[1]), nil)
 		case "observers":
 			return runObservers(ctx, args[1:])
 		}
 	}
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks, in about six minutes")
-	flags.StringVar(&o.parts, "parts", "", "comma-separated name prefixes of the benchmarks to run")
+	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks")
+	flags.IntVar(&o.shrink, "shrink", 1, "divide the large rates and counts by this, for a small machine")
+	flags.StringVar(&o.parts, "parts", "", "comma-separated name prefixes of the parts to run")
+	only := flags.String("only", "", "run only the steps that match this regular expression, such as 'spike nodejs|paths go-tls'")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
-	flags.StringVar(&o.functions, "functions", "build/functions", "directory of the built examples")
+	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare starts per second with")
+	flags.StringVar(&o.functions, "functions", "build/functions", "directory of the built examples and bench-handler")
 	flags.StringVar(&o.out, "out", "build/bench.json", "output file for the results")
+	flags.StringVar(&o.document, "write", "", "document in which to replace the tables and charts")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+	if o.shrink < 1 || o.document != "" && *only != "" {
+		return errors.New("-shrink must be positive, and -write needs whole parts, without -only")
+	}
+	if o.only, err = regexp.Compile(*only); err != nil {
+		return err
+	}
 	return measure(ctx, o)
-}
-
-// measure runs the selected benchmarks on a three-node cluster.
-func measure(ctx context.Context, o options) (err error) {
-	dir, err := os.MkdirTemp("", "covey-bench-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	p := o.plan()
-	b := &bench{options: o, plan: p, dir: dir, report: &report{}}
-	fmt.Println(machine())
-
-	if b.echo, err = filepath.Abs(filepath.Join(o.functions, "echo")); err != nil {
-		return err
-	}
-	b.cluster, err = startCluster(ctx, o.covey, dir, 3)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, b.cluster.stop()) }()
-	for _, part := range []struct {
-		name string
-		run  func(context.Context) error
-	}{
-		{"idle nodes", b.idleNodes},
-		{"defaults go", b.defaults("go")},
-		{"defaults python", b.defaults("python")},
-		{"defaults nodejs", b.defaults("nodejs")},
-		{"defaults jump", b.onOneNode(b.jump)},
-		{"defaults thumbnail", b.onOneNode(b.thumbnails)},
-		{"calls", b.calls},
-		{"cold starts", b.colds},
-		{"burst of starts", b.burst},
-		{"idle", b.idle},
-		{"network", b.outbound},
-		{"runtimes", b.runtimes},
-		{"grpc plugin", b.grpcPlugin},
-		{"web app", b.webApp},
-		{"images", b.onOneNode(b.images)},
-		{"scan", b.scan},
-		{"events", b.events},
-		{"events leader kills", b.eventsLeaderKills},
-		{"growth", b.growth},
-		{"backlog", b.backlog},
-		{"kafka", b.kafka},
-		{"leader kills", b.leaderKills},
-		{"observers", b.observerCost},
-	} {
-		if !o.wants(part.name) {
-			continue
-		}
-		started := time.Now()
-		fmt.Fprintf(os.Stderr, "%s …", part.name)
-		if err := part.run(ctx); err != nil {
-			b.report.print(os.Stdout) // show the partial results
-			return fmt.Errorf("%s: %w", part.name, err)
-		}
-		fmt.Fprintf(os.Stderr, " %v\n", time.Since(started).Round(100*time.Millisecond))
-	}
-	b.report.print(os.Stdout)
-	return b.report.write(o.out)
-}
-
-// wants reports whether a benchmark is selected.
-func (o options) wants(part string) bool {
-	return o.parts == "" || slices.ContainsFunc(strings.Split(o.parts, ","), func(word string) bool {
-		return strings.HasPrefix(part, word)
-	})
 }
 
 // bench holds the state of one run.
@@ -178,7 +149,122 @@ type bench struct {
 	plan    plan
 	dir     string
 	echo    string // path of the echo function
-	cluster *nodes
+	cluster *nodes // of the running step
+	shared  *nodes // nil until a step needs it
 	report  *report
-	fresh   footprint // measured before any deployment
+}
+
+// step is a measurement that adds rows to the report.
+type step struct {
+	// The first word of name is the part, which has one block in the document.
+	name string
+	// nodes is the size of the step's own cluster, whose first node starts with flags. If it is
+	// zero, the step shares three nodes with others.
+	nodes int
+	flags []string
+	run   func(context.Context) error
+	// selected runs the step even if the flags do not match its name.
+	selected bool
+}
+
+// steps lists all steps. Those on shared nodes come last, so that the others have the machine alone.
+func (b *bench) steps() []step {
+	return slices.Concat([]step{
+		b.spike("go", 5000),
+		b.spike("nodejs", 1000),
+		b.spike("python", 1000),
+		b.spike("asyncio", 1000),
+		b.spike("boto3", 200),
+		b.spike("bare", 5000),
+		b.paths(),
+		b.atOnce("go", 5000, 6*time.Second),
+		b.atOnce("nodejs", 5000, 6*time.Second),
+		b.atOnce("asyncio", 5000, 6*time.Second),
+		b.atOnce("python", 1000, 10*time.Second),
+		b.atOnce("lambda", 1000, 30*time.Second),
+		b.atOnce("outbound", 1000, 6*time.Second),
+		{name: "atonce functions", nodes: 1, run: b.manyFunctions},
+		{name: "pressure growth", nodes: 1, flags: []string{"--node-memory", "1GiB"}, run: b.pressure},
+		{name: "pressure thumbnail", nodes: 1, run: b.thumbnails},
+		{name: "backlog waiting", nodes: 1, run: b.waitingBacklog},
+		{name: "backlog large", nodes: 1, run: b.backlog},
+	}, b.runtimes(), []step{
+		{name: "network", nodes: 1, run: b.outbound},
+		{name: "images", nodes: 1, run: b.images},
+		{name: "scan", nodes: 1, run: b.scan},
+		{name: "growth", nodes: 1, run: b.growth},
+		{name: "events alone", nodes: 1, run: func(ctx context.Context) error { return b.accepted(ctx, "on one node") }},
+		{name: "starts", run: b.starts},
+		{name: "cluster spread", run: b.spread},
+		b.sickNode("sick", "Fails on node-2", wire.FunctionSpec{}),
+		b.sickNode("sick-capped", "Fails on node-2, with one instance of four slots per node", wire.FunctionSpec{Min: 3, Max: 3, Concurrency: 4}),
+		{name: "calls", run: b.calls},
+		{name: "web", run: b.webApp},
+		{name: "events replicated", run: b.events},
+		{name: "kafka", run: b.kafka},
+		{name: "failover events", run: b.eventsLeaderKills},
+		{name: "failover control", run: b.leaderKills},
+		{name: "observers", run: b.observerCost},
+	})
+}
+
+// measure runs the selected steps.
+func measure(ctx context.Context, o options) (err error) {
+	b := &bench{options: o, plan: o.plan(), report: &report{rows: map[string][]row{}}}
+	if b.echo, err = filepath.Abs(filepath.Join(o.functions, "echo")); err != nil {
+		return err
+	}
+	if b.dir, err = os.MkdirTemp("", "covey-bench-"); err != nil {
+		return err
+	}
+	defer func() {
+		b.shared.stop()
+		err = errors.Join(err, os.RemoveAll(b.dir))
+	}()
+	stamp := o.stamp(ctx)
+	fmt.Println(stamp)
+	for _, s := range b.steps() {
+		if !s.selected && !o.wants(s.name) || ctx.Err() != nil {
+			continue
+		}
+		b.report.part, _, _ = strings.Cut(s.name, " ")
+		started, before := time.Now(), len(b.report.rows[b.report.part])
+		fmt.Printf("\n%s …", s.name)
+		if failure := b.perform(ctx, s); failure != nil {
+			b.report.add(row{Name: s.name, note: fmt.Sprintf("not measured: %.200v", failure)})
+			err = errors.Join(err, fmt.Errorf("%s: %w", s.name, failure))
+		}
+		fmt.Printf(" %v\n%s", time.Since(started).Round(100*time.Millisecond), tables(b.report.rows[b.report.part][before:]))
+	}
+	if b.report.part == "" {
+		return errors.New("no step matches -parts and -only")
+	}
+	if o.document != "" && ctx.Err() == nil {
+		err = errors.Join(err, b.report.writeDocument(o.document, stamp))
+	}
+	return errors.Join(err, b.report.write(o.out))
+}
+
+// perform runs a step on the nodes that it needs.
+func (b *bench) perform(ctx context.Context, s step) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, b.plan.timeout)
+	defer cancel()
+	if s.nodes > 0 {
+		if b.cluster, err = startCluster(ctx, b.covey, b.dir, s.nodes, s.flags...); err != nil {
+			return err
+		}
+		defer b.cluster.stop()
+		return s.run(ctx)
+	}
+	if b.shared == nil {
+		if b.shared, err = startCluster(ctx, b.covey, b.dir, 3); err != nil {
+			return err
+		}
+	}
+	b.cluster = b.shared
+	if err = s.run(ctx); err != nil { // the step may have left nodes drained or dead
+		b.shared.stop()
+		b.shared = nil
+	}
+	return err
 }

@@ -21,7 +21,7 @@ const (
 	// dialerFunction is the name under which this program is deployed, to run measureDials.
 	dialerFunction = "bench-dialer"
 	dials          = 300
-	transferBytes  = 1 << 30
+	transferBytes  = 256 << 20
 	transferBlock  = 128 << 10
 )
 
@@ -39,7 +39,7 @@ func (b *bench) outbound(ctx context.Context) error {
 	defer l.Close()
 	server.Go(func() { serveDials(l) })
 	address := l.Addr().String()
-	if err := b.deployAll(ctx, []string{dialerFunction}, "/proc/self/exe", wire.FunctionSpec{Network: []string{address}}); err != nil {
+	if err := b.cluster.deployAll(ctx, []string{dialerFunction}, "/proc/self/exe", wire.FunctionSpec{Network: []string{address}}); err != nil {
 		return err
 	}
 	var connect, rate [2][]float64 // direct, then from the function

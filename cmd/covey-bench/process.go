@@ -25,15 +25,15 @@ import (
 // proc is a child process.
 type proc struct {
 	cmd  *exec.Cmd
-	done chan error // receives the result of Wait
+	done chan struct{} // closed when the process has exited
 }
 
 func start(cmd *exec.Cmd) (*proc, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	p := &proc{cmd: cmd, done: make(chan error, 1)}
-	go func() { p.done <- cmd.Wait() }() // exits with the process; terminate and kill wait for it
+	p := &proc{cmd: cmd, done: make(chan struct{})}
+	go func() { _ = cmd.Wait(); close(p.done) }() // exits with the process; terminate and kill wait for it
 	return p, nil
 }
 
@@ -54,6 +54,15 @@ func (p *proc) kill() {
 
 func (p *proc) pid() int { return p.cmd.Process.Pid }
 
+func (p *proc) alive() bool {
+	select {
+	case <-p.done:
+		return false
+	default:
+		return true
+	}
+}
+
 // member is one node of the measured cluster.
 type member struct {
 	*proc
@@ -63,29 +72,34 @@ type member struct {
 
 // nodes is the measured cluster.
 type nodes struct {
-	covey   string
-	members []*member
-	token   string
-	client  *client.Client
+	covey, dir string
+	members    []*member
+	token      string
+	client     *client.Client
 }
 
-// startCluster starts n nodes in their default configuration.
-func startCluster(ctx context.Context, covey, dir string, n int) (*nodes, error) {
-	c := &nodes{covey: covey}
-	err := c.grow(ctx, dir, n)
+// startCluster starts n nodes in a new directory under parent. The first gets the flags.
+func startCluster(ctx context.Context, covey, parent string, n int, flags ...string) (*nodes, error) {
+	dir, err := os.MkdirTemp(parent, "")
+	if err != nil {
+		return nil, err
+	}
+	c := &nodes{covey: covey, dir: dir}
+	err = c.grow(ctx, n, flags...)
 	if err == nil {
 		err = c.settled(ctx)
 	}
 	if err != nil {
-		return nil, errors.Join(err, c.stop())
+		c.stop()
+		return nil, err
 	}
 	return c, nil
 }
 
 // grow adds nodes until there are n.
-func (c *nodes) grow(ctx context.Context, dir string, n int) error {
+func (c *nodes) grow(ctx context.Context, n int, flags ...string) error {
 	for i := len(c.members); i < n; i++ {
-		m := &member{name: fmt.Sprintf("node-%d", i+1), dir: filepath.Join(dir, fmt.Sprintf("node-%d", i+1))}
+		m := &member{name: fmt.Sprintf("node-%d", i+1), dir: filepath.Join(c.dir, fmt.Sprintf("node-%d", i+1))}
 		for _, addr := range []*string{&m.api, &m.peer, &m.gossip} {
 			port, err := freePort()
 			if err != nil {
@@ -93,7 +107,7 @@ func (c *nodes) grow(ctx context.Context, dir string, n int) error {
 			}
 			*addr = fmt.Sprintf("127.0.0.1:%d", port)
 		}
-		args := []string{"--init"}
+		args := append([]string{"--init"}, flags...)
 		if i > 0 {
 			token, err := c.client.CreateJoinToken(ctx, wire.JoinTokenRequest{})
 			if err != nil {
@@ -192,7 +206,11 @@ func (c *nodes) settled(ctx context.Context) error {
 	})
 }
 
-func (c *nodes) stop() error {
+// stop ends the nodes. It does nothing if c is nil.
+func (c *nodes) stop() {
+	if c == nil {
+		return
+	}
 	for _, m := range c.members {
 		if m.proc != nil {
 			m.terminate()
@@ -201,22 +219,38 @@ func (c *nodes) stop() error {
 	if c.client != nil {
 		c.client.Close()
 	}
-	return nil
 }
 
-// deploy deploys a program under a name.
+// deploy deploys a program as NAME or APP/NAME.
 func (c *nodes) deploy(ctx context.Context, name, program string, spec wire.FunctionSpec) error {
+	return c.deployAll(ctx, []string{name}, program, spec)
+}
+
+// deployAll deploys a program under each of the names.
+func (c *nodes) deployAll(ctx context.Context, names []string, program string, spec wire.FunctionSpec) error {
 	info, err := os.Stat(program)
 	if err != nil {
-		return fmt.Errorf("%w (run make examples)", err)
+		return fmt.Errorf("%w (make bench builds it)", err)
 	}
 	up, err := c.client.Upload(ctx, func() (io.ReadCloser, error) { return os.Open(program) }, info.Size())
 	if err != nil {
 		return err
 	}
 	spec.Artifacts = []wire.Artifact{{Digest: up.Digest, Size: uint64(up.Size)}}
-	_, err = c.client.Deploy(ctx, "default", name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true})
-	return err
+	for _, name := range names {
+		app, name := splitName(name)
+		if _, err := c.client.Deploy(ctx, app, name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true}); err != nil {
+			return fmt.Errorf("deploy %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func splitName(qualified string) (app, name string) {
+	if app, name, ok := strings.Cut(qualified, "/"); ok {
+		return app, name
+	}
+	return "default", qualified
 }
 
 // freePort returns a port that is free for both TCP and UDP. It avoids the ephemeral
@@ -255,31 +289,20 @@ func await(ctx context.Context, timeout time.Duration, check func() error) error
 	}
 }
 
+// pause sleeps for d, or until ctx is done.
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
 // treeCPU returns the CPU time of a process and its running descendants.
 func treeCPU(pid int) time.Duration {
-	parents := map[int]int{}
-	ticks := map[int]int64{}
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return 0
-	}
-	for _, e := range entries {
-		p, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		if parent, used, ok := stat(p); ok {
-			parents[p], ticks[p] = parent, used
-		}
-	}
 	var sum int64
-	for p := range ticks {
-		for q := p; q > 1; q = parents[q] {
-			if q == pid {
-				sum += ticks[p]
-				break
-			}
-		}
+	for _, p := range append(descendants(pid), pid) {
+		_, used, _ := stat(p)
+		sum += used
 	}
 	return time.Duration(sum) * time.Second / clockTicks
 }
@@ -305,30 +328,26 @@ func stat(pid int) (parent int, used int64, ok bool) {
 	return parent, user + system, true
 }
 
-// children returns a process's running children.
-func children(pid int) []int {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
-	var found []int
+// family returns the running children of every process.
+func family() map[int][]int {
+	children := map[int][]int{}
+	entries, _ := os.ReadDir("/proc") // empty on other systems
 	for _, e := range entries {
-		p, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		if parent, _, ok := stat(p); ok && parent == pid {
-			found = append(found, p)
+		if p, err := strconv.Atoi(e.Name()); err == nil {
+			if parent, _, ok := stat(p); ok {
+				children[parent] = append(children[parent], p)
+			}
 		}
 	}
-	return found
+	return children
 }
 
 // descendants returns a process's running descendants.
 func descendants(pid int) []int {
-	found := children(pid)
+	children := family()
+	found := children[pid]
 	for i := 0; i < len(found); i++ {
-		found = append(found, children(found[i])...)
+		found = append(found, children[found[i]]...)
 	}
 	return found
 }
@@ -344,9 +363,12 @@ func memory(pid int) (pss, rss float64) {
 func anonymous(pid int) float64 { return rollup(pid)["Anonymous:"] }
 
 // rollup returns the values in a process's smaps_rollup, in KiB.
-func rollup(pid int) map[string]float64 {
+func rollup(pid int) map[string]float64 { return kibibytes(fmt.Sprintf("/proc/%d/smaps_rollup", pid)) }
+
+// kibibytes reads a file of /proc that has a name and a size on each line.
+func kibibytes(path string) map[string]float64 {
 	values := map[string]float64{}
-	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
+	raw, err := os.ReadFile(path)
 	if err != nil {
 		return values
 	}

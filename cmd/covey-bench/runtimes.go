@@ -40,8 +40,9 @@ func file(path string) func() ([]byte, error) {
 	return func() ([]byte, error) { return os.ReadFile(path) }
 }
 
-// subjects returns the runtimes to measure, other than "go".
+// subjects returns the runtimes to measure, other than plain Go functions.
 func (b *bench) subjects() []subject {
+	plugin := filepath.Join(b.functions, "grpc-plugin")
 	return []subject{
 		{
 			runtime: "python", file: "main.py", code: text("def handler(event, context):\n    return event\n"),
@@ -58,61 +59,20 @@ func (b *bench) subjects() []subject {
 		},
 		{runtime: "wasm", file: "hash.wasm", code: file("plugins/examples/hash-wasm/hash.wasm"), floor: []string{"/bin/true"}},
 		{runtime: "exec", file: "note.txt", code: text("the handler is a host program\n"), handler: "/bin/cat", floor: []string{"/bin/true"}},
+		// Without the magic cookie, a stock go-plugin plugin exits at once.
+		{label: "grpc_plugin", runtime: "go", file: plugin, floor: []string{plugin}},
 	}
 }
 
 // payload returns a 100-byte event that every subject accepts.
 func payload() []byte { return []byte(`{"pad":"` + strings.Repeat("x", 90) + `"}`) }
 
-func (b *bench) runtimes(ctx context.Context) error {
-	return b.measureSubjects(ctx, "hello_for_runtimes", b.subjects()...)
-}
-
-// grpcPlugin measures a stock go-plugin plugin. Without the magic cookie it exits at once,
-// which makes it its own floor.
-func (b *bench) grpcPlugin(ctx context.Context) error {
-	program := filepath.Join(b.functions, "grpc-plugin")
-	return b.measureSubjects(ctx, "hello_for_grpc_plugin", subject{label: "grpc_plugin", runtime: "go", file: program, floor: []string{program}})
-}
-
-// measureSubjects measures cold starts, starts per second, idle memory and warm throughput.
-// reference names the rows of the bare HTTP server.
-func (b *bench) measureSubjects(ctx context.Context, reference string, subjects ...subject) (err error) {
-	here := b.cluster.members[0]
-	if err := b.drainOthers(ctx, true); err != nil {
-		return err
+// runtimes returns a step for each subject.
+func (b *bench) runtimes() (steps []step) {
+	for _, s := range b.subjects() {
+		steps = append(steps, step{name: "runtimes " + s.name(), nodes: 1, run: func(ctx context.Context) error { return b.subject(ctx, s) }})
 	}
-	defer func() { err = errors.Join(err, b.drainOthers(ctx, false)) }()
-	hosted, err := b.hosted(ctx, here)
-	if err != nil {
-		return err
-	}
-	hello, addr, err := startHello()
-	if err != nil {
-		return err
-	}
-	defer hello.terminate()
-	warm := []target{{name: reference, run: b.http(addr, "/"), cpu: func() time.Duration { return treeCPU(hello.pid()) }}}
-	for _, s := range subjects {
-		if !slices.Contains(hosted, s.runtime) {
-			fmt.Fprintf(os.Stderr, " (no %s here)", s.runtime)
-			continue
-		}
-		if err := b.subject(ctx, here, s); err != nil {
-			return fmt.Errorf("%s: %w", s.name(), err)
-		}
-		load, err := b.warmLoad(ctx, here, "warm-"+s.name())
-		if err != nil {
-			return fmt.Errorf("%s: %w", s.name(), err)
-		}
-		warm = append(warm, target{name: "warm_" + s.name(), run: load, cpu: func() time.Duration { return treeCPU(here.pid()) }})
-	}
-	for _, callers := range []int{1, 16} {
-		if err := b.compare(ctx, warm, callers, 100); err != nil {
-			return err
-		}
-	}
-	return nil
+	return steps
 }
 
 // warmLoad returns a load function, after one call to learn the response size.
@@ -145,68 +105,87 @@ func (b *bench) drainOthers(ctx context.Context, drain bool) error {
 	return nil
 }
 
-// hosted returns the runtimes that a node advertises.
-func (b *bench) hosted(ctx context.Context, m *member) ([]string, error) {
+// hosts reports whether the first node offers a runtime. If not, it adds a row that says so.
+func (b *bench) hosts(ctx context.Context, runtime string) (bool, error) {
 	list, err := b.cluster.client.Nodes(ctx)
 	if err != nil {
-		return nil, err
+		return false, err
 	}
-	for _, n := range list {
-		if n.Name == m.name {
-			return n.Runtimes, nil
-		}
+	ok := runtime == "go" || len(list) > 0 && slices.Contains(list[0].Runtimes, runtime)
+	if !ok {
+		b.report.add(row{Name: runtime, note: "not measured: this machine lacks the runtime"})
 	}
-	return nil, fmt.Errorf("node %s is not in the list", m.name)
+	return ok, nil
 }
 
-// subject measures everything for one runtime except warm throughput.
-func (b *bench) subject(ctx context.Context, here *member, s subject) error {
+// subject measures starts per second, cold starts, idle memory and warm throughput.
+func (b *bench) subject(ctx context.Context, s subject) error {
+	if ok, err := b.hosts(ctx, s.runtime); !ok {
+		return err
+	}
 	path, err := b.pack(s)
 	if err != nil {
 		return err
 	}
-	spec := wire.FunctionSpec{Runtime: s.runtime, Handler: s.handler, MemoryBytes: 256 << 20}
-	node, err := b.cluster.clientOf(here)
+	here, spec := b.cluster.members[0], wire.FunctionSpec{Runtime: s.runtime, Handler: s.handler, Concurrency: 1}
+	before := family()[here.pid()]
+	if err := b.startRates(ctx, "starts_per_second_"+s.name(), path, spec); err != nil {
+		return err
+	}
+	colds := names("cold", b.plan.colds+1)
+	if err := b.cluster.deployAll(ctx, colds, path, spec); err != nil {
+		return err
+	}
+	samples, err := measureColds(ctx, b.cluster.client, colds, func() (float64, error) { return execFloor(ctx, s.floor) })
 	if err != nil {
 		return err
 	}
-	defer node.Close()
-	before := children(here.pid())
-
-	colds := names("cold-"+s.name(), b.plan.colds+1)
-	if err := b.deployAll(ctx, colds, path, spec); err != nil {
-		return err
-	}
-	samples, err := measureColds(ctx, node, colds, func() (float64, error) { return execFloor(ctx, s.floor) })
-	if err != nil {
-		return err
-	}
-	b.report.add(samples.rows("exec_floor_"+s.name(), "cold_start_"+s.name(), strings.Join(s.floor, " "))...)
+	b.report.add(samples.rows("exec_floor_"+s.name(), "cold_start_"+s.name(), filepath.Base(s.floor[0]))...)
 	pss := instances(here.pid(), before)
-	b.report.add(row{
-		Name: "instance_pss_" + s.name(), Unit: "MiB", Value: median(pss), spread: [2]float64{quantile(pss, 0), quantile(pss, 1)},
-		note: fmt.Sprintf("median of %d, including prewarmed processes", len(pss)),
-	})
-	starts := names("burst-"+s.name(), b.plan.starts/2)
-	if err := b.deployAll(ctx, starts, path, spec); err != nil {
+	b.report.add(row{Name: "instance_pss_" + s.name(), Unit: "MiB", Value: median(pss), spread: [2]float64{quantile(pss, 0), quantile(pss, 1)}})
+	if s.runtime == "python" || s.runtime == "nodejs" {
+		return nil // the part "paths" has their warm calls
+	}
+	spec.Concurrency = 16
+	if err := b.cluster.deploy(ctx, "warm", path, spec); err != nil {
 		return err
 	}
-	rate, err := b.startAll(ctx, starts)
+	load, err := b.warmLoad(ctx, here, "warm")
 	if err != nil {
 		return err
 	}
-	b.report.add(row{Name: "starts_per_second_" + s.name(), Callers: starters, Unit: "starts/s", Value: rate})
-	spec.Concurrency = 16
-	if err := b.deployAll(ctx, []string{"warm-" + s.name()}, path, spec); err != nil {
+	hello, addr, err := startHello()
+	if err != nil {
 		return err
 	}
-	// Delete the functions so that their idle instances do not take memory from the
-	// next measurement.
-	for _, name := range append(colds, starts...) {
-		if err := b.cluster.client.DeleteFunction(ctx, "default", name); err != nil {
-			return err
+	defer hello.terminate()
+	return b.compare(ctx, []target{
+		{name: "hello", run: b.http(addr, "/"), cpu: func() time.Duration { return treeCPU(hello.pid()) }},
+		{name: "warm_" + s.name(), run: load, cpu: func() time.Duration { return treeCPU(here.pid()) }},
+	}, 16, 100)
+}
+
+// startRates measures starts per second on the step's node, which must be fresh. With -baseline,
+// it first does the same on a fresh node of that binary.
+func (b *bench) startRates(ctx context.Context, name, path string, spec wire.FunctionSpec) (err error) {
+	x, old := row{Name: name, Callers: starters, Unit: "starts/s"}, 0.0
+	if b.baseline != "" && slices.Contains([]string{"python", "nodejs", "lambda"}, spec.Runtime) {
+		other, err := startCluster(ctx, b.baseline, b.dir, 1)
+		if err == nil {
+			old, err = b.startRate(ctx, other, path, spec)
+			other.stop()
+		}
+		if err != nil {
+			return fmt.Errorf("baseline: %w", err)
 		}
 	}
+	if x.Value, err = b.startRate(ctx, b.cluster, path, spec); err != nil {
+		return err
+	}
+	if old > 0 {
+		x.Ratio, x.note = x.Value/old, "the baseline binary started "+number(old)+" a second"
+	}
+	b.report.add(x)
 	return nil
 }
 
@@ -217,15 +196,6 @@ func names(prefix string, n int) []string {
 		all[i] = fmt.Sprintf("%s-%d", prefix, i)
 	}
 	return all
-}
-
-func (b *bench) deployAll(ctx context.Context, names []string, path string, spec wire.FunctionSpec) error {
-	for _, name := range names {
-		if err := b.cluster.deploy(ctx, name, path, spec); err != nil {
-			return fmt.Errorf("deploy %s: %w", name, err)
-		}
-	}
-	return nil
 }
 
 // pack writes the subject's archive and returns its path.
@@ -265,7 +235,7 @@ func exited(err error) bool {
 // process. It skips parked shims and the processes in before.
 func instances(node int, before []int) []float64 {
 	var pss []float64
-	for _, shim := range children(node) {
+	for _, shim := range family()[node] {
 		inside := descendants(shim)
 		if slices.Contains(before, shim) || len(inside) == 0 || command(inside[0]) == command(shim) {
 			continue // a parked shim still runs the same program as its init

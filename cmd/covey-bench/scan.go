@@ -13,9 +13,10 @@ import (
 )
 
 // scan deploys and scans a function with 1,000 npm packages, a tenth of them vulnerable,
-// against about as many advisories as OSV has for npm.
+// against made-up advisories. A full run has about as many as OSV has for npm.
 func (b *bench) scan(ctx context.Context) error {
-	const packages, advisories = 1000, 250_000
+	const packages = 1000
+	advisories := b.plan.advisories
 	records := make([]string, advisories)
 	for i := range records {
 		records[i] = osvtest.Record(fmt.Sprint("TEST-", i), "npm", fmt.Sprint("package-", i), "2.0.0", "HIGH")

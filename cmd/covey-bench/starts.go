@@ -34,7 +34,7 @@ func (b *bench) colds(ctx context.Context) (err error) {
 	}
 	defer node.Close()
 	colds := names("cold", b.plan.colds+1)
-	if err := b.deployAll(ctx, colds, b.echo, wire.FunctionSpec{MemoryBytes: 64 << 20}); err != nil {
+	if err := b.cluster.deployAll(ctx, colds, b.echo, wire.FunctionSpec{MemoryBytes: 64 << 20}); err != nil {
 		return err
 	}
 	samples, err := measureColds(ctx, node, colds, func() (float64, error) { return b.floor(ctx) })
@@ -76,8 +76,7 @@ func (f *coldSamples) rows(floor, cold, floorNote string) []row {
 		{
 			Name: cold, Callers: 1, Bytes: 2, Unit: "ms", Value: median(f.added), Ratio: median(f.added) / median(f.floor),
 			p50: median(f.cold), p99: quantile(f.cold, 0.99), spread: [2]float64{quantile(f.added, 0), quantile(f.added, 1)},
-			note: fmt.Sprintf("median of %d over the same node's warm call of %s ms; code on the node, first start discarded; p50 and p99 are whole calls",
-				len(f.added), number(median(f.warm))),
+			note: fmt.Sprintf("median of %d, over a warm call of %s ms", len(f.added), number(median(f.warm))),
 		},
 	}
 }
@@ -124,23 +123,13 @@ func (b *bench) floor(ctx context.Context) (float64, error) {
 // starters is the number of concurrent callers in a burst.
 const starters = 8
 
-// burst measures instance starts per second when many functions are cold-started
-// concurrently.
-func (b *bench) burst(ctx context.Context) error {
-	starts := names("burst", b.plan.starts)
-	if err := b.deployAll(ctx, starts, b.echo, wire.FunctionSpec{MemoryBytes: 64 << 20}); err != nil {
-		return err
+// startRate returns the instance starts per second when callers cold-start many functions.
+func (b *bench) startRate(ctx context.Context, on *nodes, program string, spec wire.FunctionSpec) (float64, error) {
+	names := names("burst", b.plan.starts)
+	if err := on.deployAll(ctx, names, program, spec); err != nil {
+		return 0, err
 	}
-	rate, err := b.startAll(ctx, starts)
-	if err != nil {
-		return err
-	}
-	b.report.add(row{Name: "starts_per_second", Callers: starters, Unit: "starts/s", Value: rate})
-	return nil
-}
-
-// startAll calls each function once and returns the calls per second.
-func (b *bench) startAll(ctx context.Context, names []string) (perSecond float64, err error) {
+	pause(ctx, 500*time.Millisecond)       // lets the node prewarm
 	queue := make(chan string, len(names)) // filled before the callers start
 	for _, name := range names {
 		queue <- name
@@ -153,7 +142,7 @@ func (b *bench) startAll(ctx context.Context, names []string) (perSecond float64
 	for range starters {
 		wg.Go(func() {
 			for name := range queue {
-				if _, _, err := timed(ctx, b.cluster.client, name); err != nil {
+				if _, _, err := timed(ctx, on.client, name); err != nil {
 					mu.Lock()
 					errs = append(errs, err)
 					mu.Unlock()
@@ -171,15 +160,17 @@ type footprint struct {
 	core float64   // median percentage of a core per node, including its instances
 }
 
-// idleNodes measures the nodes before any deployment.
-func (b *bench) idleNodes(ctx context.Context) (err error) {
-	b.fresh, err = b.footprint(ctx)
-	return err
-}
-
-// idle measures idle instances and nodes while the functions from earlier benchmarks
-// are still warm.
-func (b *bench) idle(ctx context.Context) error {
+// starts measures idle nodes, cold starts of Go functions, and the idle instances that they leave.
+func (b *bench) starts(ctx context.Context) error {
+	fresh, err := b.footprint(ctx)
+	if err := errors.Join(err, b.colds(ctx)); err != nil {
+		return err
+	}
+	rate, err := b.startRate(ctx, b.cluster, b.echo, wire.FunctionSpec{MemoryBytes: 64 << 20})
+	if err != nil {
+		return err
+	}
+	b.report.add(row{Name: "starts_per_second", Callers: starters, Unit: "starts/s", Value: rate})
 	var pss []float64
 	for _, m := range b.cluster.members {
 		pss = append(pss, instances(m.pid(), nil)...)
@@ -194,9 +185,9 @@ func (b *bench) idle(ctx context.Context) error {
 			note: fmt.Sprintf("median of %d instances of one program, each including its init process", len(pss)),
 		},
 		row{
-			Name: "node_rss", Unit: "MiB", Value: median(b.fresh.rss), spread: [2]float64{quantile(b.fresh.rss, 0), quantile(b.fresh.rss, 1)},
+			Name: "node_rss", Unit: "MiB", Value: median(fresh.rss), spread: [2]float64{quantile(fresh.rss, 0), quantile(fresh.rss, 1)},
 			note: fmt.Sprintf("three nodes before the first deploy, %s %% of a core; at the end of this part %s MiB and %s %% with %d warm instances",
-				number(b.fresh.core), number(median(worked.rss)), number(worked.core), len(pss)),
+				number(fresh.core), number(median(worked.rss)), number(worked.core), len(pss)),
 		},
 	)
 	return nil

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -25,7 +26,6 @@ type caller struct {
 	took    []time.Duration
 	errors  int
 	first   error
-	due     time.Time // of the next call, if the load has a rate
 }
 
 func dial(ctx context.Context, l *Load) (*caller, error) {
@@ -33,6 +33,9 @@ func dial(ctx context.Context, l *Load) (*caller, error) {
 	conn, err := d.DialContext(ctx, "tcp", l.Addr)
 	if err != nil {
 		return nil, err
+	}
+	if l.TLS != nil {
+		conn = tls.Client(conn, l.TLS)
 	}
 	return &caller{load: l, conn: conn, r: bufio.NewReaderSize(conn, min(4<<10+len(l.Body), 64<<10)), request: render(l)}, nil
 }
@@ -64,7 +67,7 @@ func (c *caller) close() { _ = c.conn.Close() }
 func (c *caller) run(ctx context.Context, calls int) {
 	deadline, _ := ctx.Deadline()
 	for n := 0; calls == 0 || n < calls; n++ {
-		start := c.next(ctx)
+		start := time.Now()
 		if ctx.Err() != nil || start.After(deadline) {
 			return
 		}
@@ -72,7 +75,7 @@ func (c *caller) run(ctx context.Context, calls int) {
 		if n%64 == 0 {
 			_ = c.conn.SetDeadline(deadline.Add(10 * time.Second))
 		}
-		err := c.call()
+		err := c.call(nil)
 		if err == nil {
 			c.took = append(c.took, time.Since(start))
 			continue
@@ -87,20 +90,6 @@ func (c *caller) run(ctx context.Context, calls int) {
 	}
 }
 
-// next waits until the next call is due and returns that time.
-func (c *caller) next(ctx context.Context) time.Time {
-	if c.load.Rate == 0 {
-		return time.Now()
-	}
-	due := c.due
-	c.due = due.Add(time.Duration(c.load.Callers) * time.Second / time.Duration(c.load.Rate))
-	select {
-	case <-time.After(time.Until(due)):
-	case <-ctx.Done():
-	}
-	return due
-}
-
 func (c *caller) redial(ctx context.Context) bool {
 	c.close()
 	next, err := dial(ctx, c.load)
@@ -111,8 +100,8 @@ func (c *caller) redial(ctx context.Context) bool {
 	return true
 }
 
-// call sends one request and reads the response.
-func (c *caller) call() error {
+// call sends one request and reads the response, into body unless that is nil.
+func (c *caller) call(body *[]byte) error {
 	if _, err := c.conn.Write(c.request); err != nil {
 		return fmt.Errorf("write request: %w", err)
 	}
@@ -125,7 +114,13 @@ func (c *caller) call() error {
 		_, _ = io.CopyN(io.Discard, c.r, int64(length-len(text)))
 		return fmt.Errorf("%w %d: %s", errStatus, status, text)
 	}
-	if _, err := c.r.Discard(length); err != nil {
+	if body == nil {
+		_, err = c.r.Discard(length)
+	} else {
+		*body = make([]byte, length)
+		_, err = io.ReadFull(c.r, *body)
+	}
+	if err != nil {
 		return fmt.Errorf("read response body: %w", err)
 	}
 	if c.load.WantBody >= 0 && length != c.load.WantBody {

@@ -1,14 +1,14 @@
 // Package loadgen generates HTTP load and reports latency, throughput and its own CPU
 // cost.
 //
-// It is a minimal closed-loop HTTP/1.1 client: each caller has one keep-alive
-// connection with one request in flight, and reads and checks every response. A closed
-// loop hides queueing delay, so the latencies are lower bounds. Use it to compare
-// targets within one run.
+// It is a minimal HTTP/1.1 client: each caller has one keep-alive connection with one
+// request in flight, and reads and checks every response. [Run] is a closed loop, which
+// hides queueing delay, so its latencies are lower bounds. [Open] keeps a schedule.
 package loadgen
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"slices"
@@ -21,6 +21,8 @@ import (
 type Load struct {
 	// Addr is the server's host:port. The benchmarks use only loopback.
 	Addr string
+	// TLS, if set, encrypts the connections.
+	TLS *tls.Config
 	// Method and Path default to POST and /.
 	Method, Path string
 	// Header holds extra header lines of the form "Name: value".
@@ -31,9 +33,6 @@ type Load struct {
 	WantBody int
 	// Callers is the number of connections. It must be at least 1.
 	Callers int
-	// Rate, if set, is the total number of calls per second. Callers then take turns on
-	// a fixed schedule, and latency counts from the time when a call was due.
-	Rate int
 	// The run stops at Duration or Calls, whichever comes first. Duration must be
 	// positive, and a zero Calls means no limit.
 	Duration time.Duration
@@ -55,7 +54,7 @@ type Result struct {
 }
 
 // PerSecond returns the rate of successful calls.
-func (r Result) PerSecond() float64 { return float64(r.Calls) / r.Elapsed.Seconds() }
+func (r Result) PerSecond() float64 { return float64(r.Calls) / max(r.Elapsed, 1).Seconds() }
 
 // CPUPerCall returns the generator's CPU time per successful call.
 func (r Result) CPUPerCall() time.Duration {
@@ -110,9 +109,6 @@ func Run(ctx context.Context, l Load) (Result, error) {
 			if share == 0 {
 				continue
 			}
-		}
-		if l.Rate > 0 {
-			c.due = start.Add(time.Duration(i) * time.Second / time.Duration(l.Rate))
 		}
 		wg.Go(func() { c.run(ctx, share) })
 	}

@@ -106,3 +106,49 @@ func TestPercentile(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenSendsCallsWhileEarlierOnesWait(t *testing.T) {
+	t.Parallel()
+	const calls = 20
+	var seen atomic.Int64
+	all := make(chan struct{})
+	addr := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if seen.Add(1) == calls {
+			close(all)
+			http.Error(w, "no capacity", http.StatusTooManyRequests)
+			return
+		}
+		select {
+		case <-all:
+			echo(w, r)
+		case <-t.Context().Done():
+		}
+	})
+	load := Load{Addr: addr, Body: []byte("ping"), WantBody: -1, Callers: calls}
+	good := 0
+	for i, o := range Open(t.Context(), load, Schedule{Rate: 1000, Calls: calls, Timeout: time.Minute}) {
+		if o.Due != time.Duration(i)*time.Millisecond {
+			t.Errorf("call %d was due at %v", i, o.Due)
+		}
+		if o.Err == nil && string(o.Body) == "ping" {
+			good++
+		}
+	}
+	if good != calls-1 {
+		t.Errorf("%d calls succeeded, want %d", good, calls-1)
+	}
+}
+
+func TestOpenGivesUpOnAHungServer(t *testing.T) {
+	t.Parallel()
+	addr := serve(t, func(http.ResponseWriter, *http.Request) { <-t.Context().Done() })
+	outcomes := Open(t.Context(), Load{Addr: addr, Callers: 1}, Schedule{Rate: 1000, Calls: 3, Timeout: 10 * time.Millisecond})
+	if len(outcomes) != 3 {
+		t.Fatalf("%d outcomes, want 3", len(outcomes))
+	}
+	for i, o := range outcomes {
+		if o.Err == nil {
+			t.Errorf("call %d succeeded", i)
+		}
+	}
+}

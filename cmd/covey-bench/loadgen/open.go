@@ -1,0 +1,92 @@
+package loadgen
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// Schedule describes open-loop load: calls are due at a fixed rate, however slow the server is.
+type Schedule struct {
+	// Rate is in calls per second. Both must be positive.
+	Rate, Calls int
+	// Timeout is how long after it was due a call fails.
+	Timeout time.Duration
+}
+
+// Outcome is the result of one scheduled call.
+type Outcome struct {
+	// Due is the time since the first call. Took counts from then, also for a failed call.
+	Due, Took time.Duration
+	Body      []byte
+	Err       error
+}
+
+// Open sends l's request on a schedule, and returns the outcomes in that order. It opens
+// connections as needed, up to l.Callers; further calls wait for one. If ctx ends, Open sends no
+// more calls and waits for those in flight. It ignores l.Duration and l.Calls.
+func Open(ctx context.Context, l Load, s Schedule) []Outcome {
+	p := &pool{load: &l, slots: make(chan struct{}, l.Callers)}
+	outcomes := make([]Outcome, s.Calls)
+	var calls sync.WaitGroup
+	start, sent := time.Now(), 0
+	for ; sent < s.Calls && ctx.Err() == nil; sent++ {
+		o := &outcomes[sent]
+		o.Due = time.Duration(sent) * time.Second / time.Duration(s.Rate)
+		due := start.Add(o.Due)
+		time.Sleep(time.Until(due))
+		calls.Go(func() {
+			o.Body, o.Err = p.call(context.WithoutCancel(ctx), due.Add(s.Timeout))
+			o.Took = time.Since(due)
+		})
+	}
+	calls.Wait()
+	for _, c := range p.idle {
+		c.close()
+	}
+	return outcomes[:sent]
+}
+
+// pool lends connections to calls.
+type pool struct {
+	load  *Load
+	slots chan struct{} // holds a token for each connection in use
+
+	mu   sync.Mutex
+	idle []*caller
+}
+
+func (p *pool) call(ctx context.Context, deadline time.Time) ([]byte, error) {
+	// This wait is bounded, because the calls ahead have earlier deadlines.
+	p.slots <- struct{}{}
+	defer func() { <-p.slots }()
+	c, err := p.take(ctx, deadline)
+	if err != nil {
+		return nil, err
+	}
+	_ = c.conn.SetDeadline(deadline)
+	var body []byte
+	if err := c.call(&body); err != nil {
+		c.close()
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idle = append(p.idle, c)
+	return body, nil
+}
+
+// take returns the most recently used connection, or a new one.
+func (p *pool) take(ctx context.Context, deadline time.Time) (*caller, error) {
+	p.mu.Lock()
+	if last := len(p.idle) - 1; last >= 0 {
+		defer p.mu.Unlock()
+		c := p.idle[last]
+		p.idle = p.idle[:last]
+		return c, nil
+	}
+	p.mu.Unlock()
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	return dial(ctx, p.load)
+}
