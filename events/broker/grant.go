@@ -255,7 +255,7 @@ func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest,
 	a.remaining--
 	a.bytes += proto.Size(s.GetMessage())
 	return &eventspb.Delivery{
-		Lease: lease, Message: s.GetMessage(), LastReason: s.GetReason(), Position: s.GetPosition(),
+		Lease: lease, Message: s.GetMessage(), LastReason: s.GetReason(), FailedOn: s.GetFailedOn(), Position: s.GetPosition(),
 		LeaseMs: length.Milliseconds(), AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0),
 	}
 }

@@ -652,7 +652,9 @@ type Settle struct {
 	// one.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The lease expired or its node was lost. Only the leader sets this.
-	Lost          bool `protobuf:"varint,5,opt,name=lost,proto3" json:"lost,omitempty"`
+	Lost bool `protobuf:"varint,5,opt,name=lost,proto3" json:"lost,omitempty"`
+	// The node on which the call failed, if known. A release without one keeps the previous one.
+	FailedOn      string `protobuf:"bytes,6,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -722,6 +724,13 @@ func (x *Settle) GetLost() bool {
 	return false
 }
 
+func (x *Settle) GetFailedOn() string {
+	if x != nil {
+		return x.FailedOn
+	}
+	return ""
+}
+
 // Delivery is a leased message.
 type Delivery struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -731,6 +740,8 @@ type Delivery struct {
 	LeaseMs int64 `protobuf:"varint,3,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// Why the previous attempt failed.
 	LastReason string `protobuf:"bytes,4,opt,name=last_reason,json=lastReason,proto3" json:"last_reason,omitempty"`
+	// The node on which the previous attempt failed, if known.
+	FailedOn string `protobuf:"bytes,6,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
 	// The time since the message was accepted or redriven, on the replicated clock.
 	AgeMs int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
@@ -793,6 +804,13 @@ func (x *Delivery) GetLeaseMs() int64 {
 func (x *Delivery) GetLastReason() string {
 	if x != nil {
 		return x.LastReason
+	}
+	return ""
+}
+
+func (x *Delivery) GetFailedOn() string {
+	if x != nil {
+		return x.FailedOn
 	}
 	return ""
 }
@@ -2411,6 +2429,8 @@ type Stored struct {
 	Node string `protobuf:"bytes,8,opt,name=node,proto3" json:"node,omitempty"`
 	// The number of consecutive leases that were lost.
 	Lost uint32 `protobuf:"varint,9,opt,name=lost,proto3" json:"lost,omitempty"`
+	// The node on which the last attempt failed, if known.
+	FailedOn string `protobuf:"bytes,12,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2524,6 +2544,13 @@ func (x *Stored) GetLost() uint32 {
 	return 0
 }
 
+func (x *Stored) GetFailedOn() string {
+	if x != nil {
+		return x.FailedOn
+	}
+	return ""
+}
+
 func (x *Stored) GetPosition() uint64 {
 	if x != nil {
 		return x.Position
@@ -2581,19 +2608,21 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x15\n" +
 	"\x05token\x18\xc8\x01 \x01(\tR\x05token\x12\x1d\n" +
-	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\"\xb1\x01\n" +
+	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\"\xce\x01\n" +
 	"\x06Settle\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12\x19\n" +
 	"\bdelay_ms\x18\x03 \x01(\x03R\adelayMs\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x12\n" +
-	"\x04lost\x18\x05 \x01(\bR\x04lost\"\xdb\x01\n" +
+	"\x04lost\x18\x05 \x01(\bR\x04lost\x12\x1b\n" +
+	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\"\xf8\x01\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x03R\aleaseMs\x12\x1f\n" +
 	"\vlast_reason\x18\x04 \x01(\tR\n" +
-	"lastReason\x12\x15\n" +
+	"lastReason\x12\x1b\n" +
+	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\x12\x15\n" +
 	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition\"X\n" +
 	"\x05Batch\x12\x14\n" +
@@ -2726,7 +2755,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06newest\x18\x06 \x01(\x04R\x06newest\":\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\xed\x02\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\x8a\x03\n" +
 	"\x06Stored\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
@@ -2740,7 +2769,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06due_ms\x18\v \x01(\x03R\x05dueMs\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
 	"\x04node\x18\b \x01(\tR\x04node\x12\x12\n" +
-	"\x04lost\x18\t \x01(\rR\x04lost\x12\x1a\n" +
+	"\x04lost\x18\t \x01(\rR\x04lost\x12\x1b\n" +
+	"\tfailed_on\x18\f \x01(\tR\bfailedOn\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition*n\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x10\n" +

@@ -78,7 +78,7 @@ func retryComesBack(b *fixture) {
 	b.want("attempt", first.GetLease().GetAttempt(), 1)
 	later := time.Now().Add(300 * time.Millisecond)
 	err := b.Settle(b.ctx, &eventspb.Settle{
-		Lease: first.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, DelayMs: 300, Reason: "busy",
+		Lease: first.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, DelayMs: 300, Reason: "busy", FailedOn: "n2",
 	})
 	if err != nil {
 		b.Fatal(err)
@@ -89,6 +89,7 @@ func retryComesBack(b *fixture) {
 	}
 	b.want("attempt", second.GetLease().GetAttempt(), 2)
 	b.want("reason", second.GetLastReason(), "busy")
+	b.want("node of the failure", second.GetFailedOn(), "n2")
 	b.settle(eventspb.Verdict_VERDICT_DONE, second)
 	b.want("left", b.info(q).GetReady()+b.info(q).GetDelayed()+b.info(q).GetLeased(), 0)
 }

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"cmp"
+
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
 )
@@ -43,15 +45,13 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		w.addMessage(q.GetDead(), seq, h, append(w.withHeader(h, len(msg)), msg...))
 	case eventspb.Verdict_VERDICT_RETRY:
 		h.Attempt++
-		h.Reason = s.GetReason()
+		h.Reason, h.FailedOn = s.GetReason(), s.GetFailedOn()
 		if h.Lost++; !s.GetLost() {
 			h.Lost = 0
 		}
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	case eventspb.Verdict_VERDICT_RELEASE:
-		if s.GetReason() != "" {
-			h.Reason = s.GetReason()
-		}
+		h.Reason, h.FailedOn = cmp.Or(s.GetReason(), h.GetReason()), cmp.Or(s.GetFailedOn(), h.GetFailedOn())
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	}
 }
@@ -124,7 +124,7 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 			continue
 		}
 		w.removeMessage(q.GetDead(), seq, h)
-		h.Attempt, h.Lost, h.Reason, h.AcceptedMs = 1, 0, "", w.state.GetClockMs()
+		h.Attempt, h.Lost, h.Reason, h.FailedOn, h.AcceptedMs = 1, 0, "", "", w.state.GetClockMs()
 		q.Last++
 		w.addMessage(q.GetWaiting(), q.GetLast(), h, append(w.withHeader(h, len(msg)), msg...))
 		moved++

@@ -64,7 +64,7 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	}
 	return &eventspb.Stored{
 		Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg, Position: h.GetPosition(),
-		AcceptedMs: h.GetAcceptedMs(), DueMs: h.GetDueMs(), Reason: h.GetReason(), Lost: h.GetLost(),
+		AcceptedMs: h.GetAcceptedMs(), DueMs: h.GetDueMs(), Reason: h.GetReason(), Lost: h.GetLost(), FailedOn: h.GetFailedOn(),
 	}
 }
 

@@ -211,6 +211,9 @@ func unfinished(tasks []*events.Task, verdicts []*eventspb.Settle) (rest []*even
 		if v.GetReason() != "" {
 			t.LastReason = v.GetReason()
 		}
+		if v.GetFailedOn() != "" {
+			t.FailedOn = v.GetFailedOn()
+		}
 		rest, delay = append(rest, t), max(delay, time.Duration(v.GetDelayMs())*time.Millisecond)
 	}
 	return rest, delay

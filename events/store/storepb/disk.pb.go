@@ -598,7 +598,9 @@ type Header struct {
 	Stream   uint64 `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`
 	Position uint64 `protobuf:"varint,11,opt,name=position,proto3" json:"position,omitempty"`
 	// The number of consecutive leases that were lost.
-	Lost          uint32 `protobuf:"varint,12,opt,name=lost,proto3" json:"lost,omitempty"`
+	Lost uint32 `protobuf:"varint,12,opt,name=lost,proto3" json:"lost,omitempty"`
+	// The node on which the last attempt failed, if known.
+	FailedOn      string `protobuf:"bytes,13,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -715,6 +717,13 @@ func (x *Header) GetLost() uint32 {
 		return x.Lost
 	}
 	return 0
+}
+
+func (x *Header) GetFailedOn() string {
+	if x != nil {
+		return x.FailedOn
+	}
+	return ""
 }
 
 // RefCount counts the queued messages that reference a record.
@@ -990,7 +999,7 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
 	"\x04blob\x18\x06 \x01(\tR\x04blob\x12\x1d\n" +
 	"\n" +
-	"blob_bytes\x18\a \x01(\x03R\tblobBytes\"\xb0\x02\n" +
+	"blob_bytes\x18\a \x01(\x03R\tblobBytes\"\xcd\x02\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1005,7 +1014,8 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x06stream\x18\n" +
 	" \x01(\x04R\x06stream\x12\x1a\n" +
 	"\bposition\x18\v \x01(\x04R\bposition\x12\x12\n" +
-	"\x04lost\x18\f \x01(\rR\x04lost\":\n" +
+	"\x04lost\x18\f \x01(\rR\x04lost\x12\x1b\n" +
+	"\tfailed_on\x18\r \x01(\tR\bfailedOn\":\n" +
 	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
 	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"]\n" +
