@@ -18,6 +18,9 @@
 // call that nodes cannot accept at all is forwarded at most twice. ShouldStart tells a
 // node when another instance is worth its cold start.
 //
+// A node on which a version keeps failing is ejected for that version, and gets only
+// probes until one succeeds. See outlier.go.
+//
 // Load estimates are local: the load in a node's last response, which decays, plus the
 // calls in flight to it, which do not. Only the replicated assignment determines what a
 // node may run. Gossip just reports where a function is warm.

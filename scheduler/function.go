@@ -67,6 +67,8 @@ type function struct {
 	// unknown.
 	took, cold float64
 
+	outliers outliers
+
 	random uint64
 
 	// Inline storage for order and warm. Most versions run on few nodes, and with many

@@ -14,6 +14,19 @@ func ShouldTake(l capacity.Load, cpus int, force bool) bool {
 	return force || (l.Busy < max(cpus, 1) && (l.Free > 0 || l.Instances == 0))
 }
 
+// coldEvents is how many events may wait for a version's first instance on a node.
+const coldEvents = 4
+
+// ShouldTakeEvent reports whether a node should accept a call that can wait in its broker
+// instead. Events keep the node's queue long enough to start instances, and short enough that
+// a synchronous call waits for no more than about one run.
+func ShouldTakeEvent(l capacity.Load) bool {
+	if l.Instances == 0 {
+		return l.Queued < coldEvents
+	}
+	return l.Queued < max(l.InFlight/2, 1)
+}
+
 // Outcome holds the measurements from one call.
 type Outcome struct {
 	// Load is the load that the node reported, or nil if it did not respond.
@@ -24,6 +37,8 @@ type Outcome struct {
 	Cold time.Duration
 	// Refused means that the node did not start the call.
 	Refused bool
+	// Health counts towards ejecting the node or restoring it.
+	Health Health
 }
 
 // ShouldStart reports whether another instance is worth its cold start, which is the

@@ -28,6 +28,12 @@ type Query struct {
 	// Overloaded lists the nodes that refused with ErrOverloaded. The call may be sent
 	// to one of them again with Force.
 	Overloaded []state.NodeID
+	// Avoid is the node on which an earlier delivery of the event failed, if any. The call
+	// goes there only if no other node can run it.
+	Avoid state.NodeID
+	// Saturated means that a node can run the event, and has refused it only because enough
+	// calls are waiting there. The event then waits rather than go to an ejected or avoided node.
+	Saturated bool
 	// Now is the current time. It must be roughly monotonic.
 	Now time.Time
 }
@@ -60,13 +66,15 @@ const (
 	// ReasonJob means that the call is a job, which runs on the node that leased it. The
 	// invocation path sets it too.
 	ReasonJob
+	// ReasonProbe means that the call tests whether an ejected node has recovered.
+	ReasonProbe
 
 	reasonEnd
 )
 
 // String returns the reason as one word.
 func (r Reason) String() string {
-	names := [reasonEnd]string{"unknown", "warm", "idle", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job"}
+	names := [reasonEnd]string{"unknown", "warm", "idle", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe"}
 	if r >= reasonEnd {
 		return fmt.Sprintf("reason(%d)", uint8(r))
 	}
@@ -85,6 +93,8 @@ type Decision struct {
 
 	function *function
 	index    int32
+	// probe means that the node is ejected, so a success restores it.
+	probe bool
 }
 
 // Place chooses a node for a call. It does no I/O, and does not allocate once the
@@ -107,6 +117,9 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 	if p.spread > len(f.order) {
 		f.refreshLocked(s, t, q.Version, q.Assignment, p.spread)
 		p.spread = min(p.spread, len(f.order))
+	}
+	if f.outliers.ejected > 0 || q.Avoid != "" {
+		return p.decideAround()
 	}
 	return p.decide()
 }
@@ -136,13 +149,26 @@ type placement struct {
 	now    int64
 	slots  float64
 	spread int
+	// With skipEjected, the call goes neither to an ejected node nor to avoid.
+	skipEjected bool
+	avoid       state.NodeID
+}
+
+// here reports whether this node may run the call.
+func (p *placement) here() bool {
+	self := p.s.self
+	return p.f.allowed.has(self.index) && self.usable.Load() && !slices.Contains(p.q.Exclude, self.id) && !p.shuns(self)
+}
+
+// keyed reports whether the call's affinity key decides its node.
+func (p *placement) keyed() bool {
+	return p.q.Key != 0 && p.q.Hops < p.s.cfg.Forwards && p.q.Version.Config.GetAffinity()
 }
 
 // decide implements the steps in the package comment.
 func (p *placement) decide() (Decision, error) {
-	self := p.s.self
-	here := p.f.allowed.has(self.index) && self.usable.Load() && !slices.Contains(p.q.Exclude, self.id)
-	if p.q.Key != 0 && p.q.Hops < p.s.cfg.Forwards && p.q.Version.Config.GetAffinity() {
+	self, here := p.s.self, p.here()
+	if p.keyed() {
 		if index, ok := p.home(here); ok {
 			d := p.to(index, ReasonKey)
 			d.Force = true // affinity overrides load
@@ -226,7 +252,7 @@ func (p *placement) canForward(index int32) bool {
 		return false
 	}
 	n := p.t.nodes[index]
-	return n.routable() && !slices.Contains(p.q.Exclude, n.id) && !slices.Contains(p.q.Overloaded, n.id)
+	return n.routable() && !slices.Contains(p.q.Exclude, n.id) && !slices.Contains(p.q.Overloaded, n.id) && !p.shuns(n)
 }
 
 // takeHint consumes the newest valid idle hint.

@@ -49,7 +49,7 @@ func (p *placement) slowdown(index int32, local bool) float64 {
 func (p *placement) retryable(id state.NodeID) (int32, bool) {
 	n := p.s.registry.lookup(id)
 	if n == nil || int(n.index) >= len(p.t.nodes) || !p.f.allowed.has(n.index) || n == p.s.self || !n.routable() ||
-		slices.Contains(p.q.Exclude, id) {
+		slices.Contains(p.q.Exclude, id) || p.shuns(n) {
 		return 0, false
 	}
 	return n.index, true
@@ -63,7 +63,7 @@ func (p *placement) allowRefusal(here bool) bool {
 	if p.f.tookLocked() < hops*float64(p.s.cfg.HopCost) {
 		return false
 	}
-	if len(p.f.order) > 2+len(p.q.Exclude)+len(p.q.Overloaded) {
+	if len(p.f.order) > 2+len(p.q.Exclude)+len(p.q.Overloaded)+p.f.outliers.ejected {
 		return true // assume that most nodes are up
 	}
 	places := 0

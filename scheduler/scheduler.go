@@ -91,6 +91,13 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 	if out.Refused {
 		e.full, e.at = true, at
 	}
+	switch out.Health {
+	case Succeeded:
+		f.outliers.succeeded(&d, at)
+	case Failed:
+		f.failedLocked(&d, at)
+	case Inconclusive:
+	}
 	if out.Took > 0 {
 		f.took = ewma(f.took, float64(out.Took))
 	}
