@@ -89,9 +89,10 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	return o
 }
 
-// Invoke implements dispatch.Invoker.
-func (o *fixture) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
-	return o.work(ctx, req)
+// Deliver implements dispatch.Invoker.
+func (o *fixture) Deliver(ctx context.Context, req *plugins.Call, _ string) (*plugins.Result, string, error) {
+	resp, err := o.work(ctx, req)
+	return resp, "", err
 }
 
 // Send implements dispatch.Sender.

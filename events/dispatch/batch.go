@@ -3,6 +3,7 @@ package dispatch
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -226,6 +227,13 @@ const (
 	busyTimeout    = 30 * time.Second
 )
 
+// A call that is killed for its node's memory is repeated up to pressureRetries times without
+// using up an attempt. The backoff gives the node time to evict instances.
+const (
+	pressureRetries                        = 3
+	minPressureBackoff, maxPressureBackoff = 500 * time.Millisecond, 4 * time.Second
+)
+
 // invoke notifies the receiver or calls the function. It retries a busy function for up
 // to busyTimeout, but releases a job, because another node may have room for it.
 func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) outcome {
@@ -240,8 +248,17 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 		defer b.d.trackJob(req)()
 	}
 	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
+	pressure := Retry{MinBackoff: minPressureBackoff, MaxBackoff: maxPressureBackoff}
+	avoid, kills := b.tasks[indexes[0]].GetFailedOn(), uint32(0)
 	for start, n := time.Now(), uint32(1); ; n++ {
-		o := b.invokeOnce(batchCtx, req)
+		o := b.d.paced(batchCtx, b.queue, func() outcome { return b.invokeOnce(batchCtx, req, avoid) })
+		if o.killedForMemory() && kills < pressureRetries {
+			if kills++; !b.d.sleep(batchCtx, pressure.delay(kills)) {
+				return outcome{kind: notStarted, reason: o.reason, node: o.node}
+			}
+			avoid, start = o.node, time.Now()
+			continue
+		}
 		if o.kind != notStarted || o.after == 0 || b.rule.Job || time.Since(start) > busyTimeout {
 			if ctx.Err() != nil && o.kind == failed {
 				return outcome{kind: interrupted, reason: "its node stopped while it ran"}
@@ -264,11 +281,14 @@ func (d *Dispatcher) sleep(ctx context.Context, delay time.Duration) bool {
 }
 
 // invokeOnce makes one call and copies the parts of the response that are needed later.
-func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call) outcome {
+func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string) outcome {
 	start := time.Now()
-	resp, err := b.d.cfg.Invoker.Invoke(ctx, req)
+	resp, node, err := b.d.cfg.Invoker.Deliver(ctx, req, avoid)
 	defer resp.Release()
 	o := classify(resp, err)
+	if _, notUp := errors.AsType[*plugins.StartError](err); notUp || o.kind == failed {
+		o.node = node
+	}
 	if err != nil {
 		return o
 	}
@@ -279,7 +299,10 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call) outcome {
 	body, err := resp.ReadAll(b.d.cfg.MaxBody)
 	switch {
 	case err != nil && o.kind == succeeded:
-		return outcome{kind: failed, reason: err.Error()}
+		o = outcome{kind: failed, reason: err.Error(), node: node}
+		if failure, ok := errors.AsType[*plugins.FunctionError](err); ok && failure.Type == TypeMemoryPressure {
+			o.response = &response{version: resp.Version, failure: failure, node: node, took: time.Since(start)}
+		}
 	case err == nil && b.needsResponse():
 		o.response.body = bytes.Clone(body)
 	}
@@ -340,7 +363,7 @@ func (b *batch) applyPartial(indexes []int, o outcome) {
 		}
 	}
 	named, err := format.ParseFailures(o.response.body, ids)
-	bad := outcome{kind: failed, reason: "the function listed it in batchItemFailures", response: o.response}
+	bad := outcome{kind: failed, reason: "the function listed it in batchItemFailures", response: o.response, node: o.response.node}
 	if err != nil {
 		named, bad.reason = ids, err.Error()
 	}

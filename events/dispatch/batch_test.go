@@ -206,12 +206,12 @@ func TestSlotsLimitConcurrency(t *testing.T) {
 			b.mu.Unlock()
 			return &plugins.Result{}, nil
 		}
-		for i := range 3000 {
+		for i := range 2 * testSlots {
 			b.call(t, fmt.Sprint("r", i), nil)
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if peak != DefaultConfig().Slots || len(b.left(asyncF)) != 0 {
+		if peak != testSlots || len(b.left(asyncF)) != 0 {
 			t.Errorf("%d ran concurrently, %d are left", peak, len(b.left(asyncF)))
 		}
 	})

@@ -19,7 +19,9 @@ import (
 
 // Invoker runs functions anywhere in the cluster.
 type Invoker interface {
-	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
+	// Deliver makes a call, if possible on another node than avoid. It also returns the last
+	// node that it tried, if any. It returns ErrSaturated if the function has enough calls.
+	Deliver(ctx context.Context, req *plugins.Call, avoid string) (resp *plugins.Result, node string, err error)
 }
 
 // Blobs stores payloads that are too large for a message.
@@ -55,9 +57,9 @@ type Config struct {
 	// a key.
 	Ordered func(app, queue string) bool
 
-	// Slots limits the messages in flight on this node. The default is 1024. A low
-	// value leaves the node idle while functions are blocked. Each slot can hold a
-	// payload of MaxBody bytes.
+	// Slots limits the messages in flight on this node. The default is 16,384. A low
+	// value leaves the node idle while functions are blocked. A message takes another
+	// slot for each 16 KiB of its size, which bounds their memory.
 	Slots int
 	// MaxBody limits the size in bytes of a function's payload and of a stored
 	// response. The default is 6 MiB.
@@ -72,7 +74,7 @@ type Config struct {
 
 // DefaultConfig returns the default settings, without dependencies.
 func DefaultConfig() Config {
-	return Config{Slots: 1024, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
+	return Config{Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
 }
 
 // Validate reports all invalid fields.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -22,6 +23,7 @@ type Dispatcher struct {
 	log     zerolog.Logger
 	metrics *metrics
 	slots   *slots
+	pacers  pacers
 	// jobs maps the call of each running job to its description.
 	jobs sync.Map
 	// draining is done once this node stops accepting work.
@@ -35,6 +37,7 @@ func New(cfg Config) (*Dispatcher, error) {
 		return nil, fmt.Errorf("configure dispatcher: %w", err)
 	}
 	d := &Dispatcher{cfg: cfg, log: cfg.Logger.With().Str("component", "dispatch").Logger(), slots: newSlots(cfg.Slots)}
+	d.pacers.windows = map[string]*window{}
 	d.draining, d.drain = context.WithCancel(context.Background())
 	m, err := newMetrics(cfg.Registerer, d.slots)
 	if err != nil {
@@ -67,9 +70,10 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			Max: int32(free), Batches: batchesPerLease, WaitMs: events.MaxWait.Milliseconds(),
 		})
 		for _, w := range works {
-			d.slots.acquire(len(w.Tasks))
+			n := slotsFor(w)
+			d.slots.acquire(n)
 			jobs.Go(func() {
-				defer d.slots.release(len(w.Tasks))
+				defer d.slots.release(n)
 				d.work(ctx, w)
 			})
 		}
@@ -153,6 +157,17 @@ type slots struct {
 	mu    sync.Mutex
 	free  int           // guarded by mu; negative if a batch was larger than requested
 	freed chan struct{} // capacity 1; signals that a slot was released
+}
+
+// slotBytes is how much of a message one slot covers. Payloads in the blob store count against
+// Config.Budget instead.
+const slotBytes = 16 << 10
+
+func slotsFor(w *events.Work) (n int) {
+	for _, t := range w.Tasks {
+		n += 1 + proto.Size(t.GetMessage())/slotBytes
+	}
+	return n
 }
 
 func newSlots(n int) *slots { return &slots{free: n, freed: make(chan struct{}, 1)} }

@@ -26,7 +26,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-const asyncF = "async/default/f"
+const asyncF, testSlots = "async/default/f", 500
 
 // fixture is a dispatcher with a fake broker and test-defined functions.
 type fixture struct {
@@ -35,10 +35,11 @@ type fixture struct {
 	rule  *Rule
 	rules map[string]*Rule
 
-	mu    sync.Mutex
-	calls []*plugins.Call   // guarded by mu
-	sent  []*http.Request   // guarded by mu
-	blobs map[string][]byte // guarded by mu
+	mu      sync.Mutex
+	calls   []*plugins.Call   // guarded by mu
+	avoided []string          // guarded by mu; parallel to calls
+	sent    []*http.Request   // guarded by mu
+	blobs   map[string][]byte // guarded by mu
 
 	invoke   func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 	response func(*http.Request) (*egress.Response, error)
@@ -46,12 +47,14 @@ type fixture struct {
 	exists   func(Destination) bool
 }
 
-// Invoke implements Invoker.
-func (b *fixture) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+// Deliver implements Invoker. The nth call runs on node "n".
+func (b *fixture) Deliver(ctx context.Context, req *plugins.Call, avoid string) (*plugins.Result, string, error) {
 	b.mu.Lock()
-	b.calls = append(b.calls, req)
+	b.calls, b.avoided = append(b.calls, req), append(b.avoided, avoid)
+	node := fmt.Sprint(len(b.calls))
 	b.mu.Unlock()
-	return b.invoke(ctx, req)
+	resp, err := b.invoke(ctx, req)
+	return resp, node, err
 }
 
 // Send implements Sender.
@@ -115,7 +118,7 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
 		cfg.Ordered = func(_, queue string) bool { return queue == "ordered" }
 		cfg.Registerer = prometheus.NewRegistry()
-		cfg.Budget = budget.New(128 << 20)
+		cfg.Budget, cfg.Slots = budget.New(128<<20), testSlots
 		d, err := New(cfg)
 		if err != nil {
 			t.Fatal(err)

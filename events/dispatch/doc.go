@@ -6,7 +6,8 @@
 // A message is done when its function succeeds. Failures are retried with jittered
 // exponential backoff until the message exceeds its attempts or maximum age, and is
 // dead-lettered with a reason. A call that definitely did not start does not count as
-// an attempt.
+// an attempt, and neither do the first three that are killed for a node's memory. A retry
+// prefers another node.
 //
 // Results, callbacks and destination records commit in the transaction that settles the
 // message. They are therefore never lost, and never written for an invalid lease.

@@ -115,7 +115,7 @@ func (p *fakeBroker) leaseLocked(limit int) (works []*events.Work, next time.Tim
 				e.leased = true
 				e.leaseLost, e.lose = context.WithCancelCause(context.Background())
 				w.Tasks = append(w.Tasks, &events.Task{Revoked: e.leaseLost, Delivery: &eventspb.Delivery{
-					Lease: &eventspb.Lease{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(),
+					Lease: &eventspb.Lease{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(), FailedOn: e.GetFailedOn(),
 					AgeMs: time.Now().UnixMilli() - e.GetMessage().GetTimeUnixMs(),
 				}})
 			}
@@ -167,6 +167,7 @@ func (p *fakeBroker) findLocked(c *eventspb.Lease) *entry {
 func (p *fakeBroker) settleLocked(s *eventspb.Settle) {
 	e := p.findLocked(s.GetLease())
 	e.leased, e.Reason, e.NotBeforeUnixMs = false, s.GetReason(), after(s.GetDelayMs())
+	e.FailedOn = s.GetFailedOn()
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_RETRY:
 		e.Attempt++

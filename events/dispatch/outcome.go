@@ -38,8 +38,8 @@ const (
 	cancelled
 	// leaseLost means that the message was redelivered or removed.
 	leaseLost
-	// heldBack means that the message must wait for an earlier one in its batch. It does
-	// not count as an attempt.
+	// heldBack means that the message must wait for an earlier one in its batch, or for
+	// a saturated function. It does not count as an attempt.
 	heldBack
 )
 
@@ -57,6 +57,10 @@ type outcome struct {
 	filtered bool
 	// tooLarge means that the payload does not fit in one call.
 	tooLarge bool
+	// node is where the call failed, if known.
+	node string
+	// saturated means that the Invoker returned ErrSaturated.
+	saturated bool
 	// next is written with the settlement.
 	next *eventspb.Append
 }
@@ -68,6 +72,15 @@ func (o *outcome) attempts(t *eventspb.Delivery) uint32 {
 		return t.GetLease().GetAttempt() - 1
 	}
 	return t.GetLease().GetAttempt()
+}
+
+// TypeMemoryPressure is the type of the function error of a call whose instance was killed
+// because its node ran short of memory.
+const TypeMemoryPressure = "Runtime.MemoryPressure"
+
+// killedForMemory reports whether the call failed with TypeMemoryPressure.
+func (o *outcome) killedForMemory() bool {
+	return o.response != nil && o.response.failure != nil && o.response.failure.Type == TypeMemoryPressure
 }
 
 // recursion is the condition for a message that exceeded the depth limit. Lambda has no
@@ -95,6 +108,8 @@ func classify(resp *plugins.Result, err error) outcome {
 	switch {
 	case errors.Is(err, frame.ErrTooLarge) && errors.Is(err, plugins.ErrNotStarted):
 		return outcome{kind: permanent, reason: err.Error(), tooLarge: true}
+	case errors.Is(err, ErrSaturated):
+		return outcome{kind: heldBack, saturated: true}
 	case isBusy:
 		return outcome{kind: notStarted, reason: err.Error(), after: busy.RetryAfter}
 	case notUp, errors.Is(err, plugins.ErrDraining), errors.Is(err, plugins.ErrNotStarted):

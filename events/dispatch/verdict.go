@@ -75,7 +75,7 @@ const maxReason = 4 << 10
 func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	// The reason may come from the function, so it can be huge or invalid UTF-8.
 	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "\uFFFD")
-	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason}
+	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason, FailedOn: o.node}
 	attempt := t.GetLease().GetAttempt()
 	switch o.kind {
 	case succeeded, cancelled:

@@ -62,7 +62,7 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 	if p := s.router.Policy("stream/shop/stream"); p.Retention != 24*time.Hour {
 		t.Errorf("stream: %+v", p)
 	}
-	if p := s.router.Policy("async/shop/pack"); !p.Serve || p.MaxInFlight != 4*prefetch || p.Batch != 1 {
+	if p := s.router.Policy("async/shop/pack"); !p.Serve || p.MaxInFlight != callsPerNode || p.Batch != 1 {
 		t.Errorf("async calls: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch, t.WindowMs, t.MaxConcurrency = 10, 500, 20 })
@@ -70,8 +70,12 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 		t.Errorf("queue with a trigger: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch = 10 })
-	if p := s.router.Policy("queue/shop/queue"); p.MaxInFlight != 4*prefetch*10 {
+	if p := s.router.Policy("queue/shop/queue"); p.MaxInFlight != messagesPerNode {
 		t.Errorf("queue without a bound: %+v", p)
+	}
+	s.store.Deploy("shop", "pack", &clusterpb.VersionConfig{Max: 2, Concurrency: 3})
+	if p := s.router.Policy("queue/shop/queue"); p.MaxInFlight != 2*3*prefetch*10 {
+		t.Errorf("queue of a function with a max: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Disabled = true })
 	if p := s.router.Policy("queue/shop/queue"); p.Serve || p.Unknown {

@@ -10,6 +10,9 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 )
 
+// maxJobsPerNode limits the jobs of one version on a node.
+const maxJobsPerNode = 256
+
 // jobOf returns the version that a trigger calls, or nil unless that is a job.
 func jobOf(view *state.View, t *clusterpb.Trigger) *state.Version {
 	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
@@ -43,7 +46,7 @@ func jobSlots(view *state.View, v *state.Version, node state.NodeID) int {
 	if m == nil || m.Draining || !assigned || !m.Eligible(v.Config) {
 		return 0
 	}
-	slots := int(min(max(m.MemoryBytes/v.Config.GetMemoryBytes(), 1), maxPerNode))
+	slots := int(min(max(m.MemoryBytes/v.Config.GetMemoryBytes(), 1), maxJobsPerNode))
 	if share.Max > 0 {
 		slots = min(slots, share.Max)
 	}

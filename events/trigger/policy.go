@@ -11,14 +11,14 @@ import (
 
 // Default limits on a queue's in-flight messages.
 const (
-	// maxPerNode is a quarter of a dispatcher's slots, so one slow function cannot take
-	// them all.
-	maxPerNode = 256
+	// callsPerNode and messagesPerNode keep one function from taking more than a quarter of a
+	// dispatcher's slots. Below them, the dispatcher finds out how many calls a function can take.
+	callsPerNode, messagesPerNode = 1024, 4096
 	// fallbackPerNode applies when the capacity is unknown: for outgoing requests and
 	// deleted functions.
 	fallbackPerNode = 16
-	// prefetch is the number of deliveries per call that can run. More would fill the
-	// function's admission queue and cause synchronous calls to be rejected.
+	// prefetch is the number of deliveries per call that a function's limits allow. More
+	// would only wait.
 	prefetch = 4
 )
 
@@ -85,28 +85,27 @@ func (b *Bindings) bindOnce(view *state.View, t *clusterpb.Trigger) *binding {
 }
 
 // defaultInFlight returns the in-flight limit for a trigger without maxConcurrency. It
-// is a small multiple of the function's capacity, given its limits and the nodes'
-// memory.
+// grows with the nodes that can run the function, unless the function's own limits are lower.
 func defaultInFlight(view *state.View, t *clusterpb.Trigger) int {
 	nodes, batch := max(view.MemberCount(), 1), max(int(t.GetBatch()), 1)
 	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
 	if err != nil {
 		return nodes * fallbackPerNode * batch
 	}
-	capacity := 0
+	eligible := 0
 	for _, m := range view.Members() {
 		if m.Eligible(v.Config) {
-			capacity += int(m.MemoryBytes / max(v.Config.GetMemoryBytes(), 1))
+			eligible++
 		}
 	}
-	if limit := int(v.Config.GetMax()); limit > 0 {
-		capacity = min(capacity, limit)
+	calls := max(eligible*callsPerNode, prefetch)
+	if limit := int(v.Config.GetMax()) * int(v.Config.GetConcurrency()); limit > 0 { // 0 if either is automatic
+		calls = min(calls, limit*prefetch)
 	}
-	capacity *= max(int(v.Config.GetConcurrency()), 1)
 	if limit := int(v.Config.GetMaxConcurrency()); limit > 0 {
-		capacity = min(capacity, limit)
+		calls = min(calls, limit*prefetch)
 	}
-	return min(max(capacity, 1)*prefetch, nodes*maxPerNode) * batch
+	return min(calls*batch, nodes*max(messagesPerNode, batch))
 }
 
 func stream(view *state.View, key state.SourceKey) events.Policy {

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/query"
@@ -63,14 +66,20 @@ func (in *Inspector) ownRecord(req recordRequest) *invoke.Record {
 	return &record
 }
 
-// failingVersions reports the worst of the failing versions that an alias points to.
+// failingVersions reports the worst of the failing versions that an alias points to. If a
+// version fails only on some nodes, it reports those instead.
 func (in *Inspector) failingVersions(ctx context.Context) (all []wire.Alert) {
 	now := in.cluster.Clock().Now()
+	var sick []wire.Alert
+	var excused map[state.VersionKey]bool
+	var asking sync.WaitGroup
+	asking.Go(func() { sick, excused = in.sickNodes(ctx) })
 	rows := in.History(ctx, wire.HistoryQuery{Since: now.Add(-5 * time.Minute)}).Rows
+	asking.Wait()
 	slices.SortStableFunc(rows, func(a, b wire.HistoryRow) int { return cmp.Compare(b.Errors, a.Errors) })
 	for _, r := range rows {
 		f, number := in.cluster.View().Function(state.AppName(r.App), state.FunctionName(r.Function)), state.VersionNumber(r.Version)
-		if f == nil || !f.Aliased(number) || !r.Failing() || len(all) == 5 {
+		if f == nil || !f.Aliased(number) || !r.Failing() || len(all) == 5 || excused[state.VersionKey{App: f.Key().App, Function: f.Key().Name, Number: number}] {
 			continue
 		}
 		a := wire.Alert{
@@ -82,5 +91,29 @@ func (in *Inspector) failingVersions(ctx context.Context) (all []wire.Alert) {
 		}
 		all = append(all, a)
 	}
-	return all
+	return append(sick, all...)
+}
+
+// sickNodes reports the live nodes that any node has ejected. It also returns the versions whose
+// recent failures an ejection explains, even if the node has recovered since.
+func (in *Inspector) sickNodes(ctx context.Context) (all []wire.Alert, excused map[state.VersionKey]bool) {
+	excused = map[state.VersionKey]bool{}
+	functions := map[string][]string{} // by node name
+	for _, r := range in.outliers.Live(ctx, struct{}{}) {
+		for _, o := range r.Reply {
+			excused[o.Version] = true
+			if m := in.cluster.View().Member(o.Node); m != nil && o.Ejected && !m.Draining && in.cluster.Alive(m.ID) {
+				functions[m.Name] = append(functions[m.Name], o.Version.FunctionKey().String())
+			}
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(functions)) {
+		names := slices.Compact(slices.Sorted(slices.Values(functions[node])))
+		all = append(all, wire.Alert{
+			Severity: wire.Critical,
+			Text:     fmt.Sprintf("%s fails calls of %.200s that succeed on other nodes, so it gets only probes", node, strings.Join(names, ", ")),
+			Remedy:   fmt.Sprintf("see `covey invocation list %s --failed` and check what %s can reach, or run `covey node drain %[2]s`", names[0], node),
+		})
+	}
+	return all, excused
 }

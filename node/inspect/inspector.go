@@ -26,6 +26,7 @@ import (
 	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/node/telemetry/history"
 	"github.com/covey-dev/covey/node/telemetry/usage"
+	"github.com/covey-dev/covey/scheduler"
 )
 
 // Config has the parts of a node that an [Inspector] reads. All fields are required.
@@ -70,6 +71,7 @@ type Inspector struct {
 	history  *query.Query[wire.HistoryQuery, history.Part]
 	record   *query.Query[recordRequest, *invoke.Record]
 	access   *query.Query[state.FunctionKey, access.Record]
+	outliers *query.Query[struct{}, []scheduler.Outlier]
 	logs     *query.Stream[wire.LogQuery, wire.LogLine]
 
 	diagnosis singleflight.Group
@@ -86,6 +88,7 @@ func New(cfg Config) *Inspector {
 	in.history = query.New(c, "History", query.Timeout, always(cfg.History.Query))
 	in.record = query.New(c, "Explain", query.Timeout, always(in.ownRecord))
 	in.access = query.New(c, "Access", query.Timeout, always(cfg.Access.Of))
+	in.outliers = query.New(c, "Outliers", query.Timeout, always(func(struct{}) []scheduler.Outlier { return cfg.Traffic.Outliers() }))
 	in.logs = query.NewStream(c, "Logs", in.ownLogs)
 	return in
 }

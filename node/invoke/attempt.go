@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
@@ -51,6 +53,9 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 		case refused:
 		}
 		last = err
+		if r.call.Queue != "" && errors.Is(err, executor.ErrQueueFull) {
+			r.saturated = true
+		}
 		if errors.Is(err, scheduler.ErrOverloaded) {
 			crowded = append(crowded, d.Node)
 			continue
@@ -67,6 +72,9 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 // the call queues here for its function's turn. Otherwise one busy function could
 // starve all others.
 func (r *run) wait(ctx context.Context, last error, number uint32) (*plugins.Result, error) {
+	if r.saturated && number == 1 {
+		return nil, dispatch.ErrSaturated
+	}
 	if !errors.Is(last, executor.ErrNoCapacity) || r.target.spec == nil || r.abandoned(ctx) {
 		return nil, r.noNodeError(last)
 	}
@@ -108,7 +116,8 @@ func (r *run) sendHere(ctx context.Context, why scheduler.Reason, number uint32)
 func (r *run) place(hops int, exclude, crowded []state.NodeID) (scheduler.Decision, error) {
 	r.query = scheduler.Query{
 		Version: r.target.version, Assignment: r.target.assignment,
-		Local: r.path.load(r.target), Hops: hops, Key: r.key, Exclude: exclude, Overloaded: crowded, Now: time.Now(),
+		Local: r.path.load(r.target), Hops: hops, Key: r.key, Exclude: exclude, Overloaded: crowded,
+		Avoid: r.avoid, Saturated: r.saturated, Now: time.Now(),
 	}
 	return r.path.cfg.Placer.Place(&r.query)
 }
@@ -125,14 +134,14 @@ const (
 
 // retryVerdict is the only place that decides whether a call may be retried.
 func (r *run) retryVerdict(ctx context.Context, err error) verdict {
-	start, startFailed := errors.AsType[*executor.StartError](err)
+	start, notUp := errors.AsType[*executor.StartError](err)
 	_, crashing := errors.AsType[*executor.CrashLoopError](err)
 	switch {
 	case err == nil:
 		return answered
 	case r.abandoned(ctx), errors.Is(err, plugins.ErrTimeout):
 		return final
-	case startFailed && isInit(start), crashing:
+	case notUp && isInit(start), crashing:
 		return final // it would fail in the same way elsewhere
 	case tooLarge(err):
 		return final
@@ -141,6 +150,30 @@ func (r *run) retryVerdict(ctx context.Context, err error) verdict {
 	default:
 		return unknown
 	}
+}
+
+// health returns what an attempt's outcome says about its node.
+func (r *run) health(ctx context.Context, resp *plugins.Result, err error) scheduler.Health {
+	if err == nil {
+		switch failure := resp.FunctionError; {
+		case failure != nil && failure.Type == dispatch.TypeMemoryPressure:
+			return scheduler.Inconclusive
+		case failure != nil, resp.Status >= http.StatusInternalServerError:
+			return scheduler.Failed
+		}
+		return scheduler.Succeeded
+	}
+	if r.abandoned(ctx) || errors.Is(err, plugins.ErrNotStarted) && !startFailed(err) {
+		return scheduler.Inconclusive
+	}
+	return scheduler.Failed
+}
+
+// startFailed reports whether a call was refused because its version does not start.
+func startFailed(err error) bool {
+	_, failed := errors.AsType[*executor.StartError](err)
+	_, crashing := errors.AsType[*executor.CrashLoopError](err)
+	return failed || crashing
 }
 
 // tooLarge reports whether a call was refused for its size.
@@ -193,7 +226,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 		resp, err = classify(resp, err)
 	}
 	took := time.Since(begun)
-	out := scheduler.Outcome{Load: load, Refused: errors.Is(err, plugins.ErrNotStarted)}
+	out := scheduler.Outcome{Load: load, Refused: errors.Is(err, plugins.ErrNotStarted), Health: r.health(ctx, resp, err)}
 	rec := AttemptRecord{Node: d.Node, Reason: d.Reason.String(), Took: took}
 	h := new(history)
 	if err != nil {
@@ -232,6 +265,9 @@ var errNotHere = fmt.Errorf("version may not run on this node: %w", plugins.ErrN
 
 // errOverloaded refuses a call that another node may serve sooner.
 var errOverloaded = fmt.Errorf("%w: %w", scheduler.ErrOverloaded, plugins.ErrNotStarted)
+
+// errBacklogged refuses an event that would only lengthen this node's queue.
+var errBacklogged = plugins.WithMessage(executor.ErrQueueFull, "enough calls are waiting on this node, so the event waits in its queue")
 
 // Serve runs a call that a peer sent, and never forwards it. It is the peer link's handler.
 // Even with an error there is a result, which carries this node's load for the version.
@@ -304,6 +340,9 @@ func full(l *capacity.Load, spec *executor.Spec) bool {
 func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugins.Result, error) {
 	if t.spec == nil {
 		return nil, errNotHere
+	}
+	if call.Queue != "" && !t.version.Config.GetJob() && !scheduler.ShouldTakeEvent(p.load(t)) {
+		return nil, errBacklogged
 	}
 	resp, err := p.cfg.Local.Invoke(ctx, t.spec, call)
 	t.counts.ranHere(err)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
@@ -36,6 +37,7 @@ type Placer interface {
 	Place(q *scheduler.Query) (scheduler.Decision, error)
 	Sent(d scheduler.Decision)
 	Done(d scheduler.Decision, out scheduler.Outcome, now time.Time)
+	Outliers(now time.Time) []scheduler.Outlier
 }
 
 // Local runs calls on this node. [executor.Executor] implements it.
@@ -107,6 +109,7 @@ func NewPath(cfg Config) (*Path, error) {
 		return nil, fmt.Errorf("configure invocation path: %w", err)
 	}
 	traffic := newTraffic(cfg.View)
+	traffic.outliers = cfg.Placer.Outliers
 	return &Path{
 		cfg: cfg, traffic: traffic, tables: tables{self: cfg.Self, traffic: traffic},
 		refusals: rate.NewLimiter(refusalRate, refusalBurst), connections: connections{open: map[*connection]struct{}{}},
@@ -120,9 +123,25 @@ func (p *Path) Traffic() *Traffic { return p.traffic }
 // finishes or ctx is done. If the function fails, the result has a FunctionError. An
 // error always comes from the platform. The caller must release the result.
 func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
-	start := time.Now()
-	r := &run{path: p, call: *call, start: start}
+	return p.run(ctx, &run{path: p, call: *call, start: time.Now()})
+}
+
+// Deliver is Invoke for an event. It implements [dispatch.Invoker].
+func (p *Path) Deliver(ctx context.Context, call *plugins.Call, avoid string) (resp *plugins.Result, node string, err error) {
+	r := &run{path: p, call: *call, start: time.Now(), avoid: state.NodeID(avoid)}
+	resp, err = p.run(ctx, r)
+	if n := len(r.attempts); n > 0 {
+		node = string(r.attempts[n-1].Node)
+	}
+	return resp, node, err
+}
+
+// run makes an invocation and records it.
+func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
 	resp, err := r.invoke(ctx)
+	if r.saturated && errors.Is(err, dispatch.ErrSaturated) {
+		return nil, err // the event only waits longer, which is not a failed call
+	}
 	rec := r.record(resp, err)
 	r.endSpan(&rec, resp, err)
 	if r.target != nil {
@@ -133,7 +152,7 @@ func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result,
 	}
 	p.cfg.Records.Add(rec)
 	if err != nil {
-		p.delayRefusal(ctx, call, err)
+		p.delayRefusal(ctx, &r.call, err)
 	}
 	return resp, err
 }
@@ -161,6 +180,10 @@ type run struct {
 	key      uint64 // hash of the request's key, 0 for none
 	attempts []AttemptRecord
 	span     *otlp.Span // nil unless the call is traced
+	// avoid is the node on which an event last failed. saturated means that a node has
+	// refused the event because enough calls are waiting there.
+	avoid     state.NodeID
+	saturated bool
 
 	// query is a field so that it needs no allocation of its own.
 	query scheduler.Query

@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/scheduler"
 )
 
 // Counts holds the monotonic counters of one version on one node.
@@ -72,6 +73,9 @@ func (v *VersionTraffic) Since(before *VersionTraffic) *VersionTraffic {
 type Traffic struct {
 	view    func() *state.View
 	metrics []trafficMetric
+	// outliers is the placer's method, and ejected describes its metric.
+	outliers func(now time.Time) []scheduler.Outlier
+	ejected  *prometheus.Desc
 
 	mu       sync.Mutex
 	versions map[state.VersionKey]*counters // guarded by mu
@@ -95,6 +99,7 @@ type counters struct {
 func newTraffic(view func() *state.View) *Traffic {
 	return &Traffic{
 		view: view, metrics: trafficMetrics(), versions: map[state.VersionKey]*counters{}, gone: map[state.FunctionKey]*Counts{}, limit: 64,
+		ejected: prometheus.NewDesc("covey_invoke_ejected", "1 while this node sends a peer, or itself, only probes because the function fails only there.", []string{"function", "peer"}, nil),
 	}
 }
 
@@ -226,6 +231,7 @@ func (t *Traffic) Describe(ch chan<- *prometheus.Desc) {
 	for _, m := range t.metrics {
 		ch <- m.desc
 	}
+	ch <- t.ejected
 }
 
 // Collect sends one series of each metric for each function that exists and was
@@ -236,6 +242,24 @@ func (t *Traffic) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(m.desc, prometheus.CounterValue, float64(m.value(sum)), key.String())
 		}
 	}
+	seen := map[[2]string]bool{} // several versions may have the same outlier
+	for _, o := range t.Outliers() {
+		m := t.view().Member(o.Node)
+		if m == nil || !o.Ejected {
+			continue
+		}
+		if labels := [2]string{o.Version.FunctionKey().String(), m.Name}; !seen[labels] {
+			seen[labels] = true
+			ch <- prometheus.MustNewConstMetric(t.ejected, prometheus.GaugeValue, 1, labels[:]...)
+		}
+	}
+}
+
+// Outliers returns the nodes on which this node has recently seen a version fail while
+// it worked elsewhere.
+func (t *Traffic) Outliers() []scheduler.Outlier {
+	view := t.view()
+	return slices.DeleteFunc(t.outliers(time.Now()), func(o scheduler.Outlier) bool { return view.Version(o.Version) == nil })
 }
 
 // byFunction adds up the versions of each function, deleted ones included.

@@ -17,6 +17,7 @@ const (
 	callForced
 	callProxied
 	callHasUpload
+	callHasQueue
 )
 
 var _ frame.Appender = (*callHead)(nil)
@@ -33,11 +34,19 @@ func (c *callHead) AppendTo(b []byte) []byte {
 	if c.Proxied {
 		flags |= callProxied
 	}
-	if c.Upload == nil {
-		return c.Invoke.AppendTo(frame.AppendUint(b, flags))
+	if c.Upload != nil {
+		flags |= callHasUpload
 	}
-	b = frame.AppendUint(b, flags|callHasUpload)
-	b = frame.AppendUint(frame.AppendUint(b, c.Upload.ID), uint64(c.Upload.Length+1))
+	if c.Queue != "" {
+		flags |= callHasQueue
+	}
+	b = frame.AppendUint(b, flags)
+	if c.Upload != nil {
+		b = frame.AppendUint(frame.AppendUint(b, c.Upload.ID), uint64(c.Upload.Length+1))
+	}
+	if c.Queue != "" {
+		b = frame.AppendString(b, c.Queue)
+	}
 	return c.Invoke.AppendTo(b)
 }
 
@@ -48,6 +57,9 @@ func (c *callHead) parse(head []byte) error {
 	c.WantLogs, c.Force = flags&callWantsLogs != 0, flags&callForced != 0
 	if c.Proxied = flags&callProxied != 0; flags&callHasUpload != 0 {
 		c.Upload = &plugins.Upload{ID: d.Uint(), Length: size(&d) - 1}
+	}
+	if c.Queue = ""; flags&callHasQueue != 0 {
+		c.Queue = d.String()
 	}
 	return c.ParseFrom(&d)
 }

@@ -29,6 +29,8 @@ const (
 	OpContext = "context"
 	// OpError fails with an error of type Type and message Data.
 	OpError = "error"
+	// OpErrorOn returns an error only on the node whose ID is Data. Only the Go program has it.
+	OpErrorOn = "error-on"
 	// OpPanic panics (raises, throws) with Data.
 	OpPanic = "panic"
 	// OpExit exits the process with status N.

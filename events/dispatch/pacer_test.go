@@ -1,0 +1,123 @@
+package dispatch
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/covey-dev/covey/plugins"
+)
+
+// limited makes f take at most *room calls at once, each for took. It returns the running calls.
+func (b *fixture) limited(room *atomic.Int32, took time.Duration) *atomic.Int32 {
+	running := new(atomic.Int32)
+	b.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
+		b.mu.Lock()
+		full := running.Load() >= room.Load()
+		if !full {
+			running.Add(1)
+		}
+		b.mu.Unlock()
+		if full {
+			return nil, ErrSaturated
+		}
+		defer running.Add(-1)
+		select {
+		case <-time.After(took):
+		case <-ctx.Done():
+		}
+		return &plugins.Result{}, nil
+	}
+	return running
+}
+
+func TestBacklogWaitsForASaturatedFunction(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		var room atomic.Int32
+		room.Store(2)
+		b.limited(&room, time.Second)
+		for i := range 100 {
+			b.call(t, fmt.Sprint("r", i), nil)
+		}
+		time.Sleep(52 * time.Second) // longer than busyTimeout
+		synctest.Wait()
+		for i := range 100 {
+			if r := b.result(t, fmt.Sprint("r", i)); r.Status != StatusSucceeded || r.Attempts != 1 {
+				t.Fatalf("result %+v", r)
+			}
+		}
+		if most := 300 + int(52*time.Second/growEvery); b.invoked() > most {
+			t.Errorf("%d calls for 100 events, want at most %d", b.invoked(), most)
+		}
+	})
+}
+
+func TestBacklogScalesOutBeforeACallHasFinished(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		var room atomic.Int32
+		running := b.limited(&room, time.Minute)
+		for i := range 300 {
+			b.call(t, fmt.Sprint("r", i), nil)
+		}
+		time.Sleep(time.Second)
+		room.Store(300)
+		time.Sleep(time.Second / 4)
+		synctest.Wait()
+		if n := running.Load(); n != 300 {
+			t.Errorf("%d calls are running, want 300", n)
+		}
+	})
+}
+
+func TestDrainReleasesEventsOfASaturatedFunction(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.limited(new(atomic.Int32), 0)
+		b.call(t, "r", nil)
+		synctest.Wait()
+		b.d.Drain()
+		synctest.Wait()
+		b.fakeBroker.mu.Lock()
+		defer b.fakeBroker.mu.Unlock()
+		if e := b.queues[asyncF][0]; e.leased || e.GetAttempt() != 1 || e.GetReason() != "" {
+			t.Errorf("leased %v: %v", e.leased, e.Stored)
+		}
+	})
+}
+
+func TestRetryAvoidsTheNodeThatFailed(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) { return nil, plugins.ErrTimeout }
+		b.call(t, "r", nil)
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		if want := []string{"", "1", "2"}; !slices.Equal(b.avoided, want) {
+			t.Errorf("avoided %q, want %q", b.avoided, want)
+		}
+	})
+}
+
+func TestKillsForMemoryUseUpNoAttempt(t *testing.T) {
+	for kills, attempts := range map[int]uint32{pressureRetries: 1, pressureRetries + 1: 2} {
+		t.Run(fmt.Sprint(kills, " kills"), func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.rule.Job = true
+				b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+					if b.invoked() > kills {
+						return &plugins.Result{}, nil
+					}
+					return &plugins.Result{FunctionError: &plugins.FunctionError{Type: TypeMemoryPressure}}, nil
+				}
+				b.call(t, "r", nil)
+				time.Sleep(time.Hour)
+				synctest.Wait()
+				if r := b.result(t, "r"); r.Status != StatusSucceeded || r.Attempts != attempts {
+					t.Errorf("result %+v, want a success in attempt %d", r, attempts)
+				}
+			})
+		})
+	}
+}
