@@ -18,6 +18,7 @@ svg { --page: #fff; --ink: #1f2328; --soft: #59636e; --grid: #d8dee4; --line: #0
 }
 text { font: 13px -apple-system, "Segoe UI", Helvetica, Arial, sans-serif; fill: var(--soft) }
 .title { font-size: 20px } .name { font-size: 15px } .title, .name { font-weight: 600; fill: var(--ink) }
+.good { font-weight: 600; fill: var(--line) }
 .tick { font-size: 11px } .end { text-anchor: end } .middle { text-anchor: middle }
 .grid { stroke: var(--grid) } .limit { stroke: var(--limit); stroke-dasharray: 4 4 }
 .median { fill: none; stroke: var(--line); stroke-width: 2.5; stroke-linejoin: round; stroke-linecap: round }
@@ -50,7 +51,7 @@ func (c *canvas) finish() string { return c.String() + "</svg>\n" }
 
 // spikeChart draws each function's latency over time, in panels with the same axes.
 func spikeChart(rows []row) string {
-	const columns, panelWidth, panelHeight, top = 3, 284, 186, 112
+	const columns, panelWidth, panelHeight, top = 3, 284, 192, 112
 	rows = slices.DeleteFunc(slices.Clone(rows), func(x row) bool { return x.Series == nil })
 	c := newCanvas(top+(len(rows)+columns-1)/columns*panelHeight, "From zero to full load, with no settings",
 		"Latency on one node when a steady load suddenly hits a cold function. Each call waits 100 ms.")
@@ -69,9 +70,9 @@ func spikeChart(rows []row) string {
 func (c *canvas) spikePanel(left, top float64, x row) {
 	const width, height, minMS, maxMS = 218.0, 104.0, 50, 10_000
 	c.text(left, top+14, "name", x.Name)
-	c.text(left+42+width, top+14, "name end", percent(x.Value/100)+" good")
-	c.text(left, top+32, "", count(x.Callers)+" calls a second")
-	left, bottom := left+42, top+46+height
+	c.text(left+42+width, top+32, "good end", percent(x.Value/100)+" good")
+	c.text(left, top+32, "", count(x.Callers)+" calls/s")
+	left, bottom := left+42, top+50+height
 	y := func(ms float64) float64 {
 		return bottom - height*math.Log(min(max(ms, minMS), maxMS)/minMS)/math.Log(maxMS/minMS)
 	}

@@ -53,7 +53,7 @@ func (b *bench) leaderKills(ctx context.Context) error {
 	}
 	b.report.add(row{
 		Name: "leader_kill", Unit: "s", Value: median(took), p50: 1000 * median(took), p99: 1000 * quantile(took, 1),
-		spread: [2]float64{quantile(took, 0), quantile(took, 1)}, note: fmt.Sprintf("%d kills, p99 is the worst", len(took)),
+		spread: [2]float64{quantile(took, 0), quantile(took, 1)}, note: fmt.Sprintf("median of %d; p99 is the worst", len(took)),
 	})
 	return b.cluster.settled(ctx)
 }
@@ -85,7 +85,7 @@ func (b *bench) eventsLeaderKills(ctx context.Context) error {
 	}
 	b.report.add(row{
 		Name: "events_leader_kill", Unit: "s", Value: median(took), p50: 1000 * median(took), p99: 1000 * quantile(took, 1),
-		spread: [2]float64{quantile(took, 0), quantile(took, 1)}, note: fmt.Sprintf("%d kills, p99 is the worst", len(took)),
+		spread: [2]float64{quantile(took, 0), quantile(took, 1)}, note: fmt.Sprintf("median of %d; p99 is the worst", len(took)),
 	})
 	return b.cluster.settled(ctx)
 }

@@ -83,7 +83,14 @@ func (b *bench) paths() step {
 			}
 			targets = append(targets, t)
 		}
-		return errors.Join(b.compare(ctx, targets, usualCallers, len(payload())), b.compare(ctx, targets, 1, len(payload())))
+		if err := b.compare(ctx, targets, usualCallers, len(payload())); err != nil {
+			return err
+		}
+		single := *b
+		if b.quick {
+			single.plan.rounds = 1 // wrk cannot run for less than a second
+		}
+		return single.compare(ctx, targets, 1, len(payload()))
 	}}
 }
 

@@ -129,7 +129,7 @@ func (b *bench) startRate(ctx context.Context, on *nodes, program string, spec w
 	if err := on.deployAll(ctx, names, program, spec); err != nil {
 		return 0, err
 	}
-	pause(ctx, 500*time.Millisecond)       // lets the node prewarm
+	pause(ctx, time.Second)                // lets the node prewarm
 	queue := make(chan string, len(names)) // filled before the callers start
 	for _, name := range names {
 		queue <- name
