@@ -27,7 +27,6 @@ func (s *Server) newConsole() *console.Console {
 type consolePort struct{ *Server }
 
 func (consolePort) Fast(*http.Request) bool          { return false }
-func (consolePort) Direct(string) http.HandlerFunc   { return nil }
 func (consolePort) Share(*http.Request) budget.Share { return budget.Share{} }
 
 func (p consolePort) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -1,14 +1,25 @@
 package api
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
+	"io"
 	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // TestOneConnectionTakesAllKindsOfRequests interleaves fast-path and net/http requests.
@@ -102,11 +113,86 @@ func TestAnswersOfAllFormsEndWhereTheyShould(t *testing.T) {
 	}
 }
 
+// TestRoutesAnswerAlikeOnBothPaths repeats each request, because the fast path reuses it.
+func TestRoutesAnswerAlikeOnBothPaths(t *testing.T) {
+	t.Parallel()
+	s, n := newRouteServer(t)
+	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
+		Id: testNode, Name: "one", ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
+		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go", "http"}, FeatureLevel: state.FeatureLevel,
+	}}}})
+	n.must(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "default", Name: "web", Config: state.WithDefaults(
+		&clusterpb.VersionConfig{Runtime: plugins.RuntimeHTTP, Artifacts: []*clusterpb.Artifact{{Os: "linux", Arch: "amd64", Digest: testDigest, Size: 3}}},
+	)}}})
+	for name, spec := range map[string]string{
+		"web":  `{"function":"web","route":"/web/{path+}","auth":"public"}`,
+		"shop": `{"function":"echo","route":"$default","auth":"public","domains":["shop.example"]}`,
+	} {
+		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.admin, spec), http.StatusOK)
+	}
+	var slowCalls atomic.Int32
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+		if ctx.Value(http.LocalAddrContextKey) != nil { // only net/http sets it
+			slowCalls.Add(1)
+		}
+		slices.SortFunc(req.Attributes, func(a, b frame.Attribute) int { return strings.Compare(a.Name, b.Name) })
+		resp := answer(req, fmt.Append(nil, req.Attributes, req.Body))
+		if resp.Status = http.StatusOK; req.Proxied {
+			resp.Stream, resp.Trailer = io.NopCloser(bytes.NewReader(resp.Body)), plugins.Attributes{{Name: "Sum", Value: "1"}}
+		}
+		return resp, nil
+	}
+	lender := httptest.NewTLSServer(http.NotFoundHandler())
+	lender.Close()
+	_, address, _ := listen(t, n, func(c *Config) { c.ClusterTLS = &tls.Config{Certificates: lender.TLS.Certificates} })
+	for _, tc := range []struct {
+		request, host, serverName, token string
+		status                           int
+	}{
+		{request: "POST " + native, token: n.invoker, status: 200},
+		{request: "POST " + native, token: n.invoker, serverName: "node.test", status: 200},
+		{request: "POST " + native, token: n.invoker, serverName: "shop.example", status: 421},
+		{request: "GET /app/default/private", token: n.invoker, status: 200},
+		{request: "GET /app/default/private", status: 401},
+		{request: "GET /app/default/orders/a%2F%2Fb?c", serverName: "node.test", status: 200},
+		{request: "GET /app/default/orders/../private", status: 400},
+		{request: "PUT /app/default/orders/1", status: 405},
+		{request: "GET /app/default/robots.txt", status: 203},
+		{request: "GET /app/default", status: 307},
+		{request: "POST /app/default/web/a//b", status: 200},
+		{request: "DELETE /v1/apps", host: "shop.example", status: 200},
+		{request: "GET /a//b", host: "shop.example", serverName: "shop.example", status: 200},
+	} {
+		var answers []string
+		for _, slow := range []string{"", "Te: gzip\r\n"} {
+			c, before := dial(t, address), slowCalls.Load()
+			if tc.serverName != "" {
+				c.Conn = tls.Client(c.Conn, &tls.Config{ServerName: tc.serverName, InsecureSkipVerify: true})
+				c.r.Reset(c.Conn)
+			}
+			for range 2 {
+				c.send("%s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\n%s: id\r\n%sContent-Length: 1\r\n\r\nx",
+					tc.request, cmp.Or(tc.host, "x"), tc.token, wire.HeaderRequestID, slow)
+				resp, body := c.response()
+				resp.Header.Del("Date")
+				resp.Header.Del("Server-Timing")
+				answers = append(answers, fmt.Sprint(resp.Header, body, resp.Trailer))
+				if last := answers[len(answers)-1]; resp.StatusCode != tc.status || last != answers[0] {
+					t.Errorf("%+v: answer %d is %d %s, and the first was %s", tc, len(answers), resp.StatusCode, last, answers[0])
+				}
+			}
+			if wasSlow := slowCalls.Load() > before; tc.status == 200 && wasSlow != (slow != "") {
+				t.Errorf("%+v with the header %q took the wrong path", tc, slow)
+			}
+		}
+	}
+}
+
 // The buffer sizes of the packages httpserver and invocation. Tests send bodies on both
 // sides of each.
 const (
 	minFastBuffer, maxFastRequest = 2 << 10, 16 << 10
 	smallBody                     = 8 << 10
-	flushAt                       = 32 << 10
+	flushAt                       = 16 << 10
 	watchAfter                    = 250 * time.Millisecond // when the fast path starts to watch for a disconnect
 )

@@ -56,7 +56,11 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	view := p.API.Control.View()
 	d := view.Domain(r.Host)
 	if d == nil && !p.DomainsOnly && (r.TLS == nil || view.Domain(r.TLS.ServerName) == nil) {
-		p.API.ServeHTTP(w, r)
+		if h := p.API.Routed(r); h != nil {
+			h(w, r)
+		} else {
+			p.API.ServeHTTP(w, r)
+		}
 		return
 	}
 	if p.API.Drain.Announced() || len(r.TransferEncoding) > 0 { // see rest.Router.ServeHTTP
@@ -94,14 +98,17 @@ func (p *Port) forBuckets(r *http.Request, d *clusterpb.Domain) bool {
 	return host == p.PublicHost || strings.HasSuffix(host, "."+p.PublicHost) && (d == nil || len(p.API.Control.View().DomainRoutes(d)) == 0)
 }
 
-// Fast implements [httpserver.Handler]. On a domain, a path that looks like an invocation
-// is an ordinary request for the app.
+// Fast implements [httpserver.Handler]. It accepts invocations, events and the routes of apps.
+// AWS's services stay with net/http, because they modify their requests.
 func (p *Port) Fast(r *http.Request) bool {
-	return !p.DomainsOnly && p.API.Control.View().Domain(r.Host) == nil
+	if d := p.API.Control.View().Domain(r.Host); d != nil {
+		return !p.forBuckets(r, d)
+	}
+	path := r.URL.Path
+	call := strings.HasPrefix(path, "/app/") ||
+		r.Method == http.MethodPost && (strings.HasSuffix(path, "/invocations") || strings.HasSuffix(path, "/events"))
+	return call && !p.DomainsOnly && (r.Pattern != "" || p.API.Service(r) == nil)
 }
-
-// Direct implements [httpserver.Handler].
-func (p *Port) Direct(pattern string) http.HandlerFunc { return p.API.Direct(pattern) }
 
 // Share implements [httpserver.Handler].
 func (p *Port) Share(r *http.Request) budget.Share { return p.API.Share(r) }

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
@@ -108,7 +108,7 @@ type connKey struct{}
 
 // withConn makes the counted connection available to serveBudgeted.
 func withConn(ctx context.Context, c net.Conn) context.Context {
-	if secure, ok := c.(*tls.Conn); ok {
+	if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = secure.NetConn()
 	}
 	return context.WithValue(ctx, connKey{}, c)
@@ -185,6 +185,11 @@ type streamWriter struct {
 func (w *streamWriter) Write(p []byte) (int, error) {
 	// Setting a deadline fails only on a closed stream, which the write reports.
 	_ = w.control.SetWriteDeadline(time.Now().Add(w.timeout + TransferTime(int64(len(p)))))
+	if length := w.Header()["Content-Length"]; len(length) == 1 && length[0] == strconv.Itoa(len(p)) {
+		// p is the whole body. Without a flush, its last frame also ends the stream. That
+		// happens when the handler returns, so the deadline stays.
+		return w.ResponseWriter.Write(p)
+	}
 	defer func() { _ = w.control.SetWriteDeadline(time.Time{}) }()
 	n, err := w.ResponseWriter.Write(p)
 	w.Flush()

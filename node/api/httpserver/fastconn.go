@@ -1,17 +1,14 @@
 package httpserver
 
 import (
-	"bufio"
-	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
 	"runtime/debug"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,7 +43,12 @@ var errSlowPath = errors.New("request needs net/http")
 type fastConn struct {
 	s    *Server
 	conn *conn
-	hold *budget.Hold // released after each call
+	// stream carries HTTP. It is conn, or a *tls.Conn on top of it.
+	stream     net.Conn
+	tls        *tls.ConnectionState // nil for plain HTTP
+	remoteAddr string
+	closing    *atomic.Bool // the server is shutting down
+	hold       *budget.Hold // released after each call
 	// ctx is shared by all calls and is canceled when the connection closes.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -67,50 +69,75 @@ type fastConn struct {
 	finished bool // guarded by mu; the call has finished
 }
 
-func newFastConn(s *Server, nc *conn) *fastConn {
-	c := &fastConn{s: s, conn: nc, buf: make([]byte, minFastBuffer), watched: make(chan struct{}, 1)}
-	c.ctx, c.cancel = context.WithCancel(withConn(context.Background(), nc))
-	c.ctx, c.hold = s.cfg.Budget.Hold(c.ctx, nc.share)
-	c.response = fastResponse{conn: nc, header: http.Header{}}
+func newFastConn(l *fastListener, nc *conn) *fastConn {
+	c := &fastConn{
+		s: l.s, conn: nc, stream: nc, remoteAddr: nc.RemoteAddr().String(), closing: &l.closing,
+		buf: make([]byte, minFastBuffer), watched: make(chan struct{}, 1),
+	}
+	c.ctx, c.cancel = context.WithCancel(withConn(l.base, nc))
+	c.ctx, c.hold = l.s.cfg.Budget.Hold(c.ctx, nc.share)
+	c.response = fastResponse{conn: c, header: http.Header{}}
 	return c
 }
 
-// serve handles requests until the connection closes. With errSlowPath, it also returns
-// the unconsumed bytes.
-func (c *fastConn) serve(closing *atomic.Bool) (unread []byte, err error) {
+// serve handles requests until the connection must close. With errSlowPath, it must pass to
+// net/http instead; see [fastConn.remainder].
+func (c *fastConn) serve() error {
 	defer c.cancel()
 	for {
-		// A connection that has sent nothing yet is idle too. After a burst, clients pool
-		// the spare ones that they dialed, and a shorter timeout would race with their use.
-		n, err := c.request(c.s.cfg.IdleTimeout, closing)
+		n, err := c.request()
 		if err != nil {
-			if closing.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
+			if c.closing.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
 				// If a request is on its way, its client learns that it did not run. 408 is
 				// the one status that clients expect on an idle connection (RFC 9110, 15.5.9).
-				writeRefusal(c.conn.Conn, http.StatusRequestTimeout, wire.CodeDraining, "the node is stopping; send the request to another")
+				writeRefusal(c.stream, http.StatusRequestTimeout, wire.CodeDraining, "the node is stopping; send the request to another")
 			}
-			return c.buf[:c.filled], err
+			return err
 		}
 		c.conn.requests.Store(1)
+		if c.tls != nil {
+			c.conn.header.reset(false)
+		}
 		err = c.call(n)
 		c.hold.Release()
 		_ = c.hold.Assign(c.conn.share.Kind, c.conn.share.Name) // an empty hold always fits
-		c.skippable = maxLineBreaks
+		if c.skippable = 0; c.req.http.Method == http.MethodPost {
+			c.skippable = maxLineBreaks
+		}
 		copy(c.buf, c.buf[n:c.filled])
 		c.filled -= n
 		if c.peeks > 0 && err == nil {
 			c.keep()
 		}
 		c.conn.requests.Store(0)
-		if err != nil || closing.Load() {
-			return nil, err
+		if err != nil || c.closing.Load() {
+			return err
 		}
 	}
 }
 
+// remainder returns the connection for net/http, which starts with the unserved bytes.
+func (c *fastConn) remainder() net.Conn {
+	c.readUntil(time.Time{}, 0)
+	secure, ok := c.stream.(*tls.Conn)
+	switch {
+	case !ok:
+		c.conn.unread = c.buf[:c.filled]
+	case c.tls != nil:
+		return &resumedTLS{Conn: secure, unread: c.buf[:c.filled]}
+	}
+	return c.stream
+}
+
 // request waits until the buffer starts with a complete request and returns its length.
-func (c *fastConn) request(idle time.Duration, closing *atomic.Bool) (int, error) {
+func (c *fastConn) request() (int, error) {
+	var begun time.Time // when a part of the request was first found
 	for {
+		if c.startsTLS() {
+			if err := c.handshake(); err != nil {
+				return 0, err
+			}
+		}
 		c.skipLineBreaks()
 		n, err := c.req.parse(c, c.buf[:c.filled])
 		if err != nil || n > 0 && n <= c.filled {
@@ -124,16 +151,22 @@ func (c *fastConn) request(idle time.Duration, closing *atomic.Bool) (int, error
 			copy(larger, c.buf[:c.filled])
 			c.buf = larger
 		}
+		// A connection that has sent nothing yet is idle too. After a burst, clients pool
+		// the spare ones that they dialed, and a shorter timeout would race with their use.
+		wait := c.s.cfg.IdleTimeout
 		if c.filled > 0 {
-			idle = fastReadTimeout
+			if begun.IsZero() {
+				begun = time.Now()
+			}
+			wait = fastReadTimeout - time.Since(begun)
 		}
-		got, err := c.read(idle, closing)
+		got, err := c.read(wait)
 		c.filled += got
-		if err != nil && c.filled > 0 && errors.Is(err, os.ErrDeadlineExceeded) {
-			c.readUntil(time.Time{}, 0)
-			return 0, errSlowPath
-		}
-		if err != nil && got == 0 {
+		switch {
+		case err == nil || got > 0:
+		case c.filled > 0:
+			return 0, errSlowPath // the request is slow or cut short
+		default:
 			return 0, err
 		}
 	}
@@ -149,11 +182,11 @@ func (c *fastConn) skipLineBreaks() {
 // read waits for more bytes. During shutdown it reads one last time: on a busy machine
 // a request may already be waiting, and dropping it would leave the client unsure
 // whether the call ran.
-func (c *fastConn) read(idle time.Duration, closing *atomic.Bool) (int, error) {
+func (c *fastConn) read(idle time.Duration) (int, error) {
 	c.readUntil(time.Now().Add(idle), idle)
-	if !closing.Load() {
-		n, err := c.conn.Conn.Read(c.buf[c.filled:])
-		if !closing.Load() || !errors.Is(err, os.ErrDeadlineExceeded) {
+	if !c.closing.Load() {
+		n, err := c.receive(c.buf[c.filled:])
+		if !c.closing.Load() || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
 	}
@@ -162,7 +195,16 @@ func (c *fastConn) read(idle time.Duration, closing *atomic.Bool) (int, error) {
 	}
 	c.readEnd = time.Time{} // wake may have moved it
 	c.readUntil(time.Now().Add(idle), idle)
-	return c.conn.Conn.Read(c.buf[c.filled:])
+	return c.receive(c.buf[c.filled:])
+}
+
+// receive reads from the client. Plain bytes need no metering, because the buffer is small.
+// crypto/tls has buffers of its own, so it reads through the meter.
+func (c *fastConn) receive(p []byte) (int, error) {
+	if c.tls != nil {
+		return c.stream.Read(p)
+	}
+	return c.conn.Conn.Read(p)
 }
 
 // readUntil sets the read deadline unless the current one is close enough, which saves
@@ -190,7 +232,8 @@ func (c *fastConn) call(n int) (err error) {
 		}
 	}()
 	c.response.reset()
-	c.req.serve(c.s, &c.response, c.buf[c.req.size:n])
+	c.req.body.Reset(c.buf[len(c.req.head):n])
+	c.s.handler.ServeHTTP(&c.response, c.req.http)
 	return c.response.finish()
 }
 
@@ -213,7 +256,7 @@ func (c *fastConn) watchClient() {
 		_ = c.conn.SetReadDeadline(time.Time{})
 	}
 	c.mu.Unlock()
-	n, err := c.conn.Conn.Read(c.peeked[:])
+	n, err := c.receive(c.peeked[:])
 	if c.peeks = n; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.cancel()
 	}
@@ -254,113 +297,4 @@ func (c *fastConn) wake() {
 func (c *fastConn) abort() {
 	c.cancel()
 	_ = c.conn.Close()
-}
-
-// fastRequest is the request at the start of a connection's buffer. Clients tend to
-// repeat the same header, so the parsed header and its route are cached.
-type fastRequest struct {
-	head []byte // the raw request line and header
-	http *http.Request
-	size int // length of head
-	body bytes.Reader
-	// invoke is the cached handler, or nil if the request must be routed.
-	invoke http.HandlerFunc
-}
-
-// parse returns the length of the first request in b, 0 if its header is incomplete, or
-// errSlowPath.
-func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
-	if q.size > 0 && bytes.HasPrefix(b, q.head) && c.s.handler.Fast(q.http) {
-		return q.size + int(q.http.ContentLength), nil
-	}
-	end := bytes.Index(b, []byte("\r\n\r\n"))
-	if end < 0 {
-		if len(b) > 0 && b[0] != 'P' {
-			return 0, errSlowPath // not a POST
-		}
-		return 0, nil
-	}
-	end += 4
-	if end > c.s.cfg.MaxHeader || headerCost(end, bytes.Count(b[:end], []byte("\n"))) > freeHeader || !plainHead(b[:end]) {
-		return 0, errSlowPath
-	}
-	r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(b[:end]), 16))
-	if err != nil || !smallCall(r) || !c.s.handler.Fast(r) {
-		return 0, errSlowPath // net/http produces the error response
-	}
-	r.RemoteAddr = c.conn.RemoteAddr().String()
-	q.http, q.invoke = r.WithContext(c.ctx), nil
-	q.head, q.size = append(q.head[:0], b[:end]...), end
-	return end + int(r.ContentLength), nil
-}
-
-// smallCall reports whether a request is a small invocation or event that uses no
-// special HTTP features.
-func smallCall(r *http.Request) bool {
-	if r.Method != http.MethodPost || r.ProtoMajor != 1 || r.ProtoMinor != 1 || r.Close || r.ContentLength < 0 ||
-		r.ContentLength > maxFastRequest || len(r.TransferEncoding) > 0 || r.URL.Host != "" ||
-		strings.HasPrefix(r.URL.Path, "/app/") || strings.HasPrefix(r.URL.Path, "/function/") ||
-		!strings.HasSuffix(r.URL.Path, "/invocations") && !strings.HasSuffix(r.URL.Path, "/events") {
-		return false
-	}
-	for name := range r.Header {
-		switch name {
-		case "Expect", "Upgrade", "Trailer", "Te":
-			return false
-		case "Connection":
-			if !strings.EqualFold(r.Header[name][0], "keep-alive") {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-// plainHead reports whether a header has exactly one Host and no characters that
-// servers and proxies interpret differently. [http.ReadRequest] accepts some that
-// http.Server rejects.
-func plainHead(head []byte) bool {
-	hosts := 0
-	for lines := head; len(lines) > 2; {
-		end := bytes.IndexByte(lines, '\n')
-		if end < 1 || lines[end-1] != '\r' || lines[0] == ' ' || lines[0] == '\t' {
-			return false
-		}
-		line := lines[:end-1]
-		name, value, _ := bytes.Cut(line, []byte(":"))
-		for _, ch := range line {
-			if ch < ' ' && ch != '\t' || ch >= 0x7f {
-				return false
-			}
-		}
-		if len(lines) < len(head) && bytes.ContainsFunc(name, unusual) {
-			return false
-		}
-		if bytes.EqualFold(name, []byte("Host")) {
-			hosts++
-			if bytes.ContainsFunc(bytes.Trim(value, " "), func(ch rune) bool { return ch != ':' && ch != '.' && unusual(ch) }) {
-				return false
-			}
-		}
-		lines = lines[end+1:]
-	}
-	return hosts == 1
-}
-
-// unusual reports whether ch is uncommon in a header name, even if the standard allows
-// it.
-func unusual(ch rune) bool {
-	return (ch < 'a' || ch > 'z') && (ch < 'A' || ch > 'Z') && (ch < '0' || ch > '9') && ch != '-' && ch != '_'
-}
-
-// serve runs the request's handler.
-func (q *fastRequest) serve(s *Server, w http.ResponseWriter, body []byte) {
-	q.body.Reset(body)
-	q.http.Body = io.NopCloser(&q.body)
-	if q.invoke != nil {
-		q.invoke(w, q.http)
-		return
-	}
-	s.handler.ServeHTTP(w, q.http) // sets q.http.Pattern
-	q.invoke = s.handler.Direct(q.http.Pattern)
 }

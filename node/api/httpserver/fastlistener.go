@@ -2,19 +2,16 @@ package httpserver
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
+	"net/http"
 	"sync"
 	"sync/atomic"
 )
 
-// tlsHandshake is the first byte that a TLS client sends. No HTTP request starts with it.
-const tlsHandshake = 0x16
-
-// fastListener serves small invocations and events itself. At the first request of
-// another kind, it hands the connection and its buffered bytes to net/http, for which
-// it acts as the listener. A TLS handshake counts as such a request.
+// fastListener serves small HTTP/1.1 requests itself, with or without TLS. At the first
+// request of another kind, it hands the connection and its buffered bytes to net/http, for
+// which it acts as the listener.
 //
 // net/http watches for a client disconnect during every request, which is expensive
 // compared with a warm call. The fast path watches only slow calls. It still uses
@@ -22,6 +19,7 @@ const tlsHandshake = 0x16
 type fastListener struct {
 	s     *Server
 	inner *listener
+	base  context.Context // of all requests
 
 	others chan net.Conn // for net/http
 	failed chan error    // errors from the inner listener
@@ -37,10 +35,12 @@ type fastListener struct {
 
 var _ net.Listener = (*fastListener)(nil)
 
-func newFastListener(s *Server, inner *listener) *fastListener {
+func newFastListener(s *Server, inner *listener, slow *http.Server) *fastListener {
 	q := &fastListener{
 		s: s, inner: inner, others: make(chan net.Conn), failed: make(chan error), done: make(chan struct{}),
 		open: map[*fastConn]struct{}{},
+		// Without this value, httputil.ReverseProxy does not abort a response that fails.
+		base: context.WithValue(context.Background(), http.ServerContextKey, slow),
 	}
 	q.conns.Go(q.accept)
 	return q
@@ -85,34 +85,29 @@ func (l *fastListener) Addr() net.Addr { return l.inner.Addr() }
 
 // serve runs one connection until it closes or moves to net/http.
 func (l *fastListener) serve(nc *conn) {
-	c := newFastConn(l.s, nc)
+	c := newFastConn(l, nc)
 	l.mu.Lock()
 	l.open[c] = struct{}{}
 	l.mu.Unlock()
-	unread, err := c.serve(&l.closing)
+	err := c.serve()
+	slow := errors.Is(err, errSlowPath)
+	if !slow {
+		_ = c.stream.Close() // TLS writes an alert, so abort must still find the connection
+	}
 	l.mu.Lock()
 	delete(l.open, c)
 	l.mu.Unlock()
-	if errors.Is(err, errSlowPath) {
-		var slow net.Conn = nc
-		nc.unread = unread
-		if nc.tls = l.s.cfg.TLS != nil && len(unread) > 0 && unread[0] == tlsHandshake; nc.tls {
-			slow = tls.Server(nc, l.s.cfg.TLS)
-		}
+	if slow {
 		select {
-		case l.others <- slow:
-			return
+		case l.others <- c.remainder():
 		case <-l.done:
+			_ = nc.Close()
 		}
 	}
-	_ = nc.Close()
 }
 
-// abort closes all connections immediately. It does nothing on a nil receiver.
+// abort closes all connections immediately.
 func (l *fastListener) abort() {
-	if l == nil {
-		return
-	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	_ = l.Close()
@@ -122,9 +117,6 @@ func (l *fastListener) abort() {
 // shutdown closes idle connections immediately, and busy ones after their call or when
 // ctx is done. It returns when all are closed.
 func (l *fastListener) shutdown(ctx context.Context) {
-	if l == nil {
-		return
-	}
 	l.closing.Store(true)
 	l.each((*fastConn).wake)
 	stop := context.AfterFunc(ctx, func() { l.each((*fastConn).abort) })

@@ -4,22 +4,41 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
+
+	"golang.org/x/net/http/httpguts"
 )
 
-// fastResponse is the response writer of a fastConn. It uses chunked encoding unless
-// the handler sets Content-Length.
+const (
+	// flushAt bounds the buffered output, which the budget does not cover.
+	flushAt = 16 << 10
+	// maxHeld is how much of a body may wait for its length or type to be determined, as in
+	// net/http.
+	maxHeld = 2 << 10
+)
+
+// fastResponse is the response writer of a fastConn. A client cannot tell it from
+// net/http's, which FuzzFastPath checks.
 type fastResponse struct {
-	conn   net.Conn
+	conn   *fastConn
 	header http.Header
-	status int    // 0 until the handler has set it
 	out    []byte // buffered output
-	// begun is set once the header has been buffered.
-	begun, chunked, last, noBody bool
-	err                          error // the first write error
+	held   []byte // the start of the body, until the header is complete
+	err    error  // the first write error
+	framing
 
 	date   []byte // the Date header, cached for one second
 	second int64
+}
+
+// framing is the state of one response.
+type framing struct {
+	status   int   // 0 until the handler has set it
+	missing  int64 // how much of the stated length is still to come, or -1 without one
+	trailers []string
+	// complete is set once the whole header has been buffered.
+	complete, chunked, sniff, last, noBody bool
 }
 
 var (
@@ -27,130 +46,191 @@ var (
 	_ http.Flusher        = (*fastResponse)(nil)
 )
 
-// flushAt is the number of buffered bytes that triggers a flush.
-const flushAt = 32 << 10
-
 // reset prepares for the next response.
 func (a *fastResponse) reset() {
-	clear(a.header)
-	a.status, a.out = 0, a.out[:0]
-	a.begun, a.chunked, a.last, a.noBody = false, false, false, false
+	a.out, a.held, a.framing = a.out[:0], a.held[:0], framing{missing: -1}
 }
 
 // Header implements [http.ResponseWriter].
 func (a *fastResponse) Header() http.Header { return a.header }
 
-// WriteHeader sets the status, once.
-func (a *fastResponse) WriteHeader(status int) {
-	if a.status == 0 {
-		a.status = status
-	}
-}
-
 // SetReadDeadline does nothing: the whole request was read before the handler ran.
 func (a *fastResponse) SetReadDeadline(time.Time) error { return nil }
 
-// begin buffers the status line and the header.
-func (a *fastResponse) begin() {
-	a.begun = true
-	a.WriteHeader(http.StatusOK)
-	a.out = append(a.out, "HTTP/1.1 "...)
-	a.out = strconv.AppendInt(a.out, int64(a.status), 10)
-	a.out = append(a.out, ' ')
-	a.out = append(a.out, http.StatusText(a.status)...)
-	a.out = append(a.out, "\r\n"...)
-	now := time.Now()
-	if s := now.Unix(); s != a.second {
-		a.second = s
-		a.date = append(now.UTC().AppendFormat(append(a.date[:0], "Date: "...), http.TimeFormat), "\r\n"...)
+// WriteHeader buffers the status line and the handler's header, once.
+func (a *fastResponse) WriteHeader(status int) {
+	if a.status != 0 || status < http.StatusOK {
+		return
 	}
-	if a.header["Date"] == nil {
+	a.status, a.noBody = status, status == http.StatusNoContent || status == http.StatusNotModified
+	a.out = append(a.out, "HTTP/1.1 "...)
+	a.out = strconv.AppendInt(a.out, int64(status), 10)
+	a.out = append(a.out, ' ')
+	a.out = append(a.out, http.StatusText(status)...)
+	a.out = append(a.out, "\r\n"...)
+	dated := false
+	a.sniff, a.last = !a.noBody, a.conn.closing.Load()
+	for name, values := range a.header {
+		first := ""
+		if len(values) > 0 {
+			first = values[0]
+		}
+		switch name {
+		case "Date":
+			dated = true
+		case "Connection":
+			a.last = a.last || first == "close"
+			continue
+		case "Transfer-Encoding":
+			continue
+		case "Content-Length":
+			n, err := strconv.ParseUint(first, 10, 63)
+			if err != nil || a.noBody {
+				continue
+			}
+			a.missing, values = int64(n), values[:1]
+		case "Content-Type":
+			if a.sniff = false; status == http.StatusNotModified {
+				continue
+			}
+		case "Content-Encoding":
+			a.sniff = a.sniff && first == ""
+		case "Trailer":
+			a.trailers = values
+		}
+		a.field(name, values...)
+	}
+	if a.last {
+		a.field("Connection", "close")
+	}
+	if !dated {
+		now := time.Now()
+		if s := now.Unix(); s != a.second {
+			a.second = s
+			a.date = append(now.UTC().AppendFormat(append(a.date[:0], "Date: "...), http.TimeFormat), "\r\n"...)
+		}
 		a.out = append(a.out, a.date...)
 	}
-	a.last = a.header.Get("Connection") == "close"
-	a.noBody = a.status == http.StatusNoContent || a.status == http.StatusNotModified
-	if _, known := a.header["Content-Length"]; !known && !a.noBody {
-		a.chunked = true
-		a.out = append(a.out, "Transfer-Encoding: chunked\r\n"...)
+	if a.noBody || !a.sniff && a.missing >= 0 {
+		a.completeHeader(false)
 	}
-	_ = a.header.Write((*appender)(&a.out)) // net/http's encoder prevents header injection
+}
+
+// field buffers a header field. Like [http.Header.Write], it prevents header injection by
+// dropping invalid names and replacing line breaks.
+func (a *fastResponse) field(name string, values ...string) {
+	if !httpguts.ValidHeaderFieldName(name) {
+		return
+	}
+	for _, value := range values {
+		a.out = append(append(a.out, name...), ": "...)
+		start := len(a.out)
+		a.out = append(a.out, value...)
+		for i, ch := range a.out[start:] {
+			if ch == '\r' || ch == '\n' {
+				a.out[start+i] = ' '
+			}
+		}
+		a.out = append(a.out, "\r\n"...)
+	}
+}
+
+// completeHeader adds the fields that depend on the body. whole means that all of it is held.
+func (a *fastResponse) completeHeader(whole bool) {
+	if a.complete {
+		return
+	}
+	a.complete = true
+	if a.sniff && len(a.held) > 0 {
+		a.field("Content-Type", http.DetectContentType(a.held))
+	}
+	switch {
+	case a.noBody || a.missing >= 0:
+	case whole && a.trailers == nil:
+		a.field("Content-Length", strconv.Itoa(len(a.held)))
+	default:
+		a.chunked = true
+		a.field("Transfer-Encoding", "chunked")
+	}
 	a.out = append(a.out, "\r\n"...)
-}
-
-// appender is an io.Writer that appends to a slice.
-type appender []byte
-
-func (a *appender) Write(p []byte) (int, error) {
-	*a = append(*a, p...)
-	return len(p), nil
-}
-
-// WriteString avoids converting each header value to bytes.
-func (a *appender) WriteString(s string) (int, error) {
-	*a = append(*a, s...)
-	return len(s), nil
+	a.body(a.held)
 }
 
 // Write adds to the body.
 func (a *fastResponse) Write(p []byte) (int, error) {
-	if !a.begun {
-		a.begin()
-	}
+	a.WriteHeader(http.StatusOK)
+	n := len(p)
 	switch {
+	case n == 0:
+		return 0, a.err
 	case a.noBody:
 		return 0, http.ErrBodyNotAllowed
-	case len(p) == 0:
-		return 0, a.err
-	case a.chunked:
-		a.out = strconv.AppendInt(a.out, int64(len(p)), 16)
-		a.out = append(a.out, "\r\n"...)
-		a.out = append(a.out, p...)
-		a.out = append(a.out, "\r\n"...)
-	case len(p) >= flushAt:
-		a.send()
-		if a.err == nil {
-			_, a.err = a.conn.Write(p)
+	case a.missing >= int64(n):
+		a.missing -= int64(n)
+	case a.missing >= 0:
+		a.last = true
+		return 0, http.ErrContentLength
+	}
+	if !a.complete {
+		room := min(maxHeld-len(a.held), n)
+		if a.held, p = append(a.held, p[:room]...), p[room:]; len(p) > 0 {
+			a.completeHeader(false)
 		}
-	default:
+	}
+	a.body(p)
+	return n, a.err
+}
+
+// body frames p, and sends it if it does not fit in the buffer.
+func (a *fastResponse) body(p []byte) {
+	if len(p) == 0 {
+		return
+	}
+	if a.chunked {
+		a.out = append(strconv.AppendInt(a.out, int64(len(p)), 16), "\r\n"...)
+	}
+	if len(a.out)+len(p) <= flushAt {
 		a.out = append(a.out, p...)
+	} else if a.send(); a.err == nil {
+		_, a.err = a.conn.stream.Write(p)
 	}
-	if len(a.out) >= flushAt {
-		a.send()
+	if a.chunked {
+		a.out = append(a.out, "\r\n"...)
 	}
-	return len(p), a.err
 }
 
 // Flush sends the buffered output.
 func (a *fastResponse) Flush() {
-	if !a.begun {
-		a.begin()
-	}
+	a.WriteHeader(http.StatusOK)
+	a.completeHeader(false)
 	a.send()
 }
 
 func (a *fastResponse) send() {
 	if a.err == nil && len(a.out) > 0 {
-		_, a.err = a.conn.Write(a.out)
+		_, a.err = a.conn.stream.Write(a.out)
 	}
-	a.out = a.out[:0]
+	if a.out = a.out[:0]; cap(a.out) > 2*flushAt { // after a large header
+		a.out = nil
+	}
 }
 
 // finish completes the response. An error means that the connection must close.
 func (a *fastResponse) finish() error {
-	if !a.begun {
-		if a.header["Content-Length"] == nil && a.status != http.StatusNoContent {
-			a.header["Content-Length"] = []string{"0"}
+	a.WriteHeader(http.StatusOK)
+	if a.completeHeader(true); a.chunked {
+		a.out = append(a.out, "0\r\n"...)
+		for name, values := range a.header {
+			name, undeclared := strings.CutPrefix(name, http.TrailerPrefix)
+			if undeclared || httpguts.HeaderValuesContainsToken(a.trailers, name) && httpguts.ValidTrailerHeader(name) {
+				a.field(name, values...)
+			}
 		}
-		a.begin()
-	}
-	if a.chunked {
-		a.out = append(a.out, "0\r\n\r\n"...)
+		a.out = append(a.out, "\r\n"...)
 	}
 	a.send()
-	if cap(a.out) > 2*flushAt {
-		a.out = nil
-	}
-	if a.last && a.err == nil {
+	clear(a.header) // an idle connection must not keep a large one
+	if a.err == nil && (a.last || a.missing > 0) {
 		a.err = net.ErrClosed
 	}
 	return a.err

@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/http"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,16 +49,8 @@ func newConnTable() *connTable {
 	return &connTable{perIP: map[netip.Addr]int{}, start: time.Now(), conns: map[*conn]struct{}{}}
 }
 
-// Accept returns the next connection within the limits. Excess connections get a 503
+// accept returns the next connection within the limits. Excess connections get a 503
 // and are closed, because leaving them in the backlog would block all other clients.
-func (l *listener) Accept() (net.Conn, error) {
-	c, err := l.accept()
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
-}
-
 func (l *listener) accept() (*conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -142,18 +132,6 @@ func (l *listener) victimLocked(c *conn) (victim *conn) {
 	return victim
 }
 
-// closeFresh closes the connections that have not sent anything yet.
-func (l *listener) closeFresh() {
-	l.mu.Lock()
-	conns := slices.Collect(maps.Keys(l.conns))
-	l.mu.Unlock()
-	for _, c := range conns {
-		if c.owner == l && !c.used.Load() {
-			_ = c.Close() // nothing can be lost
-		}
-	}
-}
-
 // connections returns the number of open connections.
 func (l *listener) connections() int {
 	l.mu.Lock()
@@ -207,7 +185,7 @@ type conn struct {
 	owner          *listener
 	ip             netip.Addr
 	remote         netip.Addr // the client's address, unless it is on this machine
-	tls            bool       // set before net/http gets the connection
+	tls            bool       // set before the handshake
 	closed         atomic.Bool
 	used           atomic.Bool // the client has sent data
 	cleartextHTTP2 atomic.Bool
@@ -223,7 +201,7 @@ type conn struct {
 // show where a header ends.
 func (c *conn) opaque() bool { return c.tls || c.cleartextHTTP2.Load() }
 
-// Read serves net/http, and charges large headers as they arrive.
+// Read serves net/http and crypto/tls, and charges large headers as they arrive.
 func (c *conn) Read(p []byte) (n int, err error) {
 	if err := c.chargeHeader(); err != nil {
 		if !c.tls {

@@ -1,5 +1,5 @@
 // Package httpserver serves HTTP with limits on connections and slow clients, and drains
-// gracefully. Small plain-text POST requests take a fast path that bypasses net/http's
+// gracefully. Small HTTP/1.1 requests take a fast path that bypasses net/http's
 // server (docs/adr/0014-http-fast-path.md).
 package httpserver
 
@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,8 +26,8 @@ import (
 type Config struct {
 	// Listener accepts the connections; required for Run, which closes it.
 	Listener net.Listener
-	// TLS enables HTTPS. With AlsoPlain, the port serves plain HTTP too, and the
-	// configuration must list its NextProtos. Handlers can check for that with [Exposed].
+	// TLS enables HTTPS. With AlsoPlain, the port serves plain HTTP too. Handlers can
+	// check for that with [Exposed].
 	TLS       *tls.Config
 	AlsoPlain bool
 	// MaxHeader is the largest request header in bytes. Default 64 KiB.
@@ -78,11 +79,10 @@ func DefaultConfig() Config {
 // Handler serves a server's requests.
 type Handler interface {
 	http.Handler
-	// Fast reports whether r may take the fast path. It runs for every such request.
+	// Fast reports whether r may take the fast path. It runs for every such request. There,
+	// ServeHTTP gets the same r again if the client repeats its header, so it must not modify
+	// r. It cannot hijack the connection or send a 1xx response.
 	Fast(r *http.Request) bool
-	// Direct returns a handler that skips routing, for requests whose header is identical
-	// to one that matched pattern. It returns nil if such requests must be routed again.
-	Direct(pattern string) http.HandlerFunc
 	// Share returns who pays for r until it is routed, or the zero Share for a stranger.
 	// It must not block.
 	Share(r *http.Request) budget.Share
@@ -97,6 +97,7 @@ type Server struct {
 	metrics *metrics
 	conns   *connTable
 	served  atomic.Bool
+	readers sync.Pool // of *bufio.Reader, for parsing on the fast path
 }
 
 // New returns a server that serves nothing until [Server.Run].
@@ -133,22 +134,15 @@ func (s *Server) Run(ctx context.Context) error {
 		return errors.New("run api: the server has already run")
 	}
 	defer s.drain.Start()
-	srv, onlyTLS := s.httpServer(), s.cfg.TLS != nil && !s.cfg.AlsoPlain
+	s.cfg.TLS = withHTTP(s.cfg.TLS)
 	listener := &listener{Listener: s.cfg.Listener, connTable: s.conns, metrics: s.metrics, limits: limits{
-		total: s.cfg.MaxConns, budget: s.cfg.Budget, header: s.cfg.HeaderTimeout, write: s.cfg.WriteTimeout, tls: onlyTLS,
+		total: s.cfg.MaxConns, budget: s.cfg.Budget, header: s.cfg.HeaderTimeout, write: s.cfg.WriteTimeout,
+		tls: s.cfg.TLS != nil && !s.cfg.AlsoPlain,
 	}}
-	var fast *fastListener
-	if !onlyTLS {
-		fast = newFastListener(s, listener)
-	}
-	stopped := make(chan error, 1) // the one result of the goroutine below
-	go func() {                    // ends when srv is closed, which every path below does
-		if onlyTLS {
-			stopped <- srv.ServeTLS(listener, "", "")
-			return
-		}
-		stopped <- srv.Serve(fast)
-	}()
+	srv := s.httpServer()
+	fast := newFastListener(s, listener, srv)
+	stopped := make(chan error, 1)             // the one result of the goroutine below
+	go func() { stopped <- srv.Serve(fast) }() // ends when srv is closed, which every path below does
 	select {
 	case err := <-stopped:
 		_ = srv.Close()
@@ -160,9 +154,6 @@ func (s *Server) Run(ctx context.Context) error {
 	shutdown, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.DrainTimeout)
 	defer cancel()
 	s.linger(shutdown, listener)
-	if fast == nil {
-		listener.closeFresh() // Shutdown would wait five seconds for a first request
-	}
 	ended := make(chan struct{})
 	go func() { // returns by the drain deadline
 		defer close(ended)

@@ -74,7 +74,8 @@ func (in *exchange) enqueueOpenFaaS() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	req.SetAttributes(in.forwarded(caller, in.openFaaSPath()).Attributes())
+	q := in.forwarded(caller, in.openFaaSPath())
+	req.Attributes = q.Attributes()
 	return in.enqueue(req)
 }
 

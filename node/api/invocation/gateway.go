@@ -215,8 +215,9 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plu
 		if err := in.hold().Take(int64(len(in.body)) / 3 * 4); err != nil { // the event holds an encoded copy
 			return nil, err
 		}
+		header := q.Header()
 		if len(in.body) > 0 {
-			q.Header.Set("Content-Length", strconv.Itoa(len(in.body)))
+			header.Set("Content-Length", strconv.Itoa(len(in.body)))
 		}
 		req.ContentType = "application/json"
 		encode := format.HTTP
@@ -225,7 +226,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plu
 		}
 		req.Body, err = encode(format.Request{
 			ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
-			Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: q.Header, Parameters: to.Parameters,
+			Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: header, Parameters: to.Parameters,
 			Time: in.begin, Body: in.body,
 		})
 		if err != nil {
@@ -233,7 +234,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plu
 		}
 		return in.invokeRoute(req)
 	}
-	req.SetAttributes(q.Attributes())
+	req.Attributes = q.Attributes()
 	for name, value := range to.Parameters {
 		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
 	}

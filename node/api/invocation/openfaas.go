@@ -65,7 +65,7 @@ func (in *exchange) callOpenFaaS() (*plugins.Result, error) {
 	if web {
 		return nil, in.proxy(q, req)
 	}
-	req.SetAttributes(q.Attributes())
+	req.Attributes = q.Attributes()
 	return in.invoke(req)
 }
 

@@ -41,9 +41,7 @@ func (in *exchange) viewWithFunction() *state.View {
 // forwarded returns the request as the function sees it.
 func (in *exchange) forwarded(caller auth.Principal, path string) proxy.Request {
 	q := proxy.NewRequest(in.r, path, in.s.Proxies)
-	if caller.ID != "" {
-		delete(q.Header, "Authorization")
-	}
+	q.Authenticated = caller.ID != ""
 	return q
 }
 

@@ -9,9 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/net/http/httpguts"
+
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // Trusted lists the proxies in front of a node whose X-Forwarded headers it believes.
@@ -57,28 +60,107 @@ type Request struct {
 	In *http.Request
 	// Path is the function's part of the path, encoded as the client sent it.
 	Path string
-	// Header has the end-to-end headers, without Covey's own, plus the X-Forwarded ones.
-	Header http.Header
 	// Client is the nearest address that is not a trusted proxy.
 	Client string
+	// Authenticated means that the Authorization header was meant for Covey.
+	Authenticated bool
+
+	trusted bool // the peer is a trusted proxy
+	// added holds the X-Forwarded fields. Those with a value replace the client's.
+	added [4]struct{ name, value string }
 }
 
 // NewRequest prepares r for a function. path is the end of its raw path; the part before
 // that becomes X-Forwarded-Prefix.
 func NewRequest(r *http.Request, path string, proxies Trusted) Request {
 	peer := parseAddr(r.RemoteAddr)
-	h := endToEnd(r.Header, proxies.Contains(peer))
-	scheme := "http"
+	q := Request{In: r, Path: cmp.Or(path, "/"), Client: peer.String(), trusted: proxies.Contains(peer)}
+	hops, scheme, host, prefix := q.Client, "http", r.Host, strings.TrimSuffix(rest.PathAfter(r.URL, 0), path)
 	if r.TLS != nil {
 		scheme = "https"
 	}
-	h.Set("X-Forwarded-For", strings.Join(append(slices.Clip(h["X-Forwarded-For"]), peer.String()), ", "))
-	h.Set("X-Forwarded-Proto", cmp.Or(h.Get("X-Forwarded-Proto"), scheme))
-	h.Set("X-Forwarded-Host", cmp.Or(h.Get("X-Forwarded-Host"), r.Host))
-	if prefix := strings.TrimSuffix(rest.PathAfter(r.URL, 0), path); prefix != "" {
-		h.Set("X-Forwarded-Prefix", strings.TrimSuffix(h.Get("X-Forwarded-Prefix"), "/")+prefix)
+	if q.trusted {
+		h := endToEnd(r.Header, true)
+		hops = strings.Join(append(slices.Clip(h["X-Forwarded-For"]), hops), ", ")
+		scheme, host = cmp.Or(h.Get("X-Forwarded-Proto"), scheme), cmp.Or(h.Get("X-Forwarded-Host"), host)
+		if prefix != "" {
+			prefix = strings.TrimSuffix(h.Get("X-Forwarded-Prefix"), "/") + prefix
+		}
 	}
-	return Request{In: r, Path: cmp.Or(path, "/"), Header: h, Client: proxies.Client(r)}
+	if q.trusted || !peer.IsValid() {
+		q.Client = proxies.Client(r)
+	}
+	q.added = [...]struct{ name, value string }{
+		{"X-Forwarded-For", hops}, {"X-Forwarded-Proto", scheme}, {"X-Forwarded-Host", host}, {"X-Forwarded-Prefix", prefix},
+	}
+	return q
+}
+
+// Header returns the end-to-end headers, without Covey's own, plus the X-Forwarded ones.
+func (q *Request) Header() http.Header {
+	h := make(http.Header, len(q.In.Header)+len(q.added))
+	for name, values := range q.In.Header {
+		if q.passes(name, values) {
+			h[name] = values
+		}
+	}
+	for _, f := range q.added {
+		if f.value != "" {
+			h[f.name] = []string{f.value}
+		}
+	}
+	return h
+}
+
+// Attributes describes the request to a function that is not a web server. Every call of a
+// route needs them, so it builds no map, and all names share one allocation.
+func (q *Request) Attributes() plugins.Attributes {
+	fields := len(q.In.Header) + len(q.added)
+	all := append(make(plugins.Attributes, 0, fields+6), plugins.Attributes{
+		{Name: plugins.AttributeMethod, Value: q.In.Method},
+		{Name: plugins.AttributePath, Value: q.Path},
+		{Name: plugins.AttributeQuery, Value: q.In.URL.RawQuery},
+		{Name: plugins.AttributeHost, Value: q.In.Host},
+		{Name: plugins.AttributeRemote, Value: q.Client},
+	}...)
+	var names strings.Builder
+	names.Grow(32 * fields)
+	add := func(name, value string) {
+		start := names.Len()
+		names.WriteString(plugins.AttributeHeaderPrefix)
+		for _, ch := range []byte(name) {
+			if 'A' <= ch && ch <= 'Z' {
+				ch += 'a' - 'A'
+			}
+			names.WriteByte(ch)
+		}
+		all = append(all, frame.Attribute{Name: names.String()[start:], Value: value})
+	}
+	for name, values := range q.In.Header {
+		separator := ", "
+		if name == "Cookie" {
+			separator = "; "
+		}
+		if q.passes(name, values) {
+			add(name, strings.Join(values, separator))
+		}
+	}
+	for _, f := range q.added {
+		if f.value != "" {
+			add(f.name, f.value)
+		}
+	}
+	return all
+}
+
+// passes reports whether the function sees a field of the client's.
+func (q *Request) passes(name string, values []string) bool {
+	for _, f := range q.added {
+		if f.name == name && f.value != "" {
+			return false
+		}
+	}
+	return (name != "Authorization" || !q.Authenticated) && isEndToEnd(name, values, q.In.Header["Connection"], q.trusted)
 }
 
 // parseAddr parses an address with or without a port. It returns the zero Addr on failure.
@@ -93,42 +175,28 @@ func parseAddr(text string) netip.Addr {
 
 // endToEnd returns the fields that a function may see. It shares its values with from.
 func endToEnd(from http.Header, trusted bool) http.Header {
-	h := make(http.Header, len(from)+4)
-	for name, values := range from {
-		// CGI and WSGI do not distinguish underscores from hyphens.
-		like := http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
-		forwarding := strings.HasPrefix(like, "X-Forwarded-") || like == "Forwarded" || like == "X-Real-Ip"
-		switch {
-		case plugins.HopByHop(name), name == "Expect", name == "Host", like == "Content-Length", like == "Transfer-Encoding":
-		case strings.HasPrefix(like, "X-Covey-"), forwarding && (!trusted || like != name):
-		case name == "Script_name", name == "Path_info": // gunicorn lets a local proxy rewrite the path with these
-		case name == "Authorization" && slices.ContainsFunc(values, auth.CarriesToken):
-		default:
-			h[name] = values
-		}
-	}
-	for _, names := range from["Connection"] {
-		for name := range strings.SplitSeq(names, ",") {
-			h.Del(strings.TrimSpace(name))
-		}
-	}
+	h := maps.Clone(from)
+	maps.DeleteFunc(h, func(name string, values []string) bool { return !isEndToEnd(name, values, from["Connection"], trusted) })
 	return h
 }
 
-// Attributes describes the request to a function that is not a web server.
-func (q Request) Attributes() map[string]string {
-	attributes := map[string]string{
-		plugins.AttributeMethod: q.In.Method, plugins.AttributePath: q.Path, plugins.AttributeQuery: q.In.URL.RawQuery,
-		plugins.AttributeHost: q.In.Host, plugins.AttributeRemote: q.Client,
+// isEndToEnd reports whether a function may see a field. connection is the Connection header,
+// and trusted says whether a trusted proxy sent them.
+func isEndToEnd(name string, values, connection []string, trusted bool) bool {
+	like := name
+	if strings.Contains(name, "_") { // CGI and WSGI do not distinguish underscores from hyphens.
+		like = http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
 	}
-	for name, values := range q.Header {
-		separator := ", "
-		if name == "Cookie" {
-			separator = "; "
-		}
-		attributes[plugins.AttributeHeaderPrefix+strings.ToLower(name)] = strings.Join(values, separator)
+	forwarding := strings.HasPrefix(like, "X-Forwarded-") || like == "Forwarded" || like == "X-Real-Ip"
+	switch {
+	case plugins.HopByHop(name), name == "Expect", name == "Host", like == "Content-Length", like == "Transfer-Encoding":
+	case strings.HasPrefix(like, "X-Covey-"), forwarding && (!trusted || like != name):
+	case name == "Script_name", name == "Path_info": // gunicorn lets a local proxy rewrite the path with these
+	case name == "Authorization" && slices.ContainsFunc(values, auth.CarriesToken):
+	default:
+		return !httpguts.HeaderValuesContainsToken(connection, name)
 	}
-	return attributes
+	return false
 }
 
 // Reserved reports whether a function cannot set a response header, given by its canonical

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -46,8 +47,14 @@ func TestHeadersThatAFunctionSees(t *testing.T) {
 		want := http.Header{"X-Forwarded-For": {stranger}, "X-Forwarded-Proto": {"http"}, "X-Forwarded-Host": {r.Host}, "X-Forwarded-Prefix": {"/app/a"}}
 		maps.Copy(want, tc.want)
 		got := NewRequest(r, "/b%2Fc", proxies)
-		if diff := cmp.Diff(want, got.Header); diff != "" || got.Client != tc.client {
+		if diff := cmp.Diff(want, got.Header()); diff != "" || got.Client != tc.client {
 			t.Errorf("%s: client %s, want %s; headers (-want +got):\n%s", tc.name, got.Client, tc.client, diff)
+		}
+		attributes := got.Attributes()
+		for name, values := range want {
+			if value := attributes.Get("http-header-" + strings.ToLower(name)); value != values[0] || len(attributes) != 5+len(want) {
+				t.Errorf("%s: %s is %q among the attributes %v", tc.name, name, value, attributes)
+			}
 		}
 	}
 }

@@ -154,7 +154,7 @@ func headerMemory(fields plugins.Attributes) (n int) {
 // prepare turns the request into the call. hop has the hop-by-hop headers that
 // ReverseProxy wants to send.
 func (x *Exchange) prepare(hop http.Header) {
-	r, h, call := x.In, x.Header, x.Call
+	r, h, call := x.In, x.Header(), x.Call
 	length := int64(len(call.Body))
 	switch protocol := hop.Get("Upgrade"); {
 	case call.Body == nil && r.ContentLength != 0:

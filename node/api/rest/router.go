@@ -104,7 +104,7 @@ type Router struct {
 
 	mux      http.ServeMux
 	routes   []Route
-	direct   map[string]http.HandlerFunc // the Invoke handlers, by pattern
+	direct   map[string]http.HandlerFunc // the Invoke and Public handlers, by pattern
 	requests *prometheus.CounterVec
 }
 
@@ -116,6 +116,7 @@ func (s *Router) Mount(routes []Route, reg prometheus.Registerer) error {
 		switch {
 		case rt.Public != nil:
 			s.mux.Handle(rt.Pattern(), rt.Public)
+			s.direct[rt.Pattern()] = rt.Public
 		case rt.Invoke != nil:
 			s.mux.Handle(rt.Pattern(), rt.Invoke)
 			s.direct[rt.Pattern()] = rt.Invoke
@@ -132,8 +133,14 @@ func (s *Router) Mount(routes []Route, reg prometheus.Registerer) error {
 // Routes returns the mounted routes, including the catch-all "/".
 func (s *Router) Routes() []Route { return s.routes }
 
-// Direct implements [httpserver.Handler].
-func (s *Router) Direct(pattern string) http.HandlerFunc { return s.direct[pattern] }
+// Routed returns the handler of a request that the router has served before, or nil if r must
+// be routed. The fast path reuses a request while its client repeats the header.
+func (s *Router) Routed(r *http.Request) http.HandlerFunc {
+	if r.PathValue("app") == "" && r.PathValue("name") == "" {
+		return nil // ServeMux also sets the pattern when it redirects, but not the values
+	}
+	return s.direct[r.Pattern]
+}
 
 // ServeHTTP implements [http.Handler].
 func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -144,10 +151,14 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r)
 		return
 	}
-	if !plainPath(r.URL) && !hideFunctionPath(r.URL) {
-		c := &Request{W: w, R: r, ID: RequestID(r)}
-		s.fail(c, Error(http.StatusBadRequest, wire.CodeBadRequest, "the path has empty, dot or control segments"))
-		return
+	if !plainPath(r.URL) {
+		r = r.WithContext(r.Context()) // a copy, because the fast path reuses the original
+		r.URL = new(*r.URL)
+		if !hideFunctionPath(r.URL) {
+			c := &Request{W: w, R: r, ID: RequestID(r)}
+			s.fail(c, Error(http.StatusBadRequest, wire.CodeBadRequest, "the path has empty, dot or control segments"))
+			return
+		}
 	}
 	if len(r.TransferEncoding) > 0 {
 		// A request with both Transfer-Encoding and Content-Length may be a smuggling

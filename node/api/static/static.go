@@ -79,6 +79,7 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, t *clusterpb.Trig
 		}
 		f.describe(w.Header(), t.GetRoute())
 		if strings.Contains(r.Header.Get("Range"), ",") {
+			r = r.Clone(r.Context())
 			r.Header.Del("Range") // each range would cost a request to another node
 		}
 		http.ServeContent(w, r, candidate, f.modified, f)

@@ -204,7 +204,10 @@ func (f flushWriter) Write(p []byte) (int, error) {
 func attributes(r *http.Request) map[string]string {
 	m := map[string]string{}
 	if !strings.HasSuffix(r.URL.Path, "/invocations") {
-		m = proxy.NewRequest(r, rest.PathAfter(r.URL, 0), nil).Attributes()
+		q := proxy.NewRequest(r, rest.PathAfter(r.URL, 0), nil)
+		for _, a := range q.Attributes() {
+			m[a.Name] = a.Value
+		}
 	}
 	for name, values := range r.Header {
 		if attribute, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {
