@@ -185,6 +185,9 @@ var needsInit = map[string]bool{
 	// Must come before the package-level code of a function, which may start
 	// programs that would inherit the data plane.
 	"plugins/sdk/go/runtime.go": true,
+	// Must come before the initialization of other packages; see decision 0047.
+	"cmd/covey/hosted/hosted.go":            true,
+	"cmd/covey/hosted/skipinit/skipinit.go": true,
 }
 
 func TestPackagesKeepNoMutableState(t *testing.T) {

@@ -112,7 +112,7 @@ func confirm(r *request) (*page, error) {
 	a, valid := actions()[name]
 	for _, text := range []*string{&a.Question, &a.Effect, &a.Command, &a.Back} {
 		*text = os.Expand(*text, func(parameter string) string {
-			valid = valid && word.MatchString(p.Get(parameter))
+			valid = valid && word().MatchString(p.Get(parameter))
 			return p.Get(parameter)
 		})
 	}

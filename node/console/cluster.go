@@ -35,7 +35,7 @@ func deadLetters(r *request) (*page, error) {
 	q := queueRow{r.PathValue("app"), wire.QueueStatus{Kind: r.PathValue("kind"), Name: r.PathValue("name")}}
 	letters, err := r.api.Browse(r.Context(), q.App, q.Kind, q.Name, client.BrowseQuery{Dead: true, Max: 20})
 	p := &page{template: "letters", Section: "Queues", Title: fmt.Sprintf("Dead letters of %s/%s", q.Kind, q.Name), Data: map[string]any{"Queue": q, "Letters": letters}}
-	if word.MatchString(q.App) && word.MatchString(q.Kind) && word.MatchString(q.Name) {
+	if word().MatchString(q.App) && word().MatchString(q.Kind) && word().MatchString(q.Name) {
 		p.Command = fmt.Sprintf("covey dlq show %s/%s --app %s", q.Kind, q.Name, q.App)
 	}
 	return p, err

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/node/client"
@@ -90,4 +91,4 @@ func reason(err error) string {
 }
 
 // word matches what is safe in a command that someone may paste into a shell.
-var word = regexp.MustCompile(`^\w[\w.:@-]{0,199}$`)
+var word = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\w[\w.:@-]{0,199}$`) })

@@ -156,7 +156,7 @@ func invocation(r *request) (*page, error) {
 		}
 	}
 	p := &page{template: "invocation", Section: "Functions", Data: &d}
-	if word.MatchString(record.RequestID) { // the caller chose it
+	if word().MatchString(record.RequestID) { // the caller chose it
 		p.Command = "covey explain " + record.RequestID
 	}
 	p.Title = fmt.Sprintf("A call of %s/%s took %s.", record.App, record.Function, duration(record.Took))

@@ -112,7 +112,7 @@ needs neither.
 	add("cluster", nodeCommands{sess}.commands()...)
 	add("cluster", doctorCommand(sess), loginCommand(sess), contextCommand(sess), caCommand(sess))
 	add("cluster", tokenCommands{sess}.command(), backupCommand(sess), restoreCommand(sess), recoverCommand(sess))
-	root.AddCommand(versionCommand(sess), runtimeCommand())
+	root.AddCommand(versionCommand(sess))
 	walk(root, func(cmd *cobra.Command) {
 		if cmd.HasSubCommands() {
 			// cobra checks arguments only if a command is runnable.

@@ -5,14 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -22,10 +20,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	_ "github.com/covey-dev/covey/cmd/covey/hosted" // a node runs this binary as `covey runtime NAME`
 	"github.com/covey-dev/covey/node"
-	"github.com/covey-dev/covey/plugins/runtime/command"
-	"github.com/covey-dev/covey/plugins/runtime/lambda"
-	"github.com/covey-dev/covey/plugins/runtime/wasm"
 )
 
 // The join token that --init prints completes a cluster of three. It is then used up, so a
@@ -373,37 +369,4 @@ an export line for COVEY_DATA_DIR, so that scripts can find the node's files.`,
 	cmd.Flags().StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
 	d.logLevel, cmd.Flag("log-level").DefValue = "warn", "warn"
 	return cmd
-}
-
-// hosted returns the entry points of the runtimes built into this binary. A node starts
-// each as a sandboxed process; see executor/runtimes. They never return.
-func hosted() map[string]func() {
-	return map[string]func(){
-		"exec":   command.Main,
-		"http":   command.ServerMain,
-		"lambda": lambda.Main,
-		"plugin": command.PluginMain,
-		"wasm":   wasm.Main,
-	}
-}
-
-// runtimeCommand is `covey runtime`, which only nodes use.
-func runtimeCommand() *cobra.Command {
-	names := slices.Sorted(maps.Keys(hosted()))
-	return &cobra.Command{
-		Use:       "runtime NAME",
-		Short:     "Host a function in a runtime (used internally by nodes)",
-		Example:   "  covey runtime wasm",
-		Hidden:    true,
-		ValidArgs: names,
-		Args:      exactly(1, "NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			run, ok := hosted()[args[0]]
-			if !ok {
-				return usagef("%q must be one of %s", args[0], strings.Join(names, ", "))
-			}
-			run()
-			return nil
-		},
-	}
 }

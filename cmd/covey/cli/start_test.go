@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -50,5 +52,29 @@ func TestOtherSystemsAreToldToUseACluster(t *testing.T) {
 	t.Parallel()
 	if err := needLinux("darwin"); err == nil || !strings.Contains(err.Error(), "COVEY_ADDR") {
 		t.Errorf("got %v, want advice to set COVEY_ADDR", err)
+	}
+}
+
+// TestHostedRuntimesStartEarly guards the start time and the memory of instances. If it fails,
+// see docs/adr/0047-hosted-runtimes.md.
+func TestHostedRuntimesStartEarly(t *testing.T) {
+	t.Parallel()
+	const maxBytes = 2 << 20
+	cmd := exec.CommandContext(t.Context(), "covey", "runtime", "exec")
+	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
+	out, _ := cmd.CombinedOutput() // it fails without a node
+	if !strings.Contains(string(out), "a node starts it") {
+		t.Fatalf("the runtime did not run:\n%s", out)
+	}
+	total := 0
+	for _, line := range regexp.MustCompile(`(?m)^init (\S+) .* (\d+) bytes`).FindAllStringSubmatch(string(out), -1) {
+		size, _ := strconv.Atoi(line[2])
+		total += size
+		if name := line[1]; name == "google.golang.org/grpc" || strings.HasSuffix(name, "/clusterpb") || strings.HasSuffix(name, "/jsonschema/v6") {
+			t.Errorf("%s is initialized before the runtime starts", name)
+		}
+	}
+	if total == 0 || total > maxBytes {
+		t.Errorf("packages allocate %d bytes before the runtime starts, want at most %d:\n%s", total, maxBytes, out)
 	}
 }

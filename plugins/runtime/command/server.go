@@ -18,12 +18,15 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
+
+// These repeat plugins.SocketDirKey and plugins.DialSocket. Importing that package would make
+// every instance initialize gRPC.
+const socketDirKey, dialSocket = "PLUGIN_UNIX_SOCKET_DIR", "dial.sock"
 
 const (
 	envHealth = "COVEY_HTTP_HEALTH"
@@ -86,7 +89,7 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	setServerEnv(setup, port)
 	setup.Handler = regexp.MustCompile(`\$(PORT\b|\{PORT(:?-\d+)?\})`).ReplaceAllLiteralString(setup.Handler, port)
 	// Listen first, because an image's user may have no access to this directory.
-	node, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(os.Getenv(plugins.SocketDirKey), plugins.DialSocket)})
+	node, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(os.Getenv(socketDirKey), dialSocket)})
 	if err != nil {
 		return nil, fmt.Errorf("listen for the node: %w", err)
 	}
@@ -255,7 +258,7 @@ func (s *server) checkHealth() error {
 	return nil
 }
 
-// serveDials opens connections for the node, as [plugins.DialSocket] describes. The node
+// serveDials opens connections for the node, as plugins.DialSocket describes. The node
 // limits how many it requests at a time.
 func (s *server) serveDials(l *net.UnixListener) {
 	node, err := l.AcceptUnix()

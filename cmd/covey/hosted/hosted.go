@@ -1,0 +1,37 @@
+// Package hosted makes `covey runtime NAME` run a built-in runtime. A node starts each
+// instance of these runtimes that way; see executor/runtimes.
+//
+// The runtime takes over while packages are still being initialized, so that an instance does
+// not pay for the daemon and the command line. Of the packages whose imports are ready, Go
+// initializes the one whose path sorts first. This one therefore runs right after its own
+// imports, which must stay few. See docs/adr/0047-hosted-runtimes.md.
+package hosted
+
+import (
+	"os"
+
+	_ "github.com/covey-dev/covey/cmd/covey/hosted/skipinit" // runs earlier still
+	"github.com/covey-dev/covey/plugins/runtime/command"
+	"github.com/covey-dev/covey/plugins/runtime/lambda"
+	"github.com/covey-dev/covey/plugins/runtime/wasm"
+)
+
+func init() {
+	if len(os.Args) != 3 || os.Args[1] != "runtime" {
+		return
+	}
+	run, ok := map[string]func(){
+		"exec":   command.Main,
+		"http":   command.ServerMain,
+		"lambda": lambda.Main,
+		"plugin": command.PluginMain,
+		"wasm":   wasm.Main,
+	}[os.Args[2]]
+	if !ok {
+		os.Stderr.WriteString("covey: there is no built-in runtime " + os.Args[2] + "\n")
+		os.Exit(2)
+	}
+	// This goroutine is locked to the main thread, so each of its wake-ups would switch threads.
+	go run() // ends the process
+	select {}
+}
