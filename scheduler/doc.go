@@ -14,9 +14,10 @@
 //
 // The receiver accepts the call if ShouldTake allows it. Otherwise it reports its load,
 // and the sender tries the next warm node. When none is left, the sender weighs
-// queueing on one of them, which must then accept, against a cold start elsewhere. A
-// call that nodes cannot accept at all is forwarded at most twice. ShouldStart tells a
-// node when another instance is worth its cold start.
+// queueing on one of them, which must then accept, against a cold start elsewhere. If
+// queueing is faster, it may still ask for an instance that later calls can use. A call
+// that nodes cannot accept at all is forwarded at most twice. ShouldStart tells a node
+// when another instance is worth its cold start.
 //
 // A node on which a version keeps failing is ejected for that version, and gets only
 // probes until one succeeds. See outlier.go.

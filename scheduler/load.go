@@ -14,6 +14,12 @@ func ShouldTake(l capacity.Load, cpus int, force bool) bool {
 	return force || (l.Busy < max(cpus, 1) && (l.Free > 0 || l.Instances == 0))
 }
 
+// ShouldPrestart reports whether a node should follow Decision.Prestart. The instance must be
+// needed, and starting it must not slow down other calls.
+func ShouldPrestart(l capacity.Load, cpus int) bool {
+	return l.Busy < max(cpus, 1) && l.Free == 0 && l.Starting == 0 && !l.Full
+}
+
 // coldEvents is how many events may wait for a version's first instance on a node.
 const coldEvents = 4
 

@@ -90,6 +90,8 @@ type Decision struct {
 	// Force tells the node to accept the call even if its CPUs are busy, because the
 	// alternatives are worse.
 	Force bool
+	// Prestart, if set, is a node to ask for another instance first. The call does not wait for it.
+	Prestart state.NodeID
 
 	function *function
 	index    int32
@@ -195,6 +197,12 @@ func (p *placement) decide() (Decision, error) {
 		return p.to(index, ReasonIdle), nil
 	}
 	if index, reason, ok := p.choose(here); ok {
+		if index == self.index && p.q.Local.Instances > 0 && p.allowRefusal(here) {
+			// This node has no free slot or CPU, and would not refuse its own call.
+			if other, ok := p.nextWarm(); ok {
+				return p.to(other, ReasonChoice), nil
+			}
+		}
 		d := p.to(index, reason)
 		// The first instance of an image starts sooner on a busy node that has its layers.
 		d.Force = !p.allowRefusal(here) || len(p.f.warm) == 0 && p.q.Local.Instances == 0 && state.IsImage(p.q.Version.Config)
@@ -287,7 +295,10 @@ func (p *placement) choose(here bool) (int32, Reason, bool) {
 			best, bestCost, bestLoad = index, cost, load
 		}
 	}
-	within := func() bool { return best >= 0 && bestLoad <= (1+p.s.cfg.Epsilon)*max(p.f.mean, p.slots) }
+	within := func() bool {
+		// A shared instance can have free slots long after its node has run out of CPUs.
+		return best >= 0 && bestLoad <= (1+p.s.cfg.Epsilon)*max(p.f.mean, p.slots) && p.slowdown(best, best == p.s.self.index) <= maxSlowdown
+	}
 	if warm := p.f.warm; len(warm) > 0 {
 		for i := range min(len(warm), warmChoices) {
 			if len(warm) > warmChoices {
@@ -315,6 +326,9 @@ func (p *placement) choose(here bool) (int32, Reason, bool) {
 	}
 	return best, reason, best >= 0
 }
+
+// maxSlowdown is the CPU contention on the best candidate above which the search widens.
+const maxSlowdown = 2
 
 // warmChoices is how many warm nodes are compared.
 const warmChoices = 4
@@ -366,7 +380,8 @@ func (p *placement) cost(index int32, local bool) (cost, load float64, full bool
 		// waiting.
 		wait = min(took*(0.5+(load-slots)/slots), cold)
 	}
-	cost += (took+wait)*slowdown + took*x/8
+	// Between nodes with a free CPU, prefer the one that keeps more free for other calls.
+	cost += (took+wait)*slowdown + took*x/8 + took/2*min(p.busy(index, local)/float64(p.cpus(index)), 1)
 	noise := float64(p.f.nextLocked()>>11) / (1 << 53)
 	return cost * (1 + p.s.cfg.Noise*noise), load, full
 }

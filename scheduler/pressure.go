@@ -31,17 +31,17 @@ func (p *placement) cpus(index int32) int {
 // slowdown estimates the factor, at least 1, by which CPU contention slows a call on a
 // node.
 func (p *placement) slowdown(index int32, local bool) float64 {
-	busy := float64(p.q.Local.Busy)
-	if !local {
-		n := p.t.nodes[index]
-		reportedAt := n.reportedAt.Load()
-		if reportedAt == 0 {
-			return 1
-		}
-		age := max(float64(p.now-reportedAt), 0)
-		busy = float64(n.busy.Load()) * float64(pressureFor) / (float64(pressureFor) + age)
+	return max((p.busy(index, local)+1)/float64(p.cpus(index)), 1)
+}
+
+// busy estimates how many CPUs a node's calls and starts need.
+func (p *placement) busy(index int32, local bool) float64 {
+	if local {
+		return float64(p.q.Local.Busy)
 	}
-	return max((busy+1)/float64(p.cpus(index)), 1)
+	n := p.t.nodes[index]
+	age := max(float64(p.now-n.reportedAt.Load()), 0)
+	return float64(n.busy.Load()) * float64(pressureFor) / (float64(pressureFor) + age)
 }
 
 // retryable returns the index of a node that refused with ErrOverloaded, if the call
@@ -113,8 +113,9 @@ func (p *placement) placeRefused(here bool) (Decision, bool) {
 	window := max(p.spread, 1<<len(p.q.Overloaded))
 	p.f.refreshLocked(p.s, p.t, p.q.Version, p.q.Assignment, window)
 	window = min(window, len(p.f.order))
-	for range min(choices, window) {
-		if index := p.f.order[p.f.pickLocked(window)]; !p.canForward(index) {
+	first := p.f.pickLocked(window)
+	for i := range min(startChoices, window) {
+		if index := p.f.order[(first+i)%window]; !p.canForward(index) {
 			continue
 		} else if last && p.f.isWarmLocked(index) {
 			p.offer(&wait, index, ReasonWidened, last)
@@ -122,11 +123,23 @@ func (p *placement) placeRefused(here bool) (Decision, bool) {
 			p.offer(&start, index, ReasonWidened, last)
 		}
 	}
-	if wait.Reason == 0 || (start.Reason != 0 && p.preferStart(&wait, &start)) {
+	switch {
+	case wait.Reason == 0:
 		return start.Decision, start.Reason != 0
+	case start.Reason == 0:
+	case wait.cost < start.cost:
+		// Later calls may gain from a start, but this one is better off without it.
+		if p.worthStarting(&wait, &start, prestartWeight) {
+			wait.Prestart = start.Node
+		}
+	case p.worthStarting(&wait, &start, startWeight):
+		return start.Decision, true
 	}
 	return wait.Decision, true
 }
+
+// startChoices is how many nodes are compared for a start.
+const startChoices = 4
 
 // option is the best decision of its kind so far, with its expected cost.
 type option struct {
@@ -145,18 +158,18 @@ func (p *placement) offer(o *option, index int32, reason Reason, force bool) {
 }
 
 // startWeight is the cost of a start relative to waiting, on a node with a free CPU.
-// busyPower is the exponent applied to the node's slowdown. Both were tuned by
-// simulation.
-const startWeight, busyPower = 0.7, 3
+// prestartWeight is the same if no call waits for the start. busyPower is the exponent
+// applied to the node's slowdown. All were tuned by simulation.
+const startWeight, prestartWeight, busyPower = 0.7, 0.1, 3
 
-// preferStart reports whether a call should start an instance rather than wait. Waiting
+// worthStarting reports whether a call that would wait should start an instance. Waiting
 // is a recurring cost and a start is paid once. Starting with probability wait/start
 // balances the two costs across all nodes without coordination. A start also takes CPU
 // from running calls, so it costs more on a busy node.
-func (p *placement) preferStart(wait, start *option) bool {
+func (p *placement) worthStarting(wait, start *option, weight float64) bool {
 	chance := float64(p.f.nextLocked()>>11) / (1 << 53)
 	slowdown := p.slowdown(start.index, start.Local)
-	return chance*p.f.coldLocked(p.s)*startWeight*math.Pow(slowdown, busyPower) < wait.cost-p.f.tookLocked()
+	return chance*p.f.coldLocked(p.s)*weight*math.Pow(slowdown, busyPower) < wait.cost-p.f.tookLocked()
 }
 
 // nextWarm returns the cheapest of a sample of warm nodes that are neither tried nor

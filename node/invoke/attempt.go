@@ -39,6 +39,9 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 		if err != nil {
 			return r.wait(ctx, last, number)
 		}
+		if d.Prestart != "" {
+			r.prestart(ctx, d.Prestart)
+		}
 		resp, err := r.send(ctx, d, number)
 		switch r.retryVerdict(ctx, err) {
 		case answered:
@@ -284,6 +287,10 @@ func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*
 	}
 	t := p.tables.find(view, ver)
 	load := p.load(t)
+	if call.Attempt == prestartAttempt {
+		p.prestart(t)
+		return &plugins.Result{Load: &load}, errOverloaded
+	}
 	if t.spec != nil && !scheduler.ShouldTake(load, t.cpus, call.Force) {
 		return &plugins.Result{Load: &load}, errOverloaded
 	}

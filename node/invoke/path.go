@@ -44,6 +44,7 @@ type Placer interface {
 type Local interface {
 	Invoke(ctx context.Context, spec *executor.Spec, req *plugins.Call) (*plugins.Result, error)
 	Load(key executor.Key) capacity.Load
+	Warm(spec *executor.Spec, instances int) error
 }
 
 // Remote runs calls on other nodes. Its errors are the ones that [Path.Serve]

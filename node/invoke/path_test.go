@@ -39,6 +39,7 @@ type fixture struct {
 	remote   func(node state.NodeID, call *plugins.Call) (*plugins.Result, error)
 	load     capacity.Load
 	asked    []string // the nodes asked, in order, with the attempt
+	warmed   []int    // the instances that Warm was asked for
 	draining bool
 	behind   *state.View // what this node knows, if it is not the newest
 	noQuorum error
@@ -103,6 +104,14 @@ func (w *fixture) Load(executor.Key) capacity.Load {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.load
+}
+
+// Warm implements Local.
+func (w *fixture) Warm(_ *executor.Spec, instances int) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.warmed = append(w.warmed, instances)
+	return nil
 }
 
 // Call implements Remote.

@@ -99,14 +99,14 @@ func (p *central) warmest(f *centralFunction) *pool {
 
 // coldest returns the least loaded node with a free CPU and enough memory for a start.
 // It prefers free memory to evicting idle instances.
-func (p *central) coldest(s *Sim, memory int64) *node {
+func (p *central) coldest(s *Sim, fn int32) *node {
 	const sampleSize = 16 // nodes examined per level
 	for _, list := range p.levels[:min(len(p.levels), s.cfg.CPUs)] {
 		var idle *node
 		offset := s.random.below(max(len(list), 1))
 		for i := range min(len(list), sampleSize) {
 			n := &s.nodes[list[(offset+i)%len(list)]]
-			if n.memory+memory <= n.budget {
+			if n.memory+s.expected(n, fn) <= n.budget {
 				return n
 			}
 			if idle == nil {
@@ -137,7 +137,7 @@ func (p *central) place(s *Sim, c *call) int32 {
 		p.waiting = append(p.waiting, c.fn)
 	}
 	if p.shouldStart(s, c.fn) {
-		if n := p.coldest(s, s.functions[c.fn].memory); n != nil {
+		if n := p.coldest(s, c.fn); n != nil {
 			p.start(s, n, c.fn)
 		}
 	}
@@ -225,6 +225,8 @@ func (p *central) freed(s *Sim, q *pool, cold int64) {
 	}
 	p.fill(s, q.node)
 }
+
+func (p *central) paused(s *Sim, n *node) { p.fill(s, n) }
 
 func (p *central) ready(_ *Sim, q *pool) {
 	f := &p.fns[q.fn]

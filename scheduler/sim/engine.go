@@ -78,7 +78,7 @@ func (c *Config) Validate() error {
 	check(c.Warmup >= 0 && c.Warmup < 1, "Warmup: %v is not in [0,1)", c.Warmup)
 	check(c.Failures >= 0 && c.Failures < c.Nodes, "Failures: %d is not in [0,Nodes)", c.Failures)
 	for i, f := range c.Workload.Functions {
-		check(f.Memory > 0 && f.Memory <= c.Memory, "Workload: function %d needs %d bytes of %d", i, f.Memory, c.Memory)
+		check(f.Memory > 0 && max(f.Memory, f.Limit) <= c.Memory, "Workload: function %d needs %d bytes of %d", i, max(f.Memory, f.Limit), c.Memory)
 	}
 	return errors.Join(errs...)
 }
@@ -96,7 +96,11 @@ const (
 // call is a call in flight.
 type call struct {
 	at         int64 // first arrival time
-	work       int64
+	work       int64 // CPU time
+	wait       int64 // time off the CPU, after the work
+	delay      int64 // before it is sent next
+	begun      int64 // when it got its slot
+	in         *instance
 	took       int64
 	coldCost   int64
 	queued     int64 // when it started waiting for a slot
@@ -117,8 +121,11 @@ type call struct {
 
 // function holds the parameters of one function.
 type function struct {
-	cold, memory int64
-	concurrency  int
+	cold, memory, limit int64
+	waits               float64
+	// demand is the thousandths of a CPU that a running call needs on average.
+	demand      int
+	concurrency int
 }
 
 // Sim is one run. It is not safe for concurrent use.
@@ -146,7 +153,10 @@ func Run(cfg Config) (*Report, error) {
 	}
 	s := &Sim{cfg: cfg, random: random(cfg.Seed)}
 	for _, f := range cfg.Workload.Functions {
-		s.functions = append(s.functions, function{cold: int64(f.Cold), memory: f.Memory, concurrency: max(f.Concurrency, 1)})
+		s.functions = append(s.functions, function{
+			cold: int64(f.Cold), memory: f.Memory, limit: max(f.Limit, f.Memory), concurrency: max(f.Concurrency, 1),
+			waits: f.Waits, demand: int(milliCPU / (1 + f.Waits)),
+		})
 	}
 	s.nodes = make([]node, cfg.Nodes)
 	for i := range s.nodes {
@@ -176,6 +186,7 @@ func Run(cfg Config) (*Report, error) {
 		s.now = int64(in.At)
 		c := s.call()
 		c.at, c.work, c.fn = s.now, max(int64(in.Run), 1), int32(in.Function)
+		c.wait = int64(float64(c.work) * s.functions[c.fn].waits)
 		s.open++
 		s.arrive(c)
 		return true
@@ -222,6 +233,11 @@ func (s *Sim) handle(e *event) {
 	switch e.kind {
 	case eventCPU:
 		s.work(&s.nodes[e.node], e.gen)
+	case eventWake:
+		if n := &s.nodes[e.node]; e.gen == n.life {
+			n.waiting = remove(n.waiting, e.call)
+			s.complete(n, e.call)
+		}
 	case eventDeliver:
 		s.deliver(e.call)
 	case eventReply:
@@ -312,12 +328,15 @@ func (s *Sim) send(c *call, to int32) {
 	c.node, c.broken, c.overloaded = to, false, false
 	c.tried[c.sends] = to
 	c.sends++
-	if to == c.entry || s.cfg.Policy.free {
+	at, remote := s.now+c.delay, to != c.entry && !s.cfg.Policy.free
+	if c.delay = 0; remote {
+		s.stats.count(s, &s.stats.messages, 2) // request and response
+		at += int64(s.cfg.Hop)
+	} else if at == s.now {
 		s.deliver(c)
 		return
 	}
-	s.stats.count(s, &s.stats.messages, 2) // request and response
-	s.events.push(event{at: s.now + int64(s.cfg.Hop), kind: eventDeliver, call: c})
+	s.events.push(event{at: at, kind: eventDeliver, call: c})
 }
 
 // deliver gives the call to its node.

@@ -6,6 +6,8 @@ type eventKind uint8
 const (
 	// eventCPU: a node's next job finishes. Ignored if gen is stale.
 	eventCPU eventKind = iota
+	// eventWake: a call has finished waiting off the CPU. Ignored if its node has failed since.
+	eventWake
 	// eventDeliver: a call reaches its target node.
 	eventDeliver
 	// eventReply: a response reaches the entry node.

@@ -19,8 +19,13 @@ type node struct {
 	v    float64
 	at   int64
 	jobs []job
-	// calls counts the jobs that are calls rather than starts.
-	calls int
+	// waiting holds the calls that have a slot but need no CPU.
+	waiting []*call
+	// demand is what the calls with a slot need on average, in thousandths of a CPU, and
+	// starting counts the jobs that are starts. A real node knows no more about its CPUs.
+	demand, starting int
+	// life counts the node's failures.
+	life uint32
 	// gen identifies the latest eventCPU. Older ones are ignored.
 	gen uint32
 
@@ -45,8 +50,13 @@ type job struct {
 	serial uint64
 	call   *call // nil for a start
 	in     *instance
-	begun  int64
 }
+
+// milliCPU is the demand of a call that only computes.
+const milliCPU = 1000
+
+// needed returns Load.Busy as package executor calculates it.
+func (n *node) needed() int { return n.starting + (n.demand+milliCPU/2)/milliCPU }
 
 // rate returns the fraction of a CPU that each job gets.
 func (n *node) rate() float64 { return min(1, n.cpus/float64(len(n.jobs))) }
@@ -158,7 +168,9 @@ func (s *Sim) fail(n *node) {
 			lost = append(lost, j.call)
 		}
 	}
-	n.jobs, n.calls = n.jobs[:0], 0
+	lost = append(lost, n.waiting...)
+	n.jobs, n.waiting, n.demand, n.starting = n.jobs[:0], nil, 0, 0
+	n.life++
 	n.starts.holding, n.starts.waiting = nil, nil
 	for _, p := range n.pools {
 		if p == nil {
@@ -170,13 +182,14 @@ func (s *Sim) fail(n *node) {
 		}
 		for _, in := range p.all {
 			if in.busy > 0 {
-				s.stats.busyMemory(s, -s.functions[p.fn].memory)
+				s.stats.busyMemory(s, -in.memory)
 			}
 		}
 		if len(p.all) > 0 {
 			s.announce(p, false)
 		}
 		p.all, p.free, p.starting, p.inFlight, p.listed = nil, nil, 0, 0, false
+		p.observations = 0
 	}
 	s.stats.memory(s, -n.memory)
 	n.memory, n.used = 0, n.used[:0]

@@ -40,6 +40,8 @@ type policy interface {
 	failed(s *Sim, p *pool)
 	// changed is called when a node's job count changes.
 	changed(s *Sim, n *node)
+	// paused is called when a call gives up its CPU and keeps its slot.
+	paused(s *Sim, n *node)
 	// membership is called when gossip declares a node dead or alive.
 	membership(s *Sim, n int32, up bool)
 	// event handles an event that the policy scheduled.
@@ -56,6 +58,7 @@ func (basePolicy) ready(*Sim, *pool)               {}
 func (basePolicy) ended(*Sim, *pool)               {}
 func (basePolicy) failed(*Sim, *pool)              {}
 func (basePolicy) changed(*Sim, *node)             {}
+func (basePolicy) paused(*Sim, *node)              {}
 func (basePolicy) membership(*Sim, int32, bool)    {}
 func (basePolicy) event(*Sim, *event)              {}
 
@@ -168,9 +171,25 @@ func (p *covey) place(s *Sim, c *call) int32 {
 	if err != nil {
 		return nowhere
 	}
+	if d.Prestart != "" {
+		p.prestart(s, c, &s.nodes[p.index[d.Prestart]])
+	}
 	e.sched.Sent(d)
 	c.note, c.force = d, d.Force
 	return p.index[d.Node]
+}
+
+// prestart asks a node for an instance. The call waits for the reply, as in node/invoke.
+func (p *covey) prestart(s *Sim, c *call, n *node) {
+	if n.id != c.entry {
+		s.stats.count(s, &s.stats.messages, 2)
+		c.delay = 2 * int64(s.cfg.Hop)
+	}
+	if n.up && scheduler.ShouldPrestart(s.peek(n, c.fn), int(n.cpus)) {
+		q := s.pool(n, c.fn)
+		q.prestart = true
+		q.prestart = s.start(q) && q.prestart
+	}
 }
 
 func (p *covey) responded(s *Sim, c *call, refused bool) {

@@ -117,3 +117,52 @@ func TestBoundIsNotBeatenInAColdCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestBurstThroughOneNodeUsesAllThree(t *testing.T) {
+	t.Parallel()
+	const calls = 60
+	for _, concurrency := range []int{1, 256} {
+		for seed := range uint64(10) {
+			var s *Sim
+			cfg := DefaultConfig()
+			cfg.Nodes, cfg.CPUs, cfg.Entries, cfg.Seed = 3, 2, 1, seed
+			cfg.Policy = Policy{build: func(built *Sim) (policy, error) { s = built; return newCovey(s) }}
+			cfg.Workload = workload.Workload{
+				Length:    time.Minute,
+				Functions: []workload.Function{{Mean: tinyRun, Cold: tinyCold, Memory: 1 << 20, Concurrency: concurrency}},
+				Calls: func(yield func(workload.Call) bool) { // one call warms a node, and the burst follows
+					for i, at := 0, time.Duration(0); i <= calls && yield(workload.Call{At: at, Run: tinyRun}); i++ {
+						at = time.Second + time.Duration(i)*time.Millisecond
+					}
+				},
+			}
+			run(t, cfg)
+			for i := range s.nodes {
+				if share := s.nodes[i].busy / float64(calls*tinyRun); share < 0.2 {
+					t.Errorf("concurrency %d, seed %d: node %d did %.0f %% of the work", concurrency, seed, i, 100*share)
+				}
+			}
+		}
+	}
+}
+
+func TestWaitingCallsNeedNoCPU(t *testing.T) {
+	t.Parallel()
+	for _, policy := range []string{"covey", "central (bound)"} {
+		cfg := DefaultConfig()
+		cfg.Nodes, cfg.CPUs, cfg.Policy = 1, 1, policyNamed(t, policy)
+		cfg.Workload = workload.Workload{
+			Length:    10 * time.Second,
+			Functions: []workload.Function{{Mean: time.Millisecond, Waits: 99, Cold: tinyCold, Memory: 1 << 20, Limit: 1 << 30, Concurrency: 256}},
+			Calls: func(yield func(workload.Call) bool) { // 50 calls overlap
+				for at := time.Duration(0); at < 10*time.Second && yield(workload.Call{At: at, Run: time.Millisecond}); {
+					at += 2 * time.Millisecond
+				}
+			},
+		}
+		r := run(t, cfg)
+		if r.MeanResponse != 100*time.Millisecond || r.Utilization > 0.51 || r.Memory > 4<<20 {
+			t.Errorf("%s: mean response %v, busy CPU %.2f, %.0f bytes", policy, r.MeanResponse, r.Utilization, r.Memory)
+		}
+	}
+}

@@ -31,7 +31,9 @@ type pool struct {
 
 	meanRun, meanCold int64
 	lost              int64 // total queueing time since the last start
+	observations      int   // of its instances' memory
 	starved           int64
+	prestart          bool // the next start needs no waiting call
 	waking            bool
 	listed            bool // in node.used
 }
@@ -39,6 +41,7 @@ type pool struct {
 // instance is one execution environment.
 type instance struct {
 	p        *pool
+	memory   int64 // what it is charged
 	busy     int
 	calls    uint64
 	lastUsed int64
@@ -63,10 +66,10 @@ func (s *Sim) pool(n *node, fn int32) *pool {
 func (s *Sim) peek(n *node, fn int32) load {
 	p := n.pools[fn]
 	if p == nil {
-		return load{Busy: len(n.jobs)}
+		return load{Busy: n.needed()}
 	}
 	return load{
-		Busy:     len(n.jobs),
+		Busy:     n.needed(),
 		InFlight: p.inFlight, Queued: p.queue.len(), Free: len(p.free),
 		Instances: len(p.all), Starting: p.starting,
 	}
@@ -107,7 +110,7 @@ func (s *Sim) grow(p *pool) {
 		exists := len(p.all)+p.starting > 0
 		if exists && (s.now < p.starved || !scheduler.ShouldStart(capacity.ScaleInput{
 			Load:    capacity.Load{Queued: p.queue.len(), InFlight: p.inFlight, Instances: len(p.all), Starting: p.starting, Concurrency: f.concurrency},
-			Service: time.Duration(p.meanRun), Cold: time.Duration(p.meanCold), Lost: time.Duration(p.lost), Overloaded: float64(p.node.calls) >= p.node.cpus,
+			Service: time.Duration(p.meanRun), Cold: time.Duration(p.meanCold), Lost: time.Duration(p.lost), Overloaded: float64(p.node.demand) >= milliCPU*p.node.cpus,
 		})) {
 			return
 		}
@@ -131,15 +134,37 @@ func (s *Sim) starve(p *pool) {
 
 // start queues the start of an instance. It returns false if there is no memory.
 func (s *Sim) start(p *pool) bool {
-	n, f := p.node, &s.functions[p.fn]
-	if !s.reserve(n, f.memory) {
+	n := p.node
+	memory := s.expected(n, p.fn)
+	if !s.makeRoom(n, memory) {
 		return false
 	}
 	p.starting++
 	s.stats.count(s, &s.stats.starts, 1)
 	in := &instance{p: p, asked: s.now, lastUsed: s.now, clock: n.inflation}
+	s.charge(in, memory)
 	s.queue(n, in)
 	return true
+}
+
+// expected returns the memory by which a node admits an instance.
+func (s *Sim) expected(n *node, fn int32) int64 {
+	f, observations := &s.functions[fn], 0
+	if p := n.pools[fn]; p != nil {
+		observations = p.observations
+	}
+	return capacity.ExpectedMemory(f.limit, f.memory, observations)
+}
+
+// charge sets the memory that an instance counts for.
+func (s *Sim) charge(in *instance, memory int64) {
+	change := memory - in.memory
+	in.memory = memory
+	in.p.node.memory += change
+	s.stats.memory(s, change)
+	if in.busy > 0 {
+		s.stats.busyMemory(s, change)
+	}
 }
 
 // begin starts running a job.
@@ -147,7 +172,7 @@ func (s *Sim) begin(n *node, j job, work int64) {
 	n.advance(s.now)
 	s.publish(n)
 	s.serial++
-	j.serial, j.begun = s.serial, s.now
+	j.serial = s.serial
 	n.add(j, work)
 	s.policy.changed(s, n)
 	s.arm(n)
@@ -164,32 +189,43 @@ func (s *Sim) arm(n *node) {
 // run begins a call in a slot of an instance.
 func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
 	if in.busy == 0 {
-		s.stats.busyMemory(s, s.functions[p.fn].memory)
+		s.stats.busyMemory(s, in.memory)
 	}
 	in.busy++
 	in.calls++
-	p.node.calls++
+	p.node.demand += s.functions[p.fn].demand
 	p.inFlight++
-	c.cold = c.cold || cold
+	c.cold, c.in, c.begun = c.cold || cold, in, s.now
 	s.begin(p.node, job{call: c, in: in}, c.work)
 }
 
 // finished is called when a node's job is done.
 func (s *Sim) finished(n *node, j *job) {
-	p := j.in.p
-	if j.call == nil {
-		s.addInstance(p, j.in)
-		return
+	switch c := j.call; {
+	case c == nil:
+		n.starting--
+		s.addInstance(j.in.p, j.in)
+	case c.wait > 0:
+		n.waiting = append(n.waiting, c)
+		s.events.push(event{at: s.now + c.wait, kind: eventWake, node: n.id, gen: n.life, call: c})
+		s.policy.paused(s, n)
+	default:
+		s.complete(n, c)
 	}
-	took := s.now - j.begun
-	in := j.in
-	n.calls--
+}
+
+// complete ends a call and frees its slot. Each call is an observation of its instance's memory.
+func (s *Sim) complete(n *node, c *call) {
+	in, p, took := c.in, c.in.p, s.now-c.begun
+	p.observations++
+	s.charge(in, s.expected(n, p.fn))
+	n.demand -= s.functions[p.fn].demand
 	in.busy--
 	in.lastUsed, in.clock = s.now, n.inflation
 	p.inFlight--
 	p.meanRun = average(p.meanRun, took)
 	if in.busy == 0 {
-		s.stats.busyMemory(s, -s.functions[p.fn].memory)
+		s.stats.busyMemory(s, -in.memory)
 	}
 	if w := p.queue.pop(); w != nil {
 		p.lost += s.now - w.queued
@@ -199,8 +235,8 @@ func (s *Sim) finished(n *node, j *job) {
 		p.free = append(p.free, in)
 		s.policy.freed(s, p, 0)
 	}
-	j.call.took = took
-	s.respond(n, j.call)
+	c.took = took
+	s.respond(n, c)
 }
 
 // addInstance puts a started instance into service and gives it any queued calls.
@@ -249,9 +285,8 @@ func (p *pool) popFree() *instance {
 	return in
 }
 
-// reserve reserves memory on a node, evicting idle instances in priority order as
-// needed.
-func (s *Sim) reserve(n *node, memory int64) bool {
+// makeRoom evicts idle instances in priority order until a node has that much memory free.
+func (s *Sim) makeRoom(n *node, memory int64) bool {
 	for n.memory+memory > n.budget {
 		p, in, priority := s.victim(n)
 		if in == nil {
@@ -261,8 +296,6 @@ func (s *Sim) reserve(n *node, memory int64) bool {
 		s.stats.count(s, &s.stats.evictions, 1)
 		n.inflation = max(n.inflation, priority)
 	}
-	n.memory += memory
-	s.stats.memory(s, memory)
 	return true
 }
 
@@ -276,8 +309,7 @@ func (s *Sim) victim(n *node) (*pool, *instance, float64) {
 		if in == nil {
 			continue
 		}
-		f := &s.functions[p.fn]
-		worth := in.clock + float64(in.calls)*float64(p.meanCold)/1e6/(float64(f.memory)/(1<<20))
+		worth := in.clock + float64(in.calls)*float64(p.meanCold)/1e6/(float64(in.memory)/(1<<20))
 		if worth < lowest {
 			smallest, victim, lowest = p, in, worth
 		}
@@ -298,9 +330,8 @@ func (p *pool) idlest() *instance {
 
 // stop stops an idle instance.
 func (s *Sim) stop(p *pool, in *instance) {
-	n, f := p.node, &s.functions[p.fn]
-	n.memory -= f.memory
-	s.stats.memory(s, -f.memory)
+	n := p.node
+	s.charge(in, 0)
 	p.all = remove(p.all, in)
 	p.free = slices.DeleteFunc(p.free, func(i *instance) bool { return i == in })
 	if len(p.all) == 0 {

@@ -13,7 +13,7 @@ type Report struct {
 	// of that fraction over functions.
 	Cold, ColdFunctions float64
 	// P50, P99 and P999 are percentiles of slowdown, which is a call's response time
-	// divided by its CPU time.
+	// divided by its run time on an idle node.
 	P50, P99, P999 float64
 	// Geometric is the geometric mean of the functions' p99 slowdowns. Functions with
 	// fewer than 100 calls are pooled into one.
@@ -148,7 +148,7 @@ func (st *stats) done(s *Sim, c *call) {
 	if c.at < st.from {
 		return
 	}
-	slow := float64(s.now-c.at) / float64(c.work)
+	slow := float64(s.now-c.at) / float64(c.work+c.wait)
 	f := &st.functions[c.fn]
 	f.slow.add(slow)
 	f.calls++

@@ -78,6 +78,7 @@ func (s *Sim) serve(n *node) {
 		t.holding = append(t.holding, in)
 		t.shares.Hold(in.p.fn, 1, clock(s.now))
 		in.began = s.now
+		n.starting++
 		s.begin(n, job{in: in}, s.functions[in.p.fn].cold)
 		s.events.push(event{at: s.now + startBurst, kind: eventTurn, node: n.id})
 	}
@@ -88,12 +89,12 @@ func (s *Sim) serve(n *node) {
 func (s *Sim) confirm(in *instance) bool {
 	p := in.p
 	pending := p.starting - 1
-	if (len(p.all) == 0 && pending == 0) || p.queue.len() > pending*s.functions[p.fn].concurrency {
+	if p.prestart || (len(p.all) == 0 && pending == 0) || p.queue.len() > pending*s.functions[p.fn].concurrency {
+		p.prestart = false
 		return true
 	}
 	p.starting--
-	p.node.memory -= s.functions[p.fn].memory
-	s.stats.memory(s, -s.functions[p.fn].memory)
+	s.charge(in, 0)
 	return false
 }
 

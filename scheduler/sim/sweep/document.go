@@ -1,7 +1,6 @@
 package sweep
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -12,29 +11,31 @@ import (
 	"github.com/covey-dev/covey/scheduler/sim"
 )
 
-const (
-	beginMark = "<!-- make sim: begin -->"
-	endMark   = "<!-- make sim: end -->"
-)
-
-var errNoMarks = errors.New("document is missing the result markers: " + beginMark + " … " + endMark)
+// Insert replaces the text between the named pair of markers in a document.
+func Insert(document, name, text string) error {
+	old, err := os.ReadFile(document)
+	if err != nil {
+		return fmt.Errorf("read document: %w", err)
+	}
+	begin, end := "<!-- "+name+": begin -->", "<!-- "+name+": end -->"
+	before, rest, ok := strings.Cut(string(old), begin)
+	_, after, ok2 := strings.Cut(rest, end)
+	if !ok || !ok2 {
+		return fmt.Errorf("%s is missing the markers %s and %s", document, begin, end)
+	}
+	if err := os.WriteFile(document, []byte(before+begin+"\n\n"+text+end+after), 0o644); err != nil {
+		return fmt.Errorf("write document: %w", err)
+	}
+	return nil
+}
 
 // Write inserts the tables between the markers in document, and writes the charts to
 // the adjacent figures directory.
 func (rs *Results) Write(document string) error {
-	text, err := os.ReadFile(document)
-	if err != nil {
-		return fmt.Errorf("read document: %w", err)
-	}
-	before, rest, ok := strings.Cut(string(text), beginMark)
-	_, after, ok2 := strings.Cut(rest, endMark)
-	if !ok || !ok2 {
-		return errNoMarks
-	}
 	var b strings.Builder
 	base := rs.list[0]
-	fmt.Fprintf(&b, "%s\n\n%d nodes at %.0f %% load, gossip %v old, seed %d, %d calls measured:\n\n%s\n",
-		beginMark, base.nodes, 100*base.load, base.stale, base.seed, base.reports[0].Calls, rs.Table())
+	fmt.Fprintf(&b, "%d nodes at %.0f %% load, gossip %v old, seed %d, %d calls measured:\n\n%s\n",
+		base.nodes, 100*base.load, base.stale, base.seed, base.reports[0].Calls, rs.Table())
 	fmt.Fprintf(&b, "Geometric mean of p99 slowdown in all cells:\n\n%s\n", rs.Sweeps())
 	fmt.Fprintf(&b, "Cold calls in all cells:\n\n%s\n", rs.ColdSweeps())
 	figures := filepath.Join(filepath.Dir(document), "figures")
@@ -52,11 +53,7 @@ func (rs *Results) Write(document string) error {
 		}
 		fmt.Fprintf(&b, "![geometric mean over %s](figures/%s)\n\n", group, name)
 	}
-	b.WriteString(endMark)
-	if err := os.WriteFile(document, []byte(before+b.String()+after), 0o644); err != nil {
-		return fmt.Errorf("write document: %w", err)
-	}
-	return nil
+	return Insert(document, "make sim", b.String())
 }
 
 // columns defines the columns of the main table.

@@ -37,6 +37,7 @@ type cell struct {
 	stale    time.Duration
 	fails    int
 	seed     uint64
+	waiting  bool
 	generate func(workload.Config) (workload.Workload, error)
 }
 
@@ -53,10 +54,10 @@ func (r *result) bound() *sim.Report { return r.reports[len(r.reports)-1] }
 func cells(o Options) []cell {
 	base := cell{group: "base", nodes: 1000, load: 0.7, stale: time.Second, seed: 1}
 	// Vary the parameters on a smaller cluster to save time.
-	size, sizes := 100, []int{10, 100, 1000}
+	size, sizes := 100, []int{3, 5, 10, 100, 1000}
 	loads, ages, seeds := []float64{0.3, 0.5, 0.7, 0.9, 0.95}, []float64{0, 1, 5}, 5
 	if o.Quick {
-		base.nodes, size, sizes = 30, 30, []int{10, 30, 100}
+		base.nodes, size, sizes = 30, 30, []int{3, 5, 10, 30, 100}
 		loads, seeds = []float64{0.3, 0.7, 0.9}, 1
 	}
 	if o.Huge {
@@ -71,6 +72,9 @@ func cells(o Options) []cell {
 	}
 	for _, n := range sizes {
 		add("nodes", "", float64(n), func(c *cell) { c.nodes = n })
+	}
+	for _, n := range []int{3, 5, 10, size} {
+		add("waiting handlers", "", float64(n), func(c *cell) { c.nodes, c.waiting = n, true })
 	}
 	add("old gossip", "s", 5, func(c *cell) { c.nodes, c.stale = base.nodes, 5*time.Second })
 	for _, l := range loads {
@@ -110,7 +114,7 @@ func (c *cell) key() string {
 	if c.generate != nil {
 		generator = c.group
 	}
-	return fmt.Sprint(c.nodes, c.load, c.stale, c.fails, c.seed, generator)
+	return fmt.Sprint(c.nodes, c.load, c.stale, c.fails, c.seed, c.waiting, generator)
 }
 
 func (c *cell) config(quick bool) (sim.Config, error) {
@@ -120,7 +124,7 @@ func (c *cell) config(quick bool) (sim.Config, error) {
 	cfg.Warmup = 0.6 // a cold cluster under full load takes a while to stabilize
 	shape := workload.Config{
 		Functions: max(2*min(c.nodes, 1000), 50), CPUs: c.nodes * cfg.CPUs, Load: c.load,
-		Length: length(c.nodes, quick), Seed: c.seed, RunMax: 500 * time.Millisecond,
+		Length: length(c.nodes, quick), Seed: c.seed, RunMax: 500 * time.Millisecond, Waiting: c.waiting,
 		// Bursts and timers would push a short run far from its target load. The
 		// held-out generators cover bursty traffic.
 		Bursty: -1, Timers: -1,

@@ -22,6 +22,9 @@ const (
 	functionsMax = 1 << 20
 	runMin       = time.Millisecond
 	memoryMax    = 4 << 30
+	defaultLimit = 256 << 20
+	// See Config.Waiting.
+	waits, sharedConcurrency = 9, 256
 	// Cold starts are log-normal around coldMedian, clamped to [coldMin, coldMax].
 	coldMedian, coldSigma = 200 * time.Millisecond, 0.6
 	coldMin, coldMax      = 50 * time.Millisecond, 2 * time.Second
@@ -48,6 +51,12 @@ func population(c Config, r *rand.Rand) ([]Function, []float64) {
 			Cold:        coldStart(r.NormFloat64()),
 			Memory:      memoryOf(v),
 			Concurrency: c.Concurrency,
+		}
+		f := &functions[i]
+		// An author leaves room, and keeps the default if that is enough.
+		f.Limit = min(max(2*f.Memory, defaultLimit), memoryMax)
+		if c.Waiting && i%2 == 1 {
+			f.Mean, f.Waits, f.Concurrency = f.Mean/(1+waits), waits, sharedConcurrency
 		}
 		busy += rates[i] * functions[i].Mean.Seconds()
 	}

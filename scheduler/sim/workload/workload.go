@@ -12,10 +12,13 @@ import (
 // Function describes one function in a workload.
 type Function struct {
 	Name string
-	// Mean is the mean run time and Cold is the cold start time.
+	// Mean is the mean CPU time of a call and Cold is the cold start time.
 	Mean, Cold time.Duration
-	// Memory is the size of an instance in bytes.
-	Memory int64
+	// Waits is how long a call waits off the CPU after computing, as a multiple of its CPU time.
+	Waits float64
+	// Memory is what an instance uses and Limit what it may use, in bytes. A lower Limit
+	// counts as Memory.
+	Memory, Limit int64
 	// Concurrency is the number of concurrent calls per instance, at least 1.
 	Concurrency int
 }
@@ -26,7 +29,7 @@ type Call struct {
 	At time.Duration
 	// Function is an index into the workload's functions.
 	Function int
-	// Run is how long it runs on a free CPU, at least a microsecond.
+	// Run is how long it computes on a free CPU, at least a microsecond.
 	Run time.Duration
 }
 
@@ -80,6 +83,9 @@ type Config struct {
 	RunMax time.Duration
 	// Concurrency is every function's per-instance concurrency. Default 1.
 	Concurrency int
+	// Waiting makes every other function wait for nine tenths of its run time, as if for a
+	// database, and share an instance among 256 calls.
+	Waiting bool
 }
 
 // Validate returns an error that lists every invalid field.
