@@ -15,11 +15,11 @@ func TestStatusNamesTheNodeOnWhichAFunctionFails(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 2)
 	deploy(t, c, "f", "conformance", wire.FunctionSpec{})
-	cl := c.Client(c.Nodes[0])
-	defer cl.Close()
+	first := c.Client()
+	defer first.Close()
 	var sick *nodetest.Node // the one that has the instance
 	testenv.Poll(t, func() error {
-		reply, err := cl.Invoke(t.Context(), order("f", program.Input{Op: program.OpEcho}))
+		reply, err := first.Invoke(t.Context(), order("f", program.Input{Op: program.OpEcho}))
 		if err != nil {
 			return err
 		}
@@ -30,6 +30,8 @@ func TestStatusNamesTheNodeOnWhichAFunctionFails(t *testing.T) {
 		}
 		return nil
 	})
+	cl := c.Client(sick) // it prefers its own instance until it ejects itself
+	defer cl.Close()
 	testenv.Poll(t, func() error {
 		for range 20 {
 			_, _ = cl.Invoke(t.Context(), order("f", program.Input{Op: program.OpErrorOn, Data: string(sick.Cluster().ID())}))
