@@ -50,6 +50,8 @@ type siteRoutes struct {
 // Endpoint is the target of a route.
 type Endpoint struct {
 	Trigger *clusterpb.Trigger
+	// Route is the route key used in Lambda events, such as GET /orders/{id}.
+	Route string
 	// Static, if set, is sent instead of calling a function.
 	Static *route.Static
 	// cors is a table with only this route and its CORS configuration.
@@ -60,8 +62,6 @@ type Endpoint struct {
 // Match is a matched endpoint with the request's path parameters.
 type Match struct {
 	*Endpoint
-	// Route is the route key used in Lambda events, such as GET /orders/{id}.
-	Route string
 	// Parameters holds the decoded path parameters.
 	Parameters map[string]string
 }
@@ -77,7 +77,7 @@ func (r *Router) Find(view *state.View, site Site, method, path string) (*Match,
 	if err != nil {
 		return nil, err
 	}
-	return &Match{Endpoint: a.endpoints[m.Route.Target], Route: m.Route.String(), Parameters: m.Parameters()}, nil
+	return &Match{Endpoint: a.endpoints[m.Route.Target], Parameters: m.Parameters()}, nil
 }
 
 // site returns a site's routes. If one cannot be compiled, perhaps because a newer
@@ -114,7 +114,7 @@ func newSiteRoutes(view *state.View, site Site) (*siteRoutes, error) {
 		if err != nil {
 			return nil, err
 		}
-		end := &Endpoint{Trigger: t, Static: one.Static, cors: cors}
+		end := &Endpoint{Trigger: t, Route: one.String(), Static: one.Static, cors: cors}
 		if t.GetSchema() != "" {
 			if end.schema, err = schema.Compile([]byte(t.GetSchema())); err != nil {
 				return nil, err
@@ -142,6 +142,9 @@ func (m *Match) FileName(path string) string {
 // Preflight returns the response headers for a CORS preflight request. ok is false for
 // other requests.
 func (e *Endpoint) Preflight(r *http.Request, path string) (header http.Header, ok bool) {
+	if r.Method != http.MethodOptions { // saves other requests the header lookups
+		return nil, false
+	}
 	return e.cors.Preflight(r.Method, path, r.Header)
 }
 

@@ -141,6 +141,7 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.ProtoMajor > 1 {
+		growStack(0)
 		w = &streamWriter{ResponseWriter: w, control: http.NewResponseController(w), timeout: s.cfg.WriteTimeout}
 	}
 	s.handler.ServeHTTP(w, r.WithContext(ctx))
@@ -154,6 +155,15 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 		_, _ = control.SetReadDeadline(time.Now().Add(discardTimeout)), control.Flush()
 		_, _ = io.CopyN(io.Discard, r.Body, maxDiscard)
 	}
+}
+
+// growStack gives a goroutine the stack that a call needs. Each HTTP/2 request has a new one,
+// and growing it in steps, deep inside the call, took a fifth of the CPU time.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [8 << 10]byte
+	return frame[i]
 }
 
 // requestCost returns the memory that net/http holds for r beyond ConnMemory.
