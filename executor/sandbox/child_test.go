@@ -97,7 +97,10 @@ func childLinger() {
 		}
 	}
 	for fd := range 64 {
-		_ = unix.Close(fd)
+		// Go's runtime would crash without its epoll and eventfd.
+		if target, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", fd)); !strings.HasPrefix(target, "anon_inode:") {
+			_ = unix.Close(fd)
+		}
 	}
 	forever()
 }
