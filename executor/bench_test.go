@@ -45,8 +45,14 @@ func (p *instantInstance) Pid() int                    { return 1 }
 func (p *instantInstance) State() sandbox.State        { return sandbox.State{} }
 func (p *instantInstance) Kill()                       { p.once.Do(func() { close(p.gone) }) }
 func (p *instantInstance) Memory() (int64, error)      { return 0, nil }
-func (p *instantInstance) Peak() int64                 { return 0 }
-func (p *instantInstance) CPUTime() time.Duration      { return 0 }
+func (p *instantInstance) Usage() sandbox.Usage        { return sandbox.Usage{} }
+func (p *instantInstance) Waiting() bool               { return false }
+func (p *instantInstance) Descriptors() int            { return 0 }
+func (p *instantInstance) Workers() int                { return 0 }
+func (p *instantInstance) Expect(int64)                {}
+func (p *instantInstance) DivideWeight(int)            {}
+
+func (p *instantInstance) Claim(context.Context, time.Time) (*plugins.Worker, error) { return nil, nil }
 
 func (p *instantInstance) Invoke(context.Context, *plugins.Call) (*plugins.Result, error) {
 	return new(plugins.Result), nil
@@ -57,7 +63,7 @@ func (p *instantInstance) Invoke(context.Context, *plugins.Call) (*plugins.Resul
 func BenchmarkWarmInvoke(b *testing.B) {
 	b.Run("fake", func(b *testing.B) {
 		cfg := testConfig(b)
-		e, err := newExecutor(cfg, &instantLauncher{})
+		e, err := newExecutor(cfg, &fakeLauncher{}, &instantLauncher{})
 		if err != nil {
 			b.Fatal(err)
 		}

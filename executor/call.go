@@ -6,14 +6,20 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 )
 
 // cancelGrace is how long a cancelled call may keep running before its instance is
 // retired.
 const cancelGrace = time.Second
+
+// workerBackstop is how long an instance has to kill the worker of a call that should have
+// stopped, before it is retired itself.
+const workerBackstop = 5 * plugins.WorkerGrace
 
 // slot is an instance's capacity for one call. Only one call uses it at a time, so its
 // fields need no lock.
@@ -31,18 +37,18 @@ type slot struct {
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 	// overdue drops the call's demand; see addDemandLocked.
-	overdue *time.Timer
-	// cpuDemand is the call's estimated demand, and cpu the time that it reported
-	// using.
-	cpuDemand int64
-	cpu       time.Duration
-	handler   time.Duration // how long the instance says the call took, or 0
+	overdue   *time.Timer
+	cpuDemand int64         // the call's estimated demand
+	company   int           // calls in the instance when this one began, including itself
+	stats     plugins.Stats // as the instance reported them, within bounds
 }
 
 // arm starts the slot's timer.
 func (s *slot) arm(limit time.Duration) {
 	s.limit = limit
-	if s.cancelsAtDeadline() {
+	if s.in.forks {
+		limit += workerBackstop
+	} else if s.cancelsAtDeadline() {
 		limit = min(limit+cancelGrace, s.in.spec.Timeout)
 	}
 	if s.call.Proxied {
@@ -56,14 +62,47 @@ func (s *slot) arm(limit time.Duration) {
 }
 
 // cancelsAtDeadline reports whether the call's deadline acts like a cancellation. That
-// keeps an impatient caller from retiring an instance that others share.
+// keeps an impatient caller from retiring an instance that others share. A worker is killed at
+// any deadline, which leaves its instance alone.
 func (s *slot) cancelsAtDeadline() bool {
-	return s.limit < s.in.spec.Timeout && s.in.spec.Concurrency != 1
+	return s.in.forks || s.limit < s.in.spec.Timeout && s.in.spec.Concurrency != 1
 }
 
 // disarm stops the slot's timer and reports whether it did so in time, which decides a
 // race between completion and timeout. It must be called once per call.
 func (s *slot) disarm() bool { return s.timer.Stop() }
+
+// remaining returns how long a call that begins now may take.
+func (in *instance) remaining(ctx context.Context, req *plugins.Call, now time.Time) time.Duration {
+	remaining := in.spec.Timeout
+	if deadline, ok := ctx.Deadline(); ok {
+		remaining = min(remaining, deadline.Sub(now))
+	}
+	if !req.Deadline.IsZero() {
+		remaining = min(remaining, req.Deadline.Sub(now))
+	}
+	return remaining
+}
+
+// lacksWorker releases the slot of a call that got no worker. If none could start, for example
+// because the module binds a port, the version gets more instances instead.
+func (s *slot) lacksWorker(err error) error {
+	in, p := s.in, s.in.p
+	if failed, ok := errors.AsType[*plugins.NoWorkerError](err); ok {
+		p.mu.Lock()
+		p.limitSharingLocked(failed.Running, time.Now())
+		p.mu.Unlock()
+		if failed.Running == 0 {
+			in.retire("it cannot start a worker")
+		}
+	}
+	if errors.As(err, new(*plugins.ExitError)) {
+		s.releaseWhenDead()
+	} else {
+		p.release(s, time.Now(), 0)
+	}
+	return fmt.Errorf("call %s: %w", p.key, err)
+}
 
 // run sends the call to the slot's instance and waits for the response. It releases the
 // slot when the call finishes, which for a stream is when the reader is done.
@@ -74,19 +113,24 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		in.p.release(s, began, 0)
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, err, plugins.ErrNotStarted)
 	}
-	remaining := in.spec.Timeout
-	if deadline, ok := ctx.Deadline(); ok {
-		remaining = min(remaining, deadline.Sub(began))
-	}
-	if !req.Deadline.IsZero() {
-		remaining = min(remaining, req.Deadline.Sub(began))
-	}
+	remaining := in.remaining(ctx, req, began)
 	if remaining <= 0 {
 		in.p.release(s, began, 0)
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, context.DeadlineExceeded, plugins.ErrNotStarted)
 	}
+	var worker *plugins.Worker
+	if in.forks { // the wait for a worker is no part of the function's time
+		var err error
+		if worker, err = in.plane.Claim(ctx, req.Deadline); err != nil {
+			return nil, s.lacksWorker(err)
+		}
+		now := time.Now()
+		in.countWorkers(now)
+		g.waited, began, remaining = g.waited+now.Sub(began), now, max(in.remaining(ctx, req, now), time.Microsecond)
+	}
 	// Arm the timer before sending, so that the call is always bounded.
 	s.fill(req, began, remaining)
+	s.call.Worker = worker
 	in.log.begin(req.RequestID, req.Trace, req.Depth)
 	s.begun = true
 	s.arm(remaining)
@@ -110,9 +154,9 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		return s.failed(resp, took, err)
 	}
 	in.observe(resp, g, took)
-	s.cpu, s.handler = resp.Usage.CPU, min(max(resp.Stats.Run, time.Microsecond), took)
+	s.stats = plugins.Stats{CPU: resp.Usage.CPU, Run: min(max(resp.Stats.Run, time.Microsecond), took), Loop: resp.Stats.Loop}
 	if resp.Stream != nil {
-		s.handler = 0 // it is still running
+		s.stats.Run = 0 // it is still running
 		longLived := req.Proxied && resp.LongLived()
 		if longLived {
 			s.markLongLived()
@@ -139,7 +183,7 @@ func (s *slot) markLongLived() {
 	defer p.mu.Unlock()
 	s.dropDemandLocked()
 	s.longLived = true
-	if s.in.longLived++; s.in.yielding {
+	if s.in.longLived++; s.in.yielding > 0 {
 		s.in.stopSoon("another function needs its memory")
 	}
 }
@@ -208,6 +252,11 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	started := !errors.Is(err, plugins.ErrNotStarted)
 	// The data plane or the function may notice the deadline before the timer does.
 	late := started && !s.call.Proxied && !time.Now().Before(s.call.Deadline)
+	if late && in.forks {
+		p.mu.Lock()
+		s.countTimeoutLocked()
+		p.mu.Unlock()
+	}
 	if !s.disarm() || late && !s.cancelsAtDeadline() || errors.Is(err, plugins.ErrUnresponsive) {
 		return s.timeOut()
 	}
@@ -234,6 +283,9 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		}
 		return fmt.Errorf("call %s: %w", p.key, ctx.Err())
 	}
+	if worker, ok := errors.AsType[*plugins.WorkerExitError](err); ok && started {
+		return s.workerExited(worker)
+	}
 	// The instance is exiting. Wait for its supervisor to find out why.
 	if _, ok := errors.AsType[*plugins.ExitError](err); ok || errors.Is(err, plugins.ErrClosed) {
 		s.releaseWhenDead()
@@ -243,9 +295,29 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		}
 		return exit
 	}
+	if errors.As(err, new(*plugins.NoWorkerError)) { // its worker had died
+		return s.lacksWorker(err)
+	}
+	if gaveUp(err) {
+		in.retire("it asked to be replaced")
+	}
 	// Only this call was refused; the instance is still healthy.
 	p.release(s, time.Now(), 0)
 	return fmt.Errorf("call %s: %w", p.key, err)
+}
+
+// workerExited fails the call of a worker that crashed. The instance's other calls go on.
+func (s *slot) workerExited(worker *plugins.WorkerExitError) error {
+	in := s.in
+	exit := &Exit{Instance: in.id, State: sandbox.State{Exited: true, Code: worker.Code, Signal: worker.Signal}, Memory: in.spec.Memory, Worker: true}
+	if state := in.process.State(); state.OOM && worker.Signal == syscall.SIGKILL {
+		exit.OOM, exit.Pressure = true, state.Pressure
+		in.crashed(state)
+		in.retire("a worker ran out of memory")
+	}
+	in.log.callError(s.call.RequestID, exit.Error())
+	in.p.release(s, time.Now(), 0)
+	return &plugins.ExitError{Cause: exit}
 }
 
 // timeOut ends a call that ran out of time. If the instance has no other calls, its
@@ -288,6 +360,9 @@ func (s *slot) abandon(err error) {
 	}
 	wait := func() {
 		timer := time.NewTimer(p.e.cancelGrace)
+		if in.forks {
+			timer.Reset(p.e.cancelGrace + workerBackstop)
+		}
 		defer timer.Stop()
 		select {
 		case <-settled:

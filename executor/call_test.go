@@ -362,7 +362,7 @@ func TestProcessWithoutItsConnectionIsKilled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &fakeLauncher{handler: echo}
-		e, err := newExecutor(testConfig(t), brokenLauncher{l})
+		e, err := newExecutor(testConfig(t), l, brokenLauncher{l})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -59,7 +59,7 @@ func (e *Executor) checkOnce(ctx context.Context, spec Spec, memoryWait time.Dur
 		p.endCheck()
 		e.dropPools([]*pool{p})
 		if call.Wait && errors.Is(err, context.DeadlineExceeded) {
-			return e.noMemory(&spec)
+			return e.noMemory(spec.Memory)
 		} else if !errors.Is(err, errPoolGone) {
 			return err
 		}

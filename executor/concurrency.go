@@ -1,94 +1,54 @@
 package executor
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
 )
 
-// With automatic concurrency, an instance takes as many calls as its measured use of
-// memory and CPU allows. See ADR 0026.
-const (
-	// maxAutoConcurrency also bounds the number of calls that one crash can fail.
-	maxAutoConcurrency = 64
-	// cpuBacklog is the CPU time that the calls in one instance may need together.
-	cpuBacklog = 32 * time.Millisecond
-	// payloadExpansion is the memory assumed per byte of payload. Measurements of small
-	// calls say nothing about large ones, which may be compressed images.
-	payloadExpansion = 64
-	// measureEvery limits how often an instance's usage is read from the kernel.
-	measureEvery = 100 * time.Millisecond
-)
+// payloadExpansion is the memory assumed per byte of payload. Measurements of small calls say
+// nothing about large ones, which may be compressed images.
+const payloadExpansion = 64
 
 // isolateFor is how long a version runs one call per instance after a crash. The caller
-// that caused the crash is likely to retry.
+// that caused the crash is likely to retry. Other limits on sharing double at that interval.
 const isolateFor = 30 * time.Second
 
-// footprint tracks what the calls of an instance cost. It is guarded by pool.mu.
-type footprint struct {
-	// The previous measurement.
-	at   time.Time
-	cpu  time.Duration
-	peak int64
-
-	finished int   // calls finished since then
-	overlap  int   // most concurrent calls since then
-	most     int   // most concurrent calls before then
-	growth   int64 // largest rise of the peak per concurrent call
-}
-
-// due reports whether the call that has just finished should take a measurement.
-func (f *footprint) due(now time.Time) bool {
-	f.finished++
-	if now.Sub(f.at) < measureEvery && f.overlap < 2*f.most {
-		return false
-	}
-	f.at, f.most = now, max(f.most, f.overlap)
-	return true
-}
-
-// concurrency records a measurement and returns how many calls fit into memory bytes
-// and cpuBacklog. The process's own memory is charged to its calls, so the result
-// starts low and rises as more calls prove to fit.
-func (f *footprint) concurrency(cpu time.Duration, peak, memory int64) int {
-	// Many light calls in the past must not hide a heavy one now. A small process
-	// grows by itself until its first garbage collection.
-	if f.peak > 0 && peak > memory/8 {
-		f.growth = max(f.growth, (peak-f.peak)/int64(max(f.overlap, 1)))
-	}
-	byMemory := memory / max(peak/int64(f.most), f.growth, 1)
-	byCPU := int64(cpuBacklog) * int64(max(f.finished, 1)) / max(int64(cpu-f.cpu), 1)
-	f.cpu, f.peak, f.finished = cpu, peak, 0
-	return int(max(min(byMemory, byCPU, maxAutoConcurrency), 1))
-}
-
-// callMemory is the part of an instance's memory that automatic concurrency plans to
-// use. The rest absorbs calls that need more than their predecessors.
+// callMemory is the part of an instance's memory that the payloads of its calls may expand to.
 func (in *instance) callMemory() int64 { return in.spec.Memory / 2 }
-
-// measure adapts the instance's concurrency to its usage.
-func (in *instance) measure(now time.Time) {
-	p, cpu := in.p, in.process.CPUTime()
-	peak := in.process.Peak()
-	if peak == 0 { // before Linux 5.19, cgroup v2 reports no peak
-		peak = in.peak.Load()
-	}
-	p.mu.Lock()
-	in.concurrency = in.footprint.concurrency(cpu, peak, in.callMemory())
-	in.footprint.overlap = in.busy
-	p.measured.Store(int32(in.concurrency))
-	p.offerLocked(in, now)
-	p.mu.Unlock()
-	p.grow()
-}
 
 // concurrency returns the number of slots that a new instance would have.
 func (p *pool) concurrency() int {
 	if p.isolated.Load() {
 		return 1
 	}
-	return p.normalConcurrency()
+	return p.shareable(p.normalConcurrency())
+}
+
+// shareable applies the version's ceiling to an instance's concurrency.
+func (p *pool) shareable(n int) int { return min(n, cmp.Or(int(p.ceiling.Load()), n)) }
+
+// limitSharingLocked lowers the ceiling on the calls per instance to n, and at least 1.
+func (p *pool) limitSharingLocked(n int, now time.Time) {
+	p.ceiling.Store(int32(p.shareable(max(n, 1))))
+	p.ceilingSince = now
+	for in := range p.all {
+		p.recountLocked(in)
+	}
+}
+
+// countTimeoutLocked takes a second timeout in one instance to mean that its calls wait for each
+// other, as they do for a small connection pool or a blocked event loop.
+func (s *slot) countTimeoutLocked() {
+	in := s.in
+	if in.spec.Concurrency != 0 || s.limit < in.spec.Timeout || time.Now().Before(s.call.Deadline) {
+		return
+	}
+	if in.timeouts++; in.timeouts%2 == 0 {
+		in.p.limitSharingLocked(in.footprint.admitted/8, time.Now())
+	}
 }
 
 // normalConcurrency is concurrency without the effect of a recent crash.
@@ -102,14 +62,32 @@ func (p *pool) normalConcurrency() int {
 // roomLocked returns how many more calls the instance may take.
 func (in *instance) roomLocked() int {
 	switch {
-	case in.state != StateReady || in.yielding:
+	case in.state != StateReady || in.yielding > 0:
 		return 0
 	case in.p.isolated.Load():
 		return max(1-in.busy, 0)
 	case in.spec.Concurrency == 0 && in.payload*payloadExpansion > in.callMemory():
 		return 0
 	}
-	return max(in.concurrency-in.busy, 0)
+	n := in.p.shareable(in.concurrency)
+	if in.forks && in.spec.Concurrency == 0 {
+		n = min(n, int(in.workers.Load())+workersAhead)
+	}
+	return max(n-in.busy, 0)
+}
+
+// workersAhead is how many calls may wait for an instance's new workers. The rest stay in the pool's
+// queue, where any instance can take them.
+const workersAhead = 6
+
+// countWorkers offers the slots that new workers have made available.
+func (in *instance) countWorkers(now time.Time) {
+	if n := int32(in.plane.Workers()); n > in.workers.Load() {
+		in.p.mu.Lock()
+		defer in.p.mu.Unlock()
+		in.workers.Store(max(n, in.workers.Load()))
+		in.p.offerLocked(in, now)
+	}
 }
 
 // fitsLocked reports whether a call with the given payload size may join the running ones.
@@ -143,16 +121,44 @@ func (p *pool) isolateLocked(now time.Time) {
 	}
 }
 
-// endIsolation lets calls share instances again once isolateFor has passed.
+// endIsolation lets more calls share instances once isolateFor has passed.
 func (p *pool) endIsolation(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.isolated.Load() || now.Before(p.isolatedUntil) {
+	switch n := 2 * p.ceiling.Load(); {
+	case p.isolated.Load() && !now.Before(p.isolatedUntil):
+		p.isolated.Store(false)
+	case n == 0 || now.Sub(p.ceilingSince) < isolateFor:
 		return
+	case n > maxAutoConcurrency:
+		p.ceiling.Store(0)
+	default:
+		p.ceiling.Store(n)
+		p.ceilingSince = now
 	}
-	p.isolated.Store(false)
 	for in := range p.all {
 		p.offerLocked(in, now)
+	}
+}
+
+// retireLocked takes an instance out of service, and stops it after its last call.
+func (p *pool) retireLocked(in *instance, why string) {
+	in.retirement = cmp.Or(in.retirement, why)
+	p.detachLocked(in)
+	p.stopIfDoneLocked(in)
+}
+
+// retire is retireLocked for a caller without the lock. It finds queued calls another instance.
+func (in *instance) retire(why string) {
+	in.p.mu.Lock()
+	in.p.retireLocked(in, why)
+	in.p.mu.Unlock()
+	in.p.reconcileQueue(nil)
+}
+
+func (p *pool) stopIfDoneLocked(in *instance) {
+	if in.retirement != "" && in.busy == 0 {
+		p.stopLocked(in, stopGraceful, in.retirement)
 	}
 }
 
@@ -165,6 +171,7 @@ func (s *slot) expire() (killed bool) {
 	if !s.expired {
 		s.expired = true
 		in.expired++
+		s.countTimeoutLocked()
 		p.detachLocked(in)
 		p.killIfExpiredLocked(in)
 		if in.spec.Runtime == plugins.RuntimeHTTP {

@@ -50,24 +50,27 @@ func (r *rig) crowd(t *testing.T, spec *Spec, n int, body []byte) (most int) {
 func TestAutomaticConcurrencyFollowsTheCostOfCalls(t *testing.T) {
 	for _, c := range []struct {
 		name          string
-		cpu           time.Duration
+		cpu, wait     time.Duration
 		memory        int64
 		payload, want int
 	}{
-		{name: "light", memory: 1 << 10, want: maxAutoConcurrency},
+		{name: "light", memory: 1 << 10, want: 100},
+		{name: "some CPU and a long wait", cpu: 8 * time.Millisecond, wait: 144 * time.Millisecond, want: 10},
 		{name: "some CPU", cpu: 8 * time.Millisecond, want: 4},
 		{name: "heavy on CPU", cpu: 20 * time.Millisecond, want: 1},
-		{name: "some memory", memory: 16 << 20, want: 4},
+		{name: "some memory", memory: 16 << 20, want: 3},
 		{name: "heavy on memory", memory: 50 << 20, want: 1},
 		{name: "large payloads after small ones", payload: 500 << 10, want: 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 				f.set(func() { f.cpu, f.memory = f.cpu+c.cpu, max(f.memory, int64(f.running)*c.memory) })
-				return byRequestID(ctx, f, call)
+				time.Sleep(c.cpu + c.wait + 8*time.Millisecond)
+				return echo(ctx, f, call)
 			}), func(t *testing.T, r *rig) {
-				spec := testSpec(automatic)
+				spec := testSpec(automatic, func(s *Spec) { s.Max = 1 })
 				r.crowd(t, spec, 1, nil)
+				r.crowd(t, spec, 100, make([]byte, c.payload))
 				if most := r.crowd(t, spec, 100, make([]byte, c.payload)); most != c.want {
 					t.Errorf("an instance ran %d calls at a time, want %d", most, c.want)
 				}
@@ -76,10 +79,114 @@ func TestAutomaticConcurrencyFollowsTheCostOfCalls(t *testing.T) {
 	}
 }
 
-func TestUnmeasuredCallsDoNotShareAnInstance(t *testing.T) {
-	onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
+func TestCallsJoinOthersThatOnlyWait(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*fakeInstance)
+		ping   error
+		lo, hi int // the most calls that an instance runs at once
+	}{
+		"waits":                 {change: func(*fakeInstance) {}, lo: maxAutoConcurrency, hi: maxAutoConcurrency},
+		"computes":              {change: func(f *fakeInstance) { f.computing = true }, lo: 1, hi: 1},
+		"blocks its event loop": {change: func(*fakeInstance) {}, ping: context.DeadlineExceeded, lo: 1, hi: 1},
+		"holds memory":          {change: func(f *fakeInstance) { f.memory += 14 << 20 }, lo: 2, hi: 4},
+		"holds descriptors":     {change: func(f *fakeInstance) { f.descriptors += 500 }, lo: 4, hi: 8},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := new(barrier)
+			onFakes(t, func(_ *Config, l *fakeLauncher) {
+				l.ping = func(context.Context) error { return c.ping }
+				l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+					f.set(func() { c.change(f) })
+					return b.handle(ctx, f, call)
+				}
+			}, func(t *testing.T, r *rig) {
+				const calls = 300
+				b.open = make(chan struct{})
+				var wg sync.WaitGroup
+				wg.Go(func() { r.crowd(t, testSpec(automatic), calls, nil) })
+				time.Sleep(5 * time.Second)
+				most, instances := r.crowd(t, nil, 0, nil), r.l.living()
+				if b.held() != calls || most < c.lo || most > c.hi || instances > calls/c.lo+1 {
+					t.Errorf("%d calls run in %d instances, at most %d in one", b.held(), instances, most)
+				}
+				close(b.open)
+				wg.Wait()
+			})
+		})
+	}
+}
+
+func TestComputingCallsDoNotFillTheMemoryWithInstances(t *testing.T) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+		for range 500 {
+			f.set(func() { f.computing, f.cpu = true, f.cpu+time.Microsecond })
+			time.Sleep(10 * time.Millisecond)
+		}
+		return echo(ctx, f, call)
+	}), func(t *testing.T, r *rig) {
+		r.l.initTime = 10 * time.Millisecond
+		most := maxRunnable * runtime.NumCPU()
+		spec := testSpec(func(s *Spec) { s.Queue, s.Memory, s.Timeout = 10_000, 16<<20, time.Hour })
+		var wg sync.WaitGroup
+		for range 10 * most {
+			wg.Go(func() { r.crowd(t, spec, 1, nil) })
+			time.Sleep(time.Second / time.Duration(most))
+		}
+		if n := r.l.living(); n > 3*most {
+			t.Errorf("%d instances compute on %d CPUs", n, runtime.NumCPU())
+		}
+		wg.Wait()
+	})
+}
+
+func TestTimeoutsOfCallsThatWaitForEachOtherLowerTheConcurrency(t *testing.T) {
+	var pools sync.Map // of two connections, by instance
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+		pool, _ := pools.LoadOrStore(f, make(chan struct{}, 2))
+		select {
+		case pool.(chan struct{}) <- struct{}{}:
+		case <-ctx.Done():
+			return hang(ctx, f, call)
+		}
+		time.Sleep(time.Second)
+		<-pool.(chan struct{})
+		return echo(ctx, f, call)
+	}), func(t *testing.T, r *rig) {
+		spec := testSpec(automatic, func(s *Spec) { s.Timeout = 5500 * time.Millisecond })
+		var wg sync.WaitGroup
+		for range 40 {
+			wg.Go(func() { _ = r.call(t.Context(), spec, "may time out") })
+		}
+		wg.Wait()
+		for range 3 {
+			r.crowd(t, spec, 40, nil)
+		}
+		time.Sleep(10 * isolateFor)
+		if n := (*r.pools.Load())[spec.Key].ceiling.Load(); n != 0 {
+			t.Errorf("the ceiling is still %d", n)
+		}
+	})
+}
+
+func TestWaitingForACPUIsNoReasonToShare(t *testing.T) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+		f.set(func() { f.computing, f.cpu = true, f.cpu+200*time.Millisecond })
+		return byRequestID(ctx, f, call)
+	}), func(t *testing.T, r *rig) {
+		r.crowd(t, testSpec(automatic), 1, nil)
 		if most := r.crowd(t, testSpec(automatic), 10, nil); most != 1 {
 			t.Errorf("an instance ran %d calls at a time", most)
+		}
+	})
+}
+
+func TestInstancesOfASpikeStopEarly(t *testing.T) {
+	onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
+		spec := testSpec()
+		r.crowd(t, spec, 20, nil)
+		time.Sleep(spec.IdleTTL / 5)
+		if n := r.l.living(); n != 1 {
+			t.Errorf("%d instances are left", n)
 		}
 	})
 }
@@ -121,7 +228,7 @@ func TestHungCallRetiresASharedInstance(t *testing.T) {
 func TestCrashesIsolateCallsWithoutBackoff(t *testing.T) {
 	onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
 		spec := testSpec(automatic)
-		r.crowd(t, spec, 3, nil)
+		r.crowd(t, spec, 1, nil)
 		for range 10 * freeFailures {
 			if err := r.call(t.Context(), spec, "crash"); !isExit(err) {
 				t.Fatalf("got %v, want an exit", err)

@@ -64,11 +64,13 @@ type Config struct {
 	// line's call, if any. It must not block. Optional.
 	OnLog func(key Key, line LogLine, trace string)
 
-	// Memory bounds the sum of all instances' memory limits, in bytes. The default is
-	// 80% of the machine's memory or of the daemon's cgroup limit.
-	// Too low a value evicts instances early and refuses
-	// calls; too high a value risks the OOM killer.
+	// Memory bounds what all instances use together, in bytes. The default is 80% of the machine's
+	// memory or of the daemon's cgroup limit. Too low a value evicts instances early and refuses
+	// calls; too high a value leaves the daemon too little.
 	Memory int64
+	// Overcommit admits instances by the memory that their version was seen to use, instead of
+	// by their limit. It is the default, but has no effect unless the kernel enforces limits.
+	Overcommit bool
 	// Starts is the base limit on concurrent instance starts. The default is the number
 	// of CPUs, and at least 2. If CPU pressure can be measured, the limit adapts
 	// between half and eight times this value. Too many starts slow each other down;
@@ -94,6 +96,7 @@ type Config struct {
 func DefaultConfig() Config {
 	return Config{
 		Memory:       budget.Memory(os.DirFS("/")) / 5 * 4,
+		Overcommit:   true,
 		Starts:       max(2, runtime.GOMAXPROCS(0)),
 		StartTimeout: 10 * time.Second,
 		MaxBody:      6 << 20,
@@ -164,7 +167,7 @@ type Spec struct {
 	// SDK identifies the archive of AWS's SDKs that new instances get. It may be empty.
 	SDK string
 
-	// Memory is each instance's limit in bytes. It is reserved from the node's budget.
+	// Memory is each instance's limit in bytes.
 	Memory int64
 	// Timeout bounds one call from its start in an instance to its last byte.
 	Timeout time.Duration

@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/internal/startlimit"
 	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // phase is the lifecycle state of an Executor.
@@ -37,12 +38,13 @@ const (
 // Executor runs calls in instances on this node. It accepts calls only while Run is
 // running. All methods are safe for concurrent use.
 type Executor struct {
-	cfg    Config
-	launch launcher
-	hosts  *runtimes.Pool // nil with a test launcher
-	logs   *logStore
-	m      *metrics
-	log    zerolog.Logger
+	cfg     Config
+	launch  launcher
+	hosts   *runtimes.Pool // nil with a test launcher
+	machine machine
+	logs    *logStore
+	m       *metrics
+	log     zerolog.Logger
 
 	cancelGrace time.Duration // tests with real processes raise it
 
@@ -59,6 +61,9 @@ type Executor struct {
 	wg               sync.WaitGroup // tracks all instance goroutines
 
 	memory     *memoryBudget
+	limitMu    sync.Mutex // orders the changes to the machine's total limit
+	shortages  shortages
+	cpuShares  cpuShares
 	startSlots startLimiter // limits concurrent starts
 	// pressure measures CPU pressure for waiters. If nil, the limit stays at its
 	// base.
@@ -85,7 +90,7 @@ func New(cfg Config) (*Executor, error) {
 	if err != nil {
 		return nil, err
 	}
-	e, err := newExecutor(cfg, &processLauncher{
+	e, err := newExecutor(cfg, cfg.Sandbox, &processLauncher{
 		sandbox: cfg.Sandbox, code: cfg.Code, hosts: pool, host: cfg.Host, attach: cfg.Attach, maxBody: cfg.MaxBody, budget: cfg.Budget,
 		health: defaultHealth(), log: cfg.Logger,
 	})
@@ -97,8 +102,9 @@ func New(cfg Config) (*Executor, error) {
 	return e, nil
 }
 
-// newExecutor is New with an injectable launcher.
-func newExecutor(cfg Config, launch launcher) (*Executor, error) {
+// newExecutor is New with an injectable machine and launcher.
+func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error) {
+	cfg.Overcommit = cfg.Overcommit && launch.limitsMemory()
 	logs, err := openLogStore(cfg)
 	if err != nil {
 		return nil, err
@@ -106,6 +112,7 @@ func newExecutor(cfg Config, launch launcher) (*Executor, error) {
 	e := &Executor{
 		cfg:         cfg,
 		launch:      launch,
+		machine:     machine,
 		logs:        logs,
 		log:         cfg.Logger.With().Str("component", "executor").Logger(),
 		memory:      &memoryBudget{budget: cfg.Memory, apps: map[string]int{}},
@@ -132,6 +139,9 @@ func (e *Executor) Run(ctx context.Context) error {
 	var ahead sync.WaitGroup
 	if e.hosts != nil {
 		ahead.Go(func() { e.hosts.Run(ctx) })
+	}
+	if e.cfg.Overcommit {
+		ahead.Go(func() { e.guardMemory(ctx) })
 	}
 	// The loop must stop before close, or it could start an instance that close misses.
 	e.maintain(ctx)
@@ -204,11 +214,17 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 // maxSlotTries limits a call's retries on dead instances.
 const maxSlotTries = 3
 
-// lostSlot reports whether a call failed because its instance was already dead. A
-// refusal by a live instance does not count, since a retry would be refused too.
+// lostSlot reports whether a call failed because its instance was already dead or had given up.
+// Any other refusal does not count, since a retry would be refused too.
 func lostSlot(err error) bool {
-	exit, ok := errors.AsType[*plugins.ExitError](err)
-	return ok && errors.Is(err, plugins.ErrNotStarted) && exit != nil
+	_, died := errors.AsType[*plugins.ExitError](err)
+	return died && errors.Is(err, plugins.ErrNotStarted) || gaveUp(err) || errors.As(err, new(*plugins.NoWorkerError))
+}
+
+// gaveUp reports whether an instance refused a call because it takes no more.
+func gaveUp(err error) bool {
+	refusal, ok := errors.AsType[*plugins.RefusedError](err)
+	return ok && refusal.Code == frame.RefusedDraining
 }
 
 // pool returns the version's pool, creating it if needed, and updates its spec.

@@ -124,7 +124,7 @@ func TestStepsAddUpToTheTimeSpent(t *testing.T) {
 func TestExecutorRefusesCallsUnlessRunning(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		e, err := newExecutor(testConfig(t), &fakeLauncher{handler: echo})
+		e, err := newExecutor(testConfig(t), &fakeLauncher{}, &fakeLauncher{handler: echo})
 		if err != nil {
 			t.Fatal(err)
 		}

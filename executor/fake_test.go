@@ -31,6 +31,9 @@ type fakeLauncher struct {
 	ping     func(context.Context) error
 	initTime time.Duration
 	compiles time.Duration // how long that takes
+
+	cgroups      bool // which lets the executor overcommit
+	maxInstances int
 }
 
 // fakeInstance implements both the process and the data plane.
@@ -51,6 +54,11 @@ type fakeInstance struct {
 	most    int           // guarded by mu
 	calls   int           // guarded by mu
 	killed  bool
+
+	computing           bool  // guarded by mu
+	descriptors, weight int   // guarded by mu
+	expected            int64 // guarded by mu
+
 	closed  bool
 	drained bool
 }
@@ -74,7 +82,27 @@ func (l *fakeLauncher) compile(context.Context, *Spec) error {
 	return nil
 }
 
-func (l *fakeLauncher) limitsMemory() bool { return false }
+func (l *fakeLauncher) limitsMemory() bool { return l.cgroups }
+
+func (l *fakeLauncher) LimitTotal(int64) error { return nil }
+
+func (l *fakeLauncher) TotalMemory() (sum int64) {
+	for _, f := range l.instances() {
+		f.set(func() {
+			if !f.state.Exited {
+				sum += f.memory
+			}
+		})
+	}
+	return sum
+}
+
+func (l *fakeLauncher) Shortage(instances int) error {
+	if l.maxInstances > 0 && instances >= l.maxInstances {
+		return sandbox.ErrNoDescriptors
+	}
+	return nil
+}
 
 func (l *fakeLauncher) instances() []*fakeInstance {
 	l.mu.Lock()
@@ -121,15 +149,23 @@ type fakeProcess struct{ *fakeInstance }
 func (p fakeProcess) Pid() int              { return 1000 + p.n }
 func (p fakeProcess) Done() <-chan struct{} { return p.gone }
 
-func (p fakeProcess) Peak() (peak int64) {
-	p.set(func() { peak = p.memory })
-	return peak
+func (p fakeProcess) Usage() (u sandbox.Usage) {
+	p.set(func() { u = sandbox.Usage{Peak: p.memory, CPU: p.cpu} })
+	return u
 }
 
-func (p fakeProcess) CPUTime() (cpu time.Duration) {
-	p.set(func() { cpu = p.cpu })
-	return cpu
+func (p fakeProcess) Waiting() (waiting bool) {
+	p.set(func() { waiting = !p.computing })
+	return waiting
 }
+
+func (p fakeProcess) Descriptors() (n int) {
+	p.set(func() { n = p.descriptors })
+	return n
+}
+
+func (p fakeProcess) Expect(memory int64) { p.set(func() { p.expected = memory }) }
+func (p fakeProcess) DivideWeight(n int)  { p.set(func() { p.weight = n }) }
 
 func (p fakeProcess) State() sandbox.State {
 	p.mu.Lock()
@@ -153,7 +189,10 @@ type fakePlane struct{ *fakeInstance }
 func (p fakePlane) Done() <-chan struct{} { return p.gone }
 func (p fakePlane) Close() error          { return nil }
 
-func (p fakePlane) Wait() {}
+func (p fakePlane) Wait()        {}
+func (p fakePlane) Workers() int { return 0 }
+
+func (p fakePlane) Claim(context.Context, time.Time) (*plugins.Worker, error) { return nil, nil }
 
 func (p fakePlane) Ping(ctx context.Context) error { return p.l.ping(ctx) }
 
@@ -259,11 +298,11 @@ func testConfig(t testing.TB) Config {
 // newRig starts an executor. stop shuts it down and fails the test on any leak.
 func newRig(t testing.TB, change func(*Config, *fakeLauncher)) *rig {
 	t.Helper()
-	cfg, l := testConfig(t), &fakeLauncher{handler: echo}
+	cfg, l := testConfig(t), &fakeLauncher{handler: echo, ping: func(context.Context) error { return nil }}
 	if change != nil {
 		change(&cfg, l)
 	}
-	e, err := newExecutor(cfg, l)
+	e, err := newExecutor(cfg, l, l)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -38,8 +38,11 @@ type process interface {
 	Done() <-chan struct{}
 	State() sandbox.State
 	Memory() (int64, error)
-	Peak() int64
-	CPUTime() time.Duration
+	Usage() sandbox.Usage
+	Waiting() bool
+	Descriptors() int
+	Expect(memory int64)
+	DivideWeight(n int)
 }
 
 // plane is the subset of *plugins.Client that the executor uses.
@@ -47,6 +50,8 @@ type plane interface {
 	Ready(ctx context.Context) error
 	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error)
 	Ping(ctx context.Context) error
+	Workers() int
+	Claim(ctx context.Context, deadline time.Time) (*plugins.Worker, error)
 	Done() <-chan struct{}
 	Drain()
 	Kill()
@@ -120,10 +125,16 @@ type instance struct {
 	dead   chan struct{} // closed when cleanup is complete
 	exit   *Exit         // set before dead is closed; nil if the process never ran
 
-	reserved   bool         // holds a memory reservation; supervisor only
-	overMemory atomic.Bool  // killed by watchMemory
-	lastBegun  atomic.Int64 // when the latest call began, as a time.Duration since readyAt
-	peak       atomic.Int64 // highest memory reading
+	forks      bool          // runs its calls in workers; set before the instance is ready
+	workers    atomic.Int32  // the most that it has had; written under pool.mu
+	woken      chan struct{} // tells the supervisor that a dormant instance has a call
+	charged    atomic.Int64  // bytes of the memory budget; once it is ready, written under p.mu
+	overMemory atomic.Bool   // killed by watchMemory
+	pressed    atomic.Bool   // killed by killForPressure
+	polled     atomic.Int64  // watchMemory's latest reading
+	cpuRate    atomic.Int64  // millionths of a CPU between the latest samples
+	lastBegun  atomic.Int64  // when the latest call began, as a time.Duration since readyAt
+	peak       atomic.Int64  // highest memory reading
 
 	// Guarded by p.mu.
 	state         State
@@ -135,12 +146,17 @@ type instance struct {
 	payload       int64   // bytes of the running calls
 	spare         []*slot // for reuse
 	footprint     footprint
+	seen          reading   // the latest
+	observed      bool      // has shown what a call needs
+	dormant       bool      // is not being sampled
+	runnable      bool      // counts in pool.runnable
+	timeouts      int       // calls that have exceeded the version's timeout
 	calls         uint64    // total calls received
 	speculative   bool      // prewarmed for a predicted call that has not arrived
 	expectedUntil time.Time // end of the predicted arrival window
 	replacement   bool      // takes the place of an instance with old secrets
-	replaced      bool      // has old secrets, and stops when idle
-	yielding      bool      // will stop when idle, to free memory for another version
+	retirement    string    // why it stops when idle; see retireLocked
+	yielding      int64     // bytes that it will free for another version by stopping when idle
 	checked       time.Time // by watchMemory
 	lastUsed      time.Time
 	clock         keepalive.Clock // at the last use
@@ -157,15 +173,22 @@ type Exit struct {
 	Reason string
 	// Memory is the instance's limit in bytes.
 	Memory int64
+	// Worker is true if only the call's worker process has exited.
+	Worker bool
 }
 
 // Error describes the exit for the function's author.
 func (e *Exit) Error() string {
 	switch {
+	case e.Pressure:
+		return "instance was killed because its node ran short of memory, and it had outgrown what its version used before; " +
+			"the node now reserves its whole --memory, so retry the call"
 	case e.OOM:
 		return fmt.Sprintf("instance exceeded its memory limit of %v, which includes files in /tmp; raise --memory", setting.Bytes(e.Memory))
 	case e.Reason != "":
 		return "instance was stopped: " + e.Reason
+	case e.Worker:
+		return (&plugins.WorkerExitError{Code: e.Code, Signal: e.Signal}).Error()
 	case e.Signal != 0:
 		return "instance was killed by signal: " + e.Signal.String()
 	default:
@@ -243,16 +266,33 @@ func (in *instance) supervise() {
 	in.watch()
 	p.mu.Lock()
 	p.detachLocked(in)
+	in.setRunnableLocked(false)
 	how, why := in.stopMode, in.stopReason
-	if in.busy > 0 && (why == "" || in.overMemory.Load()) {
-		p.failing.succeed()
-		if in.spec.Runtime != plugins.RuntimeHTTP { // each WebSocket would reconnect to its own instance
-			p.isolateLocked(time.Now())
-		}
-	}
+	crashed := in.busy > 0 && (why == "" || in.overMemory.Load())
 	p.mu.Unlock()
+	if crashed {
+		in.crashed(in.process.State())
+	}
 	in.finish(how, why)
 	in.removeDead(nil)
+}
+
+// crashed protects the version's next calls from what has just killed some of the instance's.
+func (in *instance) crashed(state sandbox.State) {
+	p := in.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failing.succeed()
+	switch {
+	case state.Pressure:
+		p.distrustLocked(time.Now())
+	case in.spec.Runtime != plugins.RuntimeHTTP: // each WebSocket would reconnect to its own instance
+		p.isolateLocked(time.Now())
+	}
+	if state.OOM && !state.Pressure { // too many calls may have shared the instance
+		p.measured.Store(1)
+		p.cost.memory = max(p.cost.memory, in.spec.Memory/int64(max(in.busy, 1)))
+	}
 }
 
 // finish stops the process and the data plane, and records the exit status.
@@ -294,7 +334,8 @@ func (in *instance) finish(how stopMode, why string) {
 		in.close()
 	}
 	in.exit = &Exit{Instance: in.id, State: in.process.State(), Reason: why, Memory: in.spec.Memory}
-	in.exit.OOM = in.exit.OOM || in.overMemory.Load()
+	in.exit.Pressure = in.exit.Pressure || in.pressed.Load()
+	in.exit.OOM = in.exit.OOM || in.exit.Pressure || in.overMemory.Load()
 	in.observePeak(in.exit.Peak)
 }
 
@@ -308,7 +349,7 @@ func (in *instance) removeDead(cause error) {
 	switch {
 	case in.state == StateStarting:
 		p.starting.Add(-1)
-	case in.exit != nil && (in.stopReason == "" || in.exit.OOM) && in.calls == 0:
+	case in.exit != nil && (in.stopReason == "" || in.exit.OOM) && !in.exit.Pressure && in.calls == 0:
 		p.failing.fail(time.Now(), in.requestedAt, "", in.exit.Error())
 	}
 	in.state = StateDead
@@ -318,13 +359,14 @@ func (in *instance) removeDead(cause error) {
 	if in.exit != nil {
 		in.report()
 	}
-	// Releasing the memory any earlier would overcommit it.
-	if in.reserved {
+	// Any earlier, the instance could still be using its memory.
+	charged := in.charged.Load()
+	if charged > 0 {
 		p.holders.Add(-1)
-		p.e.memory.release(p.key, in.spec.Memory, in.yielding, time.Now())
+		p.e.memory.release(in.spec, charged, in.yielding, time.Now())
 	}
 	close(in.dead)
-	if in.reserved && p.e.memory.contended.Load() > 0 {
+	if charged > 0 && p.e.memory.contended.Load() > 0 {
 		p.e.wakeMemoryWaiter()
 	}
 	p.reconcileQueue(cause)
@@ -336,7 +378,9 @@ func (in *instance) report() {
 	if in.exit.Reason == "" || in.exit.Reason == reasonDisconnected {
 		reason = "exited"
 	}
-	if in.exit.OOM {
+	if in.exit.Pressure {
+		reason = "pressure"
+	} else if in.exit.OOM {
 		reason = "oom"
 	}
 	in.p.m.exits.WithLabelValues(reason).Inc()
@@ -367,11 +411,21 @@ type health struct{ interval, timeout time.Duration }
 // within half a minute.
 func defaultHealth() health { return health{interval: 15 * time.Second, timeout: 10 * time.Second} }
 
-// watch checks the instance's health until it exits, disconnects or is stopped.
+// watch samples the instance's usage and checks its health until it exits, disconnects or is stopped.
 func (in *instance) watch() {
-	checks := time.Tick(in.health.interval)
-	for {
+	checks, next := time.Tick(in.health.interval), time.NewTimer(minSampleInterval)
+	defer next.Stop()
+	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.footprint.base, weight: 1, told: in.charged.Load()}
+	for dormant := false; ; {
 		select {
+		case <-next.C:
+			wait := in.sample(s)
+			if dormant = wait == 0; !dormant {
+				next.Reset(wait)
+			}
+		case <-in.woken:
+			s.interval, s.at, dormant = minSampleInterval, time.Now(), false
+			next.Reset(s.interval)
 		case <-in.plane.Done():
 			return
 		case <-in.process.Done():
@@ -380,6 +434,9 @@ func (in *instance) watch() {
 			return
 		case <-checks:
 			in.checkHealth()
+			if dormant { // it may have begun to work in the background
+				next.Reset(0)
+			}
 		}
 	}
 }

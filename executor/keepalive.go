@@ -58,6 +58,7 @@ func (e *Executor) maintain(ctx context.Context) {
 func (e *Executor) maintainOnce() {
 	now := time.Now()
 	var unused []*pool
+	apps := map[string]appUse{}
 	for _, p := range *e.pools.Load() {
 		p.reap(now)
 		p.endIsolation(now)
@@ -65,6 +66,7 @@ func (e *Executor) maintainOnce() {
 		p.replaceStale(now)
 		p.ensureMin()
 		p.prewarm(now)
+		p.addCPUUse(apps)
 		if !e.launch.limitsMemory() {
 			p.watchMemory(now)
 		}
@@ -72,6 +74,7 @@ func (e *Executor) maintainOnce() {
 			unused = append(unused, p)
 		}
 	}
+	e.cpuShares.update(apps)
 	e.measure(now)
 	e.pruneMemoryWaiters(now)
 	e.announce()
@@ -126,8 +129,16 @@ func (e *Executor) announce() {
 	}
 }
 
-// reap evicts instances that have been idle for IdleTTL, oldest first, down to the
-// minimum.
+// idleTTL returns how long an instance may be idle. A version's last instance spares it a cold
+// start, but its others are left over from a spike.
+func (p *pool) idleTTL(spec *Spec) time.Duration {
+	if p.ready.Load() == 1 {
+		return spec.IdleTTL
+	}
+	return min(max(spec.IdleTTL/10, time.Minute), spec.IdleTTL)
+}
+
+// reap evicts instances that have been idle for too long, oldest first, down to the minimum.
 func (p *pool) reap(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -140,7 +151,7 @@ func (p *pool) reap(now time.Time) {
 	// The range only bounds the number of iterations.
 	for range p.all {
 		in := p.idlestLocked()
-		if in == nil || now.Sub(in.lastUsed) < spec.IdleTTL || int(p.ready.Load()) <= p.minInstancesLocked(now) {
+		if in == nil || now.Sub(in.lastUsed) < p.idleTTL(spec) || int(p.ready.Load()) <= p.minInstancesLocked(now) {
 			return
 		}
 		p.evictLocked(in, evictIdle)
@@ -195,7 +206,7 @@ func (p *pool) idlePriority(extra bool) (float64, bool) {
 	if extra && p.ready.Load() == 1 && time.Since(in.lastUsed) < inUseFor {
 		return 0, false
 	}
-	return keepalive.Priority(in.clock, in.calls, p.meanCold, in.spec.Memory), true
+	return keepalive.Priority(in.clock, in.calls, p.meanCold, in.charged.Load()), true
 }
 
 // evict stops and returns the least recently used idle instance, or nil if none can be
@@ -230,6 +241,7 @@ func (p *pool) watchMemory(now time.Time) {
 	for _, in := range due {
 		used, err := in.process.Memory()
 		in.observePeak(used)
+		in.polled.Store(used)
 		switch {
 		case errors.Is(err, sandbox.ErrFiles):
 			in.stop(stopNow, err.Error())

@@ -45,6 +45,7 @@ type processLauncher struct {
 
 var (
 	_ launcher = (*processLauncher)(nil)
+	_ machine  = (*sandbox.Sandbox)(nil)
 	_ process  = (*sandbox.Process)(nil)
 	_ plane    = (*plugins.Client)(nil)
 )
@@ -86,7 +87,10 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	var readers sync.WaitGroup
 	stdout, stderr := in.log.writer(StreamStdout), in.log.writer(StreamStderr)
 	config := plugins.ClientConfig{
-		ConnConfig:  plugins.ConnConfig{Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers, Reserve: l.reserver(in.spec.App)},
+		ConnConfig: plugins.ConnConfig{
+			Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers, Reserve: l.reserver(in.spec.App),
+			AdmitWorker: func() error { return in.p.e.lacks(l.sandbox.Shortage(0)) },
+		},
 		FlushOutput: in.log.flush, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
 		Web: in.spec.Runtime == plugins.RuntimeHTTP,
 		Spawn: func(ctx context.Context, filter plugins.HandshakeFilter) (_ plugins.Spawned, err error) {

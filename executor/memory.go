@@ -1,29 +1,33 @@
 package executor
 
 import (
-	"context"
 	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/fairshare"
 )
 
-// memoryBudget divides the node's memory among instances. Each instance reserves its
-// full limit from launch until cleanup, and idle instances are evicted to make room.
-// Only overdraw exceeds the budget.
+// memoryBudget divides the node's memory among instances. Each instance is charged what it is
+// expected to use, from launch until cleanup, and idle instances are evicted to make room. Only
+// overdraw exceeds the budget. The charges therefore fit into the kernel's limit for all
+// instances, and memory runs short only if some instance uses more than its charge.
 type memoryBudget struct {
 	budget int64
 
-	mu     sync.Mutex
-	used   int64                 // guarded by mu
-	shares fairshare.Shares[Key] // guarded by mu; memory held and wanted by each version
-	apps   map[string]int        // guarded by mu; instances of each app
+	mu        sync.Mutex
+	used      int64                 // guarded by mu; the sum of the charges
+	limits    int64                 // guarded by mu; the sum of the instances' limits
+	instances int                   // guarded by mu
+	shares    fairshare.Shares[Key] // guarded by mu; memory held and wanted by each version
+	apps      map[string]int        // guarded by mu; instances of each app
 	// yielding is the memory about to be freed by yielding instances.
 	yielding int64 // guarded by mu
-
+	// pressedUntil is when instances are admitted again, after memory has run short.
+	pressedUntil time.Time // guarded by mu
 	// contended counts the versions waiting for memory. It may briefly overcount.
 	contended atomic.Int32
 
@@ -32,56 +36,88 @@ type memoryBudget struct {
 	aged atomic.Uint64
 }
 
-// reserve tries to reserve n bytes for key. If it fails, next reports whether key is
-// first in line and so may evict instances.
-func (m *memoryBudget) reserve(key Key, n int64, now time.Time) (taken, next bool) {
+// reserve tries to charge n bytes for a new instance. If it fails, next reports whether the
+// version is first in line and so may evict instances.
+func (m *memoryBudget) reserve(spec *Spec, n int64, now time.Time) (taken, next bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.shares.Before(key, float64(n), now) {
+	if now.Before(m.pressedUntil) || !m.shares.Before(spec.Key, float64(n), now) {
 		return false, false
 	}
 	if m.used+n > m.budget {
 		return false, true
 	}
-	m.takeLocked(key, n, now)
+	m.takeLocked(spec, n, now)
 	return true, true
 }
 
 // minOverdraft fits one instance of the default size.
 const minOverdraft = 256 << 20
 
-// overdraw reserves n bytes beyond the budget for an app that has no instance, up to a
+// overdraw charges n bytes beyond the budget for an app that has no instance, up to a
 // quarter of the budget for all apps together. Without it, one app's long calls or
 // provisioned instances could keep all others off the node.
-func (m *memoryBudget) overdraw(key Key, n int64, now time.Time) bool {
+func (m *memoryBudget) overdraw(spec *Spec, n int64, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.apps[key.App] > 0 || len(m.apps) == 0 || n > m.budget || m.used+n > m.budget+max(m.budget/4, minOverdraft) {
+	if m.apps[spec.App] > 0 || len(m.apps) == 0 || n > m.budget || m.used+n > m.budget+max(m.budget/4, minOverdraft) {
 		return false
 	}
-	m.takeLocked(key, n, now)
+	m.takeLocked(spec, n, now)
 	return true
 }
 
-func (m *memoryBudget) takeLocked(key Key, n int64, now time.Time) {
-	m.used += n
-	m.apps[key.App]++
-	m.shares.Hold(key, float64(n), now)
-	m.wantLocked(key, 0, now)
+func (m *memoryBudget) takeLocked(spec *Spec, n int64, now time.Time) {
+	m.used, m.limits, m.instances = m.used+n, m.limits+spec.Memory, m.instances+1
+	m.apps[spec.App]++
+	m.shares.Hold(spec.Key, float64(n), now)
+	m.wantLocked(spec.Key, 0, now)
 }
 
-// release frees n bytes reserved by key.
-func (m *memoryBudget) release(key Key, n int64, yielded bool, now time.Time) {
+// adjust adds n bytes to the charge of one of key's instances. It fails if n is positive and does
+// not fit.
+func (m *memoryBudget) adjust(key Key, n int64, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.used -= n
-	if m.apps[key.App]--; m.apps[key.App] == 0 {
-		delete(m.apps, key.App)
+	if n > 0 && m.used+n > m.budget {
+		return false
 	}
-	m.shares.Hold(key, -float64(n), now)
-	if yielded {
-		m.yielding -= n
+	m.used += n
+	m.shares.Hold(key, float64(n), now)
+	return true
+}
+
+// release frees the n bytes that an instance was charged, of which it had promised to yield some.
+func (m *memoryBudget) release(spec *Spec, n, yielded int64, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.used, m.limits, m.instances, m.yielding = m.used-n, m.limits-spec.Memory, m.instances-1, m.yielding-yielded
+	if m.apps[spec.App]--; m.apps[spec.App] == 0 {
+		delete(m.apps, spec.App)
 	}
+	m.shares.Hold(spec.Key, -float64(n), now)
+}
+
+// press admits no instances until the given time.
+func (m *memoryBudget) press(until time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.pressedUntil = until
+}
+
+// ceiling returns how much all instances may use together, and whether their limits exceed that.
+func (m *memoryBudget) ceiling() (limit int64, overcommitted bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	limit = max(m.budget, m.used)
+	return limit, m.limits > limit
+}
+
+// count returns the number of instances that hold memory.
+func (m *memoryBudget) count() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.instances
 }
 
 // want records that key is waiting for n bytes; 0 withdraws the request. A request must
@@ -129,7 +165,7 @@ func (m *memoryBudget) yields(key Key, n int64, now time.Time) bool {
 	return true
 }
 
-// inUse returns the reserved bytes. It is 0 only when all instances are gone.
+// inUse returns the charged bytes. It is 0 only when all instances are gone.
 func (m *memoryBudget) inUse() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -149,25 +185,74 @@ func (m *memoryBudget) evicted(priority float64) {
 	m.aged.Store(math.Float64bits(float64(m.aging)))
 }
 
-// reserve reserves memory for an instance, evicting idle instances in priority order as
-// needed. It returns false if nothing more can be evicted or another version is first
-// in line, unless the app may overdraw.
-func (e *Executor) reserve(ctx context.Context, key Key, memory int64, extra bool) bool {
+// reserve charges an instance's memory, evicting idle instances in priority order as needed. It
+// returns an ErrNoCapacity if nothing more can be evicted or another version is first in line,
+// unless the app may overdraw. Descriptors and process ids are freed in the same way.
+func (e *Executor) reserve(in *instance, extra bool) error {
 	for {
-		taken, next := e.memory.reserve(key, memory, time.Now())
-		if taken || !next {
-			return taken || e.memory.overdraw(key, memory, time.Now())
+		n, taken, next := in.p.expected.Load(), false, true
+		short := e.machine.Shortage(e.memory.count())
+		if short == nil {
+			taken, next = e.memory.reserve(in.spec, n, time.Now())
 		}
-		victim := e.evictOne(extra)
-		if victim == nil {
-			return e.memory.overdraw(key, memory, time.Now())
+		var victim *instance
+		if !taken && next {
+			victim = e.evictOne(extra)
 		}
-		select {
-		case <-victim.dead:
-		case <-ctx.Done():
+		switch {
+		case victim != nil:
+			select {
+			case <-victim.dead:
+				continue
+			case <-in.ctx.Done():
+				return e.noMemory(n)
+			}
+		case short != nil:
+			return e.lacks(short)
+		case taken:
+		case !e.memory.overdraw(in.spec, n, time.Now()):
+			return e.noMemory(n)
+		case e.cfg.Overcommit:
+			e.limitTotal()
+		}
+		in.charged.Store(n)
+		return nil
+	}
+}
+
+// recharge makes the instance's charge follow the version's estimate, and reports whether it could.
+func (in *instance) recharge() bool {
+	p, before := in.p, in.charged.Load()
+	p.mu.Lock()
+	want := p.expected.Load()
+	// Provisioned instances of a version that has had no call would otherwise fill the node.
+	if in.calls == 0 && p.profile.observations == 0 && p.e.cfg.Overcommit {
+		want = capacity.ExpectedMemory(in.spec.Memory, in.seen.Peak, 1)
+	}
+	funded := in.chargeLocked(want)
+	p.mu.Unlock()
+	if in.charged.Load() < before && p.e.memory.contended.Load() > 0 {
+		p.e.wakeMemoryWaiter()
+	}
+	return funded
+}
+
+// chargeLocked changes the instance's charge to n bytes, unless they do not fit.
+func (in *instance) chargeLocked(n int64) bool {
+	if change := n - in.charged.Load(); change != 0 && in.state != StateDead {
+		if !in.p.e.memory.adjust(in.p.key, change, time.Now()) {
 			return false
 		}
+		in.charged.Store(n)
 	}
+	return true
+}
+
+// fundedLocked reports whether the instance may take another call, which it may not if the node
+// cannot spare what the version is now expected to use. A version may always run one call.
+func (in *instance) fundedLocked() bool {
+	want := in.p.expected.Load()
+	return in.charged.Load() >= want || in.chargeLocked(want) || in.p.inFlight.Load() == 0
 }
 
 // evictOne stops and returns the idle instance with the lowest priority, or nil.
@@ -202,11 +287,11 @@ const (
 
 // denyMemoryLocked starts the memory backoff. If calls remain queued or the pool is
 // below its minimum, the version joins the queue for memory.
-func (p *pool) denyMemoryLocked(in *instance, now time.Time) {
+func (p *pool) denyMemoryLocked(now time.Time) {
 	p.memoryDeniedUntil = now.Add(memoryBackoff)
 	spec := p.spec.Load()
 	if p.queue.memoryWaiters > 0 || int(p.ready.Load()) < spec.Min {
-		p.e.memory.want(p.key, in.spec.Memory, now)
+		p.e.memory.want(p.key, p.expected.Load(), now)
 	}
 }
 
@@ -232,16 +317,16 @@ func (e *Executor) wakeMemoryWaiter() {
 // for a waiting version with lower recent usage. A yielding instance finishes its other
 // calls but gets no new ones. It reports whether the slot was withdrawn.
 func (p *pool) yieldLocked(in *instance, now time.Time) bool {
-	if !in.yielding {
+	if in.yielding == 0 {
 		lifetime := max(minLifetime, minLifetimeFactor*p.meanCold)
 		if in.idleLocked() && p.queue.n == 0 {
 			return false // normal idle eviction applies
 		}
 		if in.longLived > 0 || now.Sub(in.readyAt) < lifetime || int(p.ready.Load()) <= p.spec.Load().Min ||
-			!p.e.memory.yields(p.key, in.spec.Memory, now) {
+			!p.e.memory.yields(p.key, in.charged.Load(), now) {
 			return false
 		}
-		in.yielding = true
+		in.yielding = in.charged.Load()
 		p.recountLocked(in)
 	}
 	if in.busy == 0 {

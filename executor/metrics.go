@@ -20,9 +20,9 @@ type metrics struct {
 	calls, refused, cold, starts, exits, evictions, prewarms *prometheus.CounterVec
 	duration, startSeconds, startSteps                       *prometheus.HistogramVec
 
-	depth, limit, inFlight, instances, reserved, budget, logLines *prometheus.Desc
-	share, entered, waiting                                       *prometheus.Desc
-	startLimit, startQueue, memoryQueue                           *prometheus.Desc
+	depth, limit, inFlight, instances, used, expected, budget, logLines *prometheus.Desc
+	share, entered, waiting                                             *prometheus.Desc
+	startLimit, startQueue, memoryQueue                                 *prometheus.Desc
 }
 
 // poolMetrics caches the metrics of one function.
@@ -74,7 +74,8 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		limit:       desc("queue_limit", "Maximum number of queued calls.", "function"),
 		inFlight:    desc("in_flight", "Calls running in instances.", "function"),
 		instances:   desc("instances", "Current instances, by state.", "function", "state"),
-		reserved:    desc("memory_reserved_bytes", "Sum of the memory limits of all instances."),
+		used:        desc("memory_used_bytes", "Memory that instances use, without the file cache."),
+		expected:    desc("memory_expected_bytes", "Sum of the estimates by which instances were admitted."),
 		budget:      desc("memory_limit_bytes", "Total memory available to instances."),
 		share:       desc("concurrency_share", "This node's share of the concurrency limit.", "function"),
 		entered:     desc("concurrency_in_use", "Calls admitted under the concurrency limit.", "function"),
@@ -147,7 +148,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 		v.Describe(ch)
 	}
 	for _, d := range []*prometheus.Desc{
-		m.depth, m.limit, m.inFlight, m.instances, m.reserved, m.budget, m.logLines, m.share, m.entered, m.waiting,
+		m.depth, m.limit, m.inFlight, m.instances, m.used, m.expected, m.budget, m.logLines, m.share, m.entered, m.waiting,
 		m.startLimit, m.startQueue, m.memoryQueue,
 	} {
 		ch <- d
@@ -189,8 +190,10 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	for s, n := range states {
 		gauge(m.instances, n, s[0], s[1])
 	}
-	gauge(m.reserved, int(m.e.memory.inUse()))
-	gauge(m.budget, int(m.e.cfg.Memory))
+	memory := m.e.Memory()
+	gauge(m.used, int(memory.Used))
+	gauge(m.expected, int(memory.Expected))
+	gauge(m.budget, int(memory.Limit))
 	limit, queued := m.e.startSlots.stats()
 	gauge(m.startLimit, limit)
 	gauge(m.startQueue, queued)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -32,6 +33,8 @@ type pool struct {
 	// after a crash. Both are written under mu.
 	measured atomic.Int32
 	isolated atomic.Bool
+	// expected is the memory by which instances are admitted. It is written under mu.
+	expected atomic.Int64
 	// holders counts the instances that hold memory or are trying to reserve it.
 	holders atomic.Int32
 	// warm is the last value passed to OnWarm. Only Run's goroutine uses it.
@@ -56,6 +59,15 @@ type pool struct {
 	meanCold          time.Duration          // guarded by mu; moving average, 0 while unknown
 	lost              time.Duration          // guarded by mu; see ScaleInput.Lost
 	cpuFraction       cpuFraction            // guarded by mu
+	profile           memoryProfile          // guarded by mu
+	cost              callCost               // guarded by mu
+	learner           *instance              // guarded by mu; see learningLocked
+	learningUntil     time.Time              // guarded by mu
+	ceiling           atomic.Int32           // on the calls per instance, or 0; written under mu
+	ceilingSince      time.Time              // guarded by mu
+	computes          int                    // guarded by mu; positive if lone calls were lately seen to want a CPU
+	forks             bool                   // guarded by mu; its instances have workers
+	runnable          int                    // guarded by mu; instances last seen wanting a CPU
 
 	arrivalStats arrivalStats // guarded by mu
 	waiters      waiters
@@ -65,6 +77,7 @@ type pool struct {
 func newPool(e *Executor, spec *Spec) *pool {
 	p := &pool{e: e, key: spec.Key, m: e.m.pool(spec.Key), all: map[*instance]struct{}{}}
 	p.spec.Store(spec)
+	p.expect(0, 0)
 	return p
 }
 
@@ -100,7 +113,7 @@ func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 // one instance before the next, so that surplus instances go idle and are evicted.
 func (p *pool) takeFreeLocked(payload int64) *slot {
 	for i := len(p.open) - 1; i >= 0; i-- {
-		if in := p.open[i]; in.fitsLocked(payload) {
+		if in := p.open[i]; in.fitsLocked(payload) && in.fundedLocked() {
 			s := p.takeLocked(in, payload)
 			p.recountLocked(in)
 			return s
@@ -121,7 +134,11 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	in.payload += payload
 	in.busy++
 	in.calls++
-	in.footprint.overlap = max(in.footprint.overlap, in.busy)
+	in.footprint.begin(in.busy)
+	if s.company = in.busy; in.busy == 1 {
+		in.footprint.progress = time.Time{}
+		in.wakeLocked()
+	}
 	s.addDemandLocked()
 	p.inFlight.Add(1)
 	if !p.arrivalStats.idleSince.IsZero() {
@@ -132,6 +149,18 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	}
 	p.retired = false // a call revives the pool
 	return s
+}
+
+// wakeLocked has the supervisor sample an instance that was idle. If no call of the version has
+// been measured, further instances wait for this one's.
+func (in *instance) wakeLocked() {
+	if p := in.p; in.spec.Concurrency == 0 && p.measured.Load() == 0 && p.learner == nil {
+		p.learningUntil, p.learner = time.Now().Add(learnFor), in
+	}
+	if in.dormant {
+		in.dormant = false
+		wake.Up(in.woken)
+	}
 }
 
 // enqueueLocked queues or refuses a call. If the queue is full it starts an instance
@@ -150,7 +179,7 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 		return nil, err
 	}
 	if p.queue.n >= p.queueLimitLocked(spec) {
-		if !p.mayStartLocked(spec, now) {
+		if !p.mayStartLocked(spec, now) || p.thrashingLocked() {
 			p.m.drops.Inc()
 			return nil, tooManyQueued(spec)
 		}
@@ -244,8 +273,8 @@ func (p *pool) leave(w *waiter) grant {
 // duration of a completed call, for the pool's statistics, or 0 if the call did not
 // complete.
 func (p *pool) release(s *slot, now time.Time, took time.Duration) {
-	in, entered, cpu, handler := s.in, s.functionLimiter, s.cpu, cmp.Or(s.handler, took)
-	s.functionLimiter, s.cpu, s.handler = nil, 0, 0 // reset before another call gets the slot
+	in, entered, stats := s.in, s.functionLimiter, s.stats
+	s.functionLimiter, s.stats = nil, plugins.Stats{} // reset before another call gets the slot
 	s.call.Body, s.call.Upload = nil, nil
 	if s.begun {
 		s.begun = false
@@ -259,8 +288,8 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	}
 	in.payload -= s.payload
 	in.spare = append(in.spare, s)
-	measure := took > 0 && in.spec.Concurrency == 0 && in.state == StateReady && in.footprint.due(now)
-	p.cpuFraction.observe(cpu, took, p.e.cpuDemand.loadFactor())
+	measure := took > 0 && in.state == StateReady && (in.spec.Concurrency == 0 || p.e.cfg.Overcommit) && in.footprint.finish(now, took, s.company, &stats)
+	p.cpuFraction.observe(stats.CPU, took, p.e.cpuDemand.loadFactor())
 	s.dropDemandLocked()
 	in.lastUsed = now
 	in.clock = p.e.memory.clock()
@@ -273,14 +302,14 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		}
 		p.meanRun = average(p.meanRun, took)
 		// A long average, because a handler that is cold or preempted looks slow.
-		p.meanHandler += (handler - p.meanHandler) / 64
+		p.meanHandler += (cmp.Or(stats.Run, took) - p.meanHandler) / 64
 	}
 	contended := p.e.memory.contended.Load() > 0
-	if in.state == StateReady && (!contended && !in.yielding || !p.yieldLocked(in, now)) {
+	if in.state == StateReady && (!contended && in.yielding == 0 || !p.yieldLocked(in, now)) {
 		p.offerLocked(in, now)
 		p.stopIfRetiredLocked(in)
 	}
-	p.stopIfReplacedLocked(in)
+	p.stopIfDoneLocked(in)
 	p.killIfExpiredLocked(in)
 	idle := in.idleLocked()
 	if contended && p.queue.n == 0 {

@@ -43,7 +43,7 @@ func (p *pool) prewarm(now time.Time) {
 	}
 	w, regular := r.arrivals.Expect()
 	since := now.Sub(r.idleSince) + p.meanCold
-	if !regular || since < w.From || since > w.To || !p.mayStartLocked(spec, now) || !p.e.hasSpareCapacity(spec.Memory) {
+	if !regular || since < w.From || since > w.To || !p.mayStartLocked(spec, now) || !p.e.hasSpareCapacity(p.expected.Load()) {
 		return
 	}
 	r.prewarmed = true

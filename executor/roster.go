@@ -78,6 +78,16 @@ func (r *roster) current() (owner string, used bool) {
 	return r.owner, r.used
 }
 
+// count returns the number of running calls.
+func (r *roster) count() (n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, entry := range r.running {
+		n += entry.calls
+	}
+	return n
+}
+
 // ids returns the request ids of the running calls.
 func (r *roster) ids() []string {
 	r.mu.Lock()

@@ -23,6 +23,7 @@ func (p *pool) startLocked(spec *Spec, now time.Time) *instance {
 		lastUsed:    now,
 		clock:       e.memory.clock(),
 		dead:        make(chan struct{}),
+		woken:       make(chan struct{}, 1),
 	}
 	in.ctx, in.cancel = context.WithCancel(e.ctx)
 	in.log = e.logs.instance(p.key, in.id)
@@ -45,9 +46,9 @@ func (p *pool) grow() {
 		now := time.Now()
 		p.mu.Lock()
 		if !p.needsInstanceLocked(now) {
-			starved := p.queue.n > 0 && p.probingLocked(now)
+			later := p.queue.n > 0 && (p.probingLocked(now) || p.deferredLocked(now))
 			p.mu.Unlock()
-			if starved {
+			if later {
 				p.e.retryScale()
 			}
 			return
@@ -72,7 +73,41 @@ func (p *pool) grow() {
 // immediately.
 func (p *pool) needsInstanceLocked(now time.Time) bool {
 	spec := p.spec.Load()
-	return p.queue.n > int(p.starting.Load())*p.concurrency() && p.mayStartLocked(spec, now)
+	return p.queue.n > int(p.starting.Load())*p.concurrency() && !p.deferredLocked(now) && p.mayStartLocked(spec, now)
+}
+
+// maxRunnable is how many instances of a version may wait for each CPU. More would only slow each
+// other down, until all their calls time out.
+const maxRunnable = 16
+
+// deferredLocked reports whether another instance would only take the CPU from the existing ones.
+func (p *pool) deferredLocked(now time.Time) bool {
+	return p.learningLocked(now) || p.forkingLocked() || p.thrashingLocked()
+}
+
+func (p *pool) thrashingLocked() bool { return p.runnable >= maxRunnable*runtime.NumCPU() }
+
+// forkingLocked reports whether the version keeps every CPU busy with starting workers. Those of
+// existing instances cost less, and usually turn out to be enough.
+func (p *pool) forkingLocked() bool {
+	if !p.forks || p.isolated.Load() {
+		return false
+	}
+	forking := int(p.starting.Load())
+	for in := range p.all {
+		if in.state == StateReady && in.busy > in.plane.Workers() {
+			forking++
+		}
+	}
+	return forking >= runtime.NumCPU()
+}
+
+// learningLocked reports whether an instance is about to show that it can take many more calls.
+func (p *pool) learningLocked(now time.Time) bool {
+	if p.ready.Load() == 0 {
+		return p.starting.Load() > 0 && p.measured.Load() == 0 && p.spec.Load().Concurrency == 0
+	}
+	return now.Before(p.learningUntil) && !p.isolated.Load() && p.ceiling.Load() == 0
 }
 
 // scaleInputLocked snapshots the Scale hook's input, so that the hook can run without
@@ -169,7 +204,7 @@ func (p *pool) confirm(in *instance) bool {
 
 // markReady puts an instance into service and gives its slots to queued calls.
 func (p *pool) markReady(in *instance) {
-	now, cpu := time.Now(), in.process.CPUTime()
+	now, base := time.Now(), in.read()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.starting.Add(-1)
@@ -178,7 +213,9 @@ func (p *pool) markReady(in *instance) {
 		return
 	}
 	in.state, in.readyAt, in.lastUsed = StateReady, now, now
-	in.concurrency, in.footprint.cpu = p.normalConcurrency(), cpu
+	in.concurrency, in.forks = p.normalConcurrency(), base.workers > 0
+	p.forks = in.forks
+	in.footprint, in.seen = footprint{limit: in.spec.Memory, base: base, last: base}, base
 	if p.ready.Add(1) == 1 {
 		p.firstReady = now
 	}

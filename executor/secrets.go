@@ -93,18 +93,10 @@ func (p *pool) dropStaleLocked() {
 	if least == nil {
 		return
 	}
-	least.replaced = true
-	p.detachLocked(least)
-	p.stopIfReplacedLocked(least)
+	p.retireLocked(least, reasonReplaced)
 	// A web app's calls may never end, but a job gets its whole timeout.
 	timer := time.AfterFunc(max(maxRetirement, least.spec.Timeout), func() { least.stop(stopNow, reasonReplaced) })
 	context.AfterFunc(least.ctx, func() { timer.Stop() })
 }
 
 const reasonReplaced = "its secrets have changed"
-
-func (p *pool) stopIfReplacedLocked(in *instance) {
-	if in.replaced && in.busy == 0 {
-		p.stopLocked(in, stopGraceful, reasonReplaced)
-	}
-}

@@ -55,11 +55,10 @@ func (in *instance) start() error {
 	if !p.confirm(in) {
 		return errNotNeeded
 	}
-	if !e.reserve(in.ctx, p.key, in.spec.Memory, p.holders.Add(1) > 1) {
+	if err := e.reserve(in, p.holders.Add(1) > 1); err != nil {
 		p.holders.Add(-1)
-		return e.noMemory(in.spec)
+		return err
 	}
-	in.reserved = true
 
 	limit := p.startTimeout(in.spec)
 	ctx, cancel := context.WithTimeoutCause(in.ctx, limit, fmt.Errorf("%w within %v (--start-timeout)", errNotReady, limit))
@@ -67,8 +66,9 @@ func (in *instance) start() error {
 	in.began = time.Now()
 	var err error
 	if in.launched, err = e.launch.launch(ctx, in); err != nil {
-		return fmt.Errorf("launch: %w", cmp.Or(context.Cause(ctx), err))
+		return cmp.Or(e.lacks(err), fmt.Errorf("launch: %w", cmp.Or(context.Cause(ctx), err)))
 	}
+	in.tellKernel(new(sampler))
 	if err = in.plane.Ready(ctx); err != nil {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
@@ -78,7 +78,9 @@ func (in *instance) start() error {
 			why = err.Error()
 		}
 		in.finish(stopNow, why)
-		if why == "" {
+		if in.exit.Pressure {
+			return e.noMemory(in.charged.Load())
+		} else if why == "" {
 			return cmp.Or(plugins.CookieError(in.log.tail()), err)
 		}
 		return err
@@ -111,7 +113,7 @@ func (in *instance) startFailed(err error) error {
 	case errors.Is(err, ErrNoCapacity):
 		p.m.starts.WithLabelValues("no_memory").Inc()
 		p.mu.Lock()
-		p.denyMemoryLocked(in, time.Now())
+		p.denyMemoryLocked(time.Now())
 		p.mu.Unlock()
 		return err
 	}

@@ -72,7 +72,7 @@ func TestStartLimitFollowsCPUPressure(t *testing.T) {
 			mu.Unlock()
 			return nil
 		}
-		e, err := newExecutor(cfg, l)
+		e, err := newExecutor(cfg, l, l)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -112,6 +112,9 @@ type Config struct {
 	// memory. A high value risks swapping and OOM kills, and a low one queues calls
 	// while memory is free.
 	Memory int64
+	// NoOvercommit reserves each instance's whole memory limit, instead of what its version was
+	// seen to use. The node then holds far fewer instances, but never kills one to make room.
+	NoOvercommit bool
 	// MaxBody is the largest request and response body in bytes of a
 	// synchronous call.
 	MaxBody int64

@@ -23,6 +23,7 @@ func (n *Node) openGateway(context.Context) (err error) {
 	}
 	n.gateway, err = network.New(network.Config{
 		Proxy: n.proxy, ClusterPort: n.isClusterPort, Observe: n.observeConnection, Registerer: n.registry,
+		Exhausted: func(app string) { n.exec.ConnectionsExhausted(app) },
 		Meter: func(app, function string, sent, received int64) {
 			n.meter.AddNetwork(app, function, sent, received, n.cfg.Clock.Now())
 		},

@@ -388,7 +388,7 @@ func (n *Node) openExecutor(context.Context) error {
 	if n.otlp != nil {
 		cfg.OnLog = n.otlp.Log
 	}
-	cfg.Memory, cfg.MaxBody = n.memory(), int(n.cfg.MaxBody)
+	cfg.Memory, cfg.Overcommit, cfg.MaxBody = n.memory(), !n.cfg.NoOvercommit, int(n.cfg.MaxBody)
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	e, err := executor.New(cfg)
 	if err != nil {
@@ -462,7 +462,7 @@ func (n *Node) openBlobs(ctx context.Context) (err error) {
 // openInspector runs once all that it reads is open.
 func (n *Node) openInspector(context.Context) error {
 	n.inspector = inspect.New(inspect.Config{
-		Name: n.cfg.Name, Build: n.cfg.Build, DataDir: n.cfg.DataDir, Memory: n.memory(), BlobCache: n.cfg.BlobCache,
+		Name: n.cfg.Name, Build: n.cfg.Build, DataDir: n.cfg.DataDir, BlobCache: n.cfg.BlobCache,
 		Network: n.networkMode(), ACME: n.domains.acme != nil, Draining: n.draining.Load,
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Connections: n.connected.Manager, Certificates: n.domains.certificates,
 		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(),

@@ -55,6 +55,9 @@ type Call struct {
 	// WantLogs asks for Result.LogTail.
 	WantLogs bool
 
+	// Worker is the process that Conn.Claim has set aside for the call. It may be nil.
+	Worker *Worker
+
 	// Force tells an overloaded node to accept the call anyway.
 	Force bool
 	// Wait lets the call queue for memory on its entry node after every node has refused it.

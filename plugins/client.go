@@ -137,6 +137,14 @@ func (c *Client) Ready(ctx context.Context) error {
 	return err
 }
 
+// Workers is [Conn.Workers].
+func (c *Client) Workers() int { return c.runner.frames.Workers() }
+
+// Claim is [Conn.Claim].
+func (c *Client) Claim(ctx context.Context, deadline time.Time) (*Worker, error) {
+	return c.runner.frames.Claim(ctx, deadline)
+}
+
 // Drain asks an idle instance to exit. It does not wait, so an instance that ignores
 // the request cannot delay Kill.
 func (c *Client) Drain() {

@@ -30,8 +30,8 @@ const (
 	// bulkThreshold is the smallest body sent on a bulk connection. Smaller bodies are
 	// cheaper to copy.
 	bulkThreshold = 32 << 10
-	// maxHostCalls limits an instance's concurrent host calls. Up to 64 calls share them.
-	maxHostCalls = 256
+	// maxHostCalls limits an instance's concurrent host calls. Up to 256 calls share them.
+	maxHostCalls = 1024
 	agent        = "covey-node/1"
 )
 
@@ -51,6 +51,8 @@ type ConnConfig struct {
 	Pool *frame.Pool
 	// Reserve accounts for the memory of host calls and large results. It may be nil.
 	Reserve frame.ReserveFunc
+	// AdmitWorker, if set, can forbid the start of each worker but the first.
+	AdmitWorker func() error
 }
 
 // Conn is the node's end of the data plane to one instance. It is safe for concurrent
@@ -66,6 +68,8 @@ type Conn struct {
 	ready    chan struct{} // closed by READY
 	pong     chan struct{} // signaled by PONG
 	closed   atomic.Bool   // Close was called
+	setup    atomic.Pointer[Setup]
+	workers  atomic.Pointer[workerPool] // set by READY if calls run in workers
 
 	mu      sync.Mutex
 	hello   Hello
@@ -129,7 +133,18 @@ func (c *Conn) control(h frame.Header, payload []byte) error {
 		if !c.greeted || isClosed(c.ready) {
 			return fmt.Errorf("%w: READY out of order", frame.ErrProtocol)
 		}
+		if setup := c.setup.Load(); h.Flags&frame.FlagBulk != 0 && setup != nil && setup.Concurrency > 1 {
+			c.workers.Store(newWorkerPool(c, setup))
+		}
 		close(c.ready)
+	case frame.Exit:
+		var exit frame.WorkerExit
+		if err := exit.Parse(payload[h.Head:]); err != nil {
+			return err
+		}
+		if workers := c.workers.Load(); workers != nil {
+			workers.exited(exit)
+		}
 	case frame.Pong:
 		select {
 		case c.pong <- struct{}{}:
@@ -169,6 +184,7 @@ func (c *Conn) greetLocked(h frame.Header, payload []byte) error {
 // Setup tells a runtime process which function to load, without waiting for it. Send it
 // once, before any call. A binary built with an SDK does not need it.
 func (c *Conn) Setup(s *Setup) error {
+	c.setup.Store(s)
 	return c.session.Send(frame.SetupFrame, nil, s.AppendTo(nil))
 }
 
@@ -185,6 +201,11 @@ func (c *Conn) Ready(ctx context.Context) (Hello, error) {
 		}
 	case <-ctx.Done():
 		return Hello{}, fmt.Errorf("wait for READY: %w", context.Cause(ctx))
+	}
+	if workers := c.workers.Load(); workers != nil {
+		if err := workers.awaitFirst(ctx); err != nil {
+			return Hello{}, err
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -203,6 +224,14 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 		if left := time.Until(deadline); call.Remaining == 0 || left < call.Remaining {
 			call.Remaining = left
 		}
+	}
+	if setup := c.setup.Load(); setup != nil && setup.Concurrency > 1 && !isClosed(c.ready) {
+		if _, err := c.Ready(ctx); err != nil { // only READY says where calls go
+			return nil, err
+		}
+	}
+	if workers := c.workers.Load(); workers != nil {
+		return workers.invoke(ctx, call)
 	}
 	session, bulkConn := c.session, (*frame.Session)(nil)
 	if len(call.Body) >= bulkThreshold && c.supportsBulk() {
@@ -296,6 +325,9 @@ func (c *Conn) Drain() error {
 	if err := c.bulkPool.Drain(); err != nil {
 		return err
 	}
+	if workers := c.workers.Load(); workers != nil {
+		workers.drain()
+	}
 	return c.session.Send(frame.Drain, nil, nil)
 }
 
@@ -304,6 +336,16 @@ func (c *Conn) Draining() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.drained
+}
+
+// Workers returns the most worker processes that the instance has had at once, or 0 if it runs
+// its calls itself. A Conn kills the worker of a call that outlasts its deadline or ignores a
+// cancellation, and reports the crash of a worker as a *WorkerExitError.
+func (c *Conn) Workers() int {
+	if workers := c.workers.Load(); workers != nil {
+		return int(workers.most.Load())
+	}
+	return 0
 }
 
 // InFlight returns the number of calls in flight on the main connection.
@@ -319,6 +361,9 @@ func (c *Conn) Close() error {
 	err := c.session.Close()
 	c.bulkPool.Close()
 	c.wg.Wait()
+	if workers := c.workers.Load(); workers != nil {
+		workers.close()
+	}
 	return err
 }
 

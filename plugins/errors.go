@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -73,6 +74,26 @@ func (e *ExitError) Error() string { return "instance ended: " + e.Cause.Error()
 
 // Unwrap returns the cause.
 func (e *ExitError) Unwrap() error { return e.Cause }
+
+// WorkerExitError means that the worker process of a call exited. The instance lives on, and the
+// call's outcome is unknown.
+type WorkerExitError struct {
+	// Code is the exit status, unless Signal is not zero.
+	Code   int
+	Signal syscall.Signal
+}
+
+// Error describes the exit.
+func (e *WorkerExitError) Error() string {
+	if e.Signal != 0 {
+		return "worker was killed by signal: " + e.Signal.String()
+	}
+	return fmt.Sprintf("worker exited with code %d", e.Code)
+}
+
+// TypeMemoryPressure is the Type of the FunctionError of a call whose instance was killed because
+// its node ran short of memory.
+const TypeMemoryPressure = "Runtime.MemoryPressure"
 
 // replyError and callError convert an instance's failures to this package's errors.
 // failure converts in the other direction, for host calls.

@@ -2,6 +2,7 @@ package plugins
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"regexp"
 	"strings"
@@ -26,6 +27,20 @@ var textLevel = regexp.MustCompile(`^(?:\d{4}[-/]\S+ (?:\d\d:\S+ )?)?\[(TRACE|DE
 // ParseLogLine parses one line of an instance's output, in hclog's JSON or text format. Any other
 // line becomes the Message. now is the time of a line that has no JSON timestamp.
 func ParseLogLine(line []byte, now time.Time) LogLine {
+	if tagged, ok := bytes.CutPrefix(line, []byte{tagStart}); ok {
+		if id, rest, ok := bytes.Cut(tagged, []byte{tagEnd}); ok {
+			l := parseUntagged(rest, now)
+			l.RequestID = cmp.Or(l.RequestID, string(id))
+			return l
+		}
+	}
+	return parseUntagged(line, now)
+}
+
+// tagStart and tagEnd enclose a request ID at the start of a line. See frame/DESIGN.md.
+const tagStart, tagEnd = 0x1e, 0x1f
+
+func parseUntagged(line []byte, now time.Time) LogLine {
 	line = bytes.TrimRight(line, "\r\n")
 	plain := LogLine{Time: now, Message: string(line)}
 	if len(line) == 0 || line[0] != '{' {

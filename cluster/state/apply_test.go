@@ -96,7 +96,7 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 		change func(*clusterpb.VersionConfig)
 	}{
 		{"runtime", func(c *clusterpb.VersionConfig) { c.Runtime = "" }},
-		{"concurrency is 0", func(c *clusterpb.VersionConfig) { c.Runtime, c.Concurrency = "python", 0 }},
+		{"concurrency is 0", func(c *clusterpb.VersionConfig) { c.Runtime, c.Concurrency = "lambda", 0 }},
 		{"max_queued is missing", func(c *clusterpb.VersionConfig) { c.MaxQueued = nil }},
 		{"more than max", func(c *clusterpb.VersionConfig) { c.Max, c.Min = 2, 3 }},
 		{"artifacts: got 0", func(c *clusterpb.VersionConfig) { c.Artifacts = nil }},

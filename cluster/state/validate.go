@@ -67,10 +67,10 @@ func DefaultStartTimeout(runtime string) time.Duration {
 }
 
 // DefaultConcurrency returns a runtime's calls per instance. Zero means automatic, for
-// handlers that are concurrent by convention.
+// runtimes whose calls can share an instance safely.
 func DefaultConcurrency(runtime string) uint32 {
 	switch runtime {
-	case "go", "plugin":
+	case "go", "plugin", "nodejs", "python":
 		return 0
 	case "http":
 		return 80

@@ -300,7 +300,7 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string)
 	switch {
 	case err != nil && o.kind == succeeded:
 		o = outcome{kind: failed, reason: err.Error(), node: node}
-		if failure, ok := errors.AsType[*plugins.FunctionError](err); ok && failure.Type == TypeMemoryPressure {
+		if failure, ok := errors.AsType[*plugins.FunctionError](err); ok && failure.Type == plugins.TypeMemoryPressure {
 			o.response = &response{version: resp.Version, failure: failure, node: node, took: time.Since(start)}
 		}
 	case err == nil && b.needsResponse():

@@ -74,13 +74,9 @@ func (o *outcome) attempts(t *eventspb.Delivery) uint32 {
 	return t.GetLease().GetAttempt()
 }
 
-// TypeMemoryPressure is the type of the function error of a call whose instance was killed
-// because its node ran short of memory.
-const TypeMemoryPressure = "Runtime.MemoryPressure"
-
-// killedForMemory reports whether the call failed with TypeMemoryPressure.
+// killedForMemory reports whether the call failed with plugins.TypeMemoryPressure.
 func (o *outcome) killedForMemory() bool {
-	return o.response != nil && o.response.failure != nil && o.response.failure.Type == TypeMemoryPressure
+	return o.response != nil && o.response.failure != nil && o.response.failure.Type == plugins.TypeMemoryPressure
 }
 
 // recursion is the condition for a message that exceeded the depth limit. Lambda has no

@@ -109,7 +109,7 @@ func TestKillsForMemoryUseUpNoAttempt(t *testing.T) {
 					if b.invoked() > kills {
 						return &plugins.Result{}, nil
 					}
-					return &plugins.Result{FunctionError: &plugins.FunctionError{Type: TypeMemoryPressure}}, nil
+					return &plugins.Result{FunctionError: &plugins.FunctionError{Type: plugins.TypeMemoryPressure}}, nil
 				}
 				b.call(t, "r", nil)
 				time.Sleep(time.Hour)

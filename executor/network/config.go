@@ -14,6 +14,9 @@ import (
 // NameServer is the address at which an instance reaches the node's resolver.
 const NameServer = "127.0.0.53"
 
+// MaxFlows limits an instance's TCP connections and UDP flows together.
+const MaxFlows = 2048
+
 // Config configures a Gateway. All fields are optional.
 type Config struct {
 	// Proxy carries the connections to public addresses.
@@ -26,6 +29,9 @@ type Config struct {
 	// It must not block.
 	Observe func(app, function, destination, entry string)
 
+	// Exhausted, if set, is told when an app has used up its share of the node's connections.
+	// It must not block.
+	Exhausted  func(app string)
 	Registerer prometheus.Registerer
 }
 

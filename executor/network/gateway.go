@@ -13,7 +13,7 @@ import (
 )
 
 // maxNodeFlows bounds the daemon's memory where descriptors are plentiful.
-const maxNodeFlows = 16384
+const maxNodeFlows = 65536
 
 // Gateway holds what the links of one node share. It is safe for concurrent use.
 type Gateway struct {
@@ -47,7 +47,7 @@ func New(cfg Config) (*Gateway, error) {
 	g := &Gateway{
 		cfg: cfg, apps: map[string]int{}, buffers: sync.Pool{New: func() any { return new(buffer) }},
 		splices: make(chan struct{}, maxSplices),
-		free:    int(min(files.Cur/8, maxNodeFlows)), // a quarter of the descriptors, at two each
+		free:    int(min(files.Cur/4, maxNodeFlows)), // half of the descriptors, at two each
 		sent:    bytes.WithLabelValues("sent"), received: bytes.WithLabelValues("received"),
 		results: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "covey_network_connections_total", Help: "Outbound connections of functions, by result: ok, refused, limited or failed.",
@@ -76,6 +76,9 @@ func (g *Gateway) acquire(app string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.apps[app] >= g.free {
+		if g.cfg.Exhausted != nil {
+			g.cfg.Exhausted(app)
+		}
 		return fmt.Errorf("app %s has used up its share of this node's connections; close some, or raise the node's `ulimit -n`", app)
 	}
 	g.apps[app]++

@@ -26,8 +26,6 @@ import (
 )
 
 const (
-	// maxFlows limits an instance's TCP connections and UDP flows together.
-	maxFlows = 512
 	// refusalRate is per second. It bounds the daemon's work for a function that retries in a
 	// loop or scans a network.
 	refusalRate = 2000
@@ -56,6 +54,7 @@ type Link struct {
 
 	mu         sync.Mutex
 	flows      map[*flow]struct{}
+	mostFlows  int
 	handshakes map[endpoints]chan *net.TCPConn
 	datagrams  map[endpoints]*udpFlow
 	reported   []string
@@ -104,6 +103,16 @@ func (g *Gateway) Connect(fds []int) (*Link, error) {
 
 // Assign gives the link to an instance. Call it once, before the function's code runs.
 func (l *Link) Assign(owner Owner) { l.owner.Store(&owner) }
+
+// PeakFlows returns the most connections that were open at once. l may be nil.
+func (l *Link) PeakFlows() int {
+	if l == nil {
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mostFlows
+}
 
 // Recheck closes the connections that the owner's policy no longer allows.
 func (l *Link) Recheck() {
@@ -229,13 +238,14 @@ func (l *Link) admit(p packet) *flow {
 func (l *Link) register(f *flow) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.flows) >= maxFlows {
-		return fmt.Errorf("an instance may have %d connections open; close or reuse some, or lower --concurrency", maxFlows)
+	if len(l.flows) >= MaxFlows {
+		return fmt.Errorf("an instance may have %d connections open; close or reuse some, or lower --concurrency", MaxFlows)
 	}
 	if err := l.gateway.acquire(l.owner.Load().App); err != nil {
 		return err
 	}
 	l.flows[f] = struct{}{}
+	l.mostFlows = max(l.mostFlows, len(l.flows))
 	return nil
 }
 

@@ -176,7 +176,7 @@ func testLimit(t *testing.T, _ *testnet.Net) {
 	last := in.reaches(public, "hi")
 	var dials errgroup.Group
 	dials.SetLimit(16)
-	for range maxFlows - 1 {
+	for range MaxFlows - 1 {
 		dials.Go(func() error {
 			conn, err := in.dial("tcp", public)
 			if err == nil {
@@ -186,9 +186,9 @@ func testLimit(t *testing.T, _ *testnet.Net) {
 		})
 	}
 	check(dials.Wait())
-	in.refused(public, "512 connections")
+	in.refused(public, "2048 connections")
 	check(last.Close())
-	testenv.Until(t, "a connection is released", func() bool { return in.open() < maxFlows })
+	testenv.Until(t, "a connection is released", func() bool { return in.open() < MaxFlows })
 	in.reaches(public, "hi")
 }
 

@@ -97,7 +97,7 @@ func (g *Gateway) configure(fds []int) error {
 		// An accepted socket occupies its destination's port, which the function may want too.
 		unix.SetsockoptInt(listener, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
 		unix.Bind(listener, address),
-		unix.Listen(listener, 2*maxFlows),
+		unix.Listen(listener, 2*MaxFlows),
 	)
 	for _, raw := range fds[rawSockets:] {
 		err = cmp.Or(err, unix.SetsockoptInt(raw, unix.SOL_SOCKET, unix.SO_MARK, nodeMark))

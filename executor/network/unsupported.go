@@ -18,3 +18,6 @@ func (*Link) Assign(Owner) {}
 
 // Recheck does nothing.
 func (*Link) Recheck() {}
+
+// PeakFlows returns 0.
+func (*Link) PeakFlows() int { return 0 }

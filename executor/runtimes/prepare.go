@@ -117,6 +117,7 @@ func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (_ string, err e
 			_ = removeAll(path) // otherwise removed at the next startup
 		}
 	}()
+	defer p.cfg.Sandbox.Extend(prepareMemory)()
 	b, err := p.start(ctx, rt, nil)
 	if err != nil {
 		return "", err

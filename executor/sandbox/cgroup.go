@@ -3,8 +3,6 @@
 package sandbox
 
 import (
-	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -119,6 +117,7 @@ func (t cgroupTree) create(name string) (*cgroup, error) {
 		}
 		c.join = append(c.join, f)
 	}
+	c.divideWeight(1)
 	return c, nil
 }
 
@@ -178,18 +177,31 @@ func (c *cgroup) remove() {
 	}
 }
 
-// memory returns the working set: usage minus inactive file cache.
+// memory returns the usage without the file cache, which the kernel can reclaim.
 func (c *cgroup) memory() (int64, error) {
-	usage, inactive, dir := "memory.current", "inactive_file", c.dirs[""]
-	if c.version == 1 {
-		usage, inactive, dir = "memory.usage_in_bytes", "total_inactive_file", c.dirs["memory"]
-	}
-	used, err := readInt(filepath.Join(dir, usage))
+	used, err := c.charged()
 	if err != nil {
 		return 0, err
 	}
-	droppable, err := readKey(filepath.Join(dir, "memory.stat"), inactive)
-	return max(0, used-droppable), err
+	return max(0, used-c.cache()), nil
+}
+
+// charged returns the usage including the file cache. It is cheaper to read than memory.
+func (c *cgroup) charged() (int64, error) {
+	if c.version == 1 {
+		return readInt(filepath.Join(c.dirs["memory"], "memory.usage_in_bytes"))
+	}
+	return readInt(filepath.Join(c.dirs[""], "memory.current"))
+}
+
+// cache returns the size of the file cache, which excludes files in tmpfs.
+func (c *cgroup) cache() int64 {
+	dir, prefix := c.dirs[""], ""
+	if c.version == 1 {
+		dir, prefix = c.dirs["memory"], "total_"
+	}
+	n, _ := readKey(filepath.Join(dir, "memory.stat"), prefix+"inactive_file", prefix+"active_file")
+	return n
 }
 
 // peak returns the peak memory usage, or 0 if the kernel does not report it.
@@ -205,20 +217,30 @@ func (c *cgroup) peak() int64 {
 // cpu returns the cgroup's cumulative CPU time.
 func (c *cgroup) cpu() (time.Duration, error) {
 	if c.version == 1 {
-		return 0, errors.ErrUnsupported
+		if c.dirs["cpuacct"] == "" {
+			return 0, errors.ErrUnsupported
+		}
+		n, err := readInt(filepath.Join(c.dirs["cpuacct"], "cpuacct.usage"))
+		return time.Duration(n), err
 	}
 	n, err := readKey(filepath.Join(c.dirs[""], "cpu.stat"), "usage_usec")
 	return time.Duration(n) * time.Microsecond, err
 }
 
-// oom reports whether a process in the cgroup was OOM-killed.
-func (c *cgroup) oom() bool {
-	path := filepath.Join(c.dirs[""], "memory.events")
-	if c.version == 1 {
-		path = filepath.Join(c.dirs["memory"], "memory.oom_control")
+// oom reports whether a process in the cgroup was OOM-killed, and whether that was for lack of
+// memory in the tree or the machine, before the cgroup reached its own limit.
+func (c *cgroup) oom() (killed, belowLimit bool) {
+	if c.version == 2 {
+		events := filepath.Join(c.dirs[""], "memory.events")
+		kills, _ := readKey(events, "oom_kill")
+		own, _ := readKey(events, "oom")
+		return kills > 0, kills > 0 && own == 0
 	}
-	n, _ := readKey(path, "oom_kill")
-	return n > 0
+	if kills, _ := readKey(filepath.Join(c.dirs["memory"], "memory.oom_control"), "oom_kill"); kills == 0 {
+		return false, false
+	}
+	limit, _ := readInt(filepath.Join(c.dirs["memory"], "memory.limit_in_bytes"))
+	return true, c.peak() < limit-limit/64
 }
 
 // writeFile writes an existing control file. It omits O_CREATE and O_TRUNC, which
@@ -240,16 +262,24 @@ func readInt(path string) (int64, error) {
 	return strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
 }
 
-// readKey reads one line of a flat-keyed file.
-func readKey(path, key string) (int64, error) {
+// readKey returns the sum of the given lines of a flat-keyed file.
+func readKey(path string, keys ...string) (sum int64, _ error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return 0, err
 	}
-	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {
-		if name, value, _ := strings.Cut(lines.Text(), " "); name == key {
-			return strconv.ParseInt(value, 10, 64)
+	found := 0
+	for line := range strings.Lines(string(text)) {
+		if name, value, _ := strings.Cut(line, " "); slices.Contains(keys, name) {
+			n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+			if err != nil {
+				return 0, err
+			}
+			sum, found = sum+n, found+1
 		}
 	}
-	return 0, fmt.Errorf("%s has no %q", path, key)
+	if found < len(keys) {
+		return 0, fmt.Errorf("%s lacks one of %q", path, keys)
+	}
+	return sum, nil
 }

@@ -34,7 +34,7 @@ func TestParseCgroupMounts(t *testing.T) {
 			name: "hybrid", mounts: v1, own: "4:memory:/system.slice/covey.service\n3:cpu,cpuacct:/\n0::/system.slice/covey.service\n",
 			want: []cgroupMount{
 				{1, []string{"memory"}, "/sys/fs/cgroup/memory/system.slice/covey.service", "/sys/fs/cgroup/memory"},
-				{1, []string{"cpu"}, "/sys/fs/cgroup/cpu,cpuacct", "/sys/fs/cgroup/cpu,cpuacct"},
+				{1, []string{"cpu", "cpuacct"}, "/sys/fs/cgroup/cpu,cpuacct", "/sys/fs/cgroup/cpu,cpuacct"},
 				{2, nil, "/sys/fs/cgroup/unified/system.slice/covey.service", "/sys/fs/cgroup/unified"},
 			},
 		},
@@ -117,7 +117,7 @@ func TestVersion2Readings(t *testing.T) {
 	dir := t.TempDir()
 	c := &cgroup{version: 2, dirs: map[string]string{"": dir}}
 	fakeV2(t, dir, map[string]string{
-		"memory.current": "5000\n", "memory.peak": "9000\n", "memory.stat": "anon 1\ninactive_file 1500\n",
+		"memory.current": "5000\n", "memory.peak": "9000\n", "memory.stat": "anon 1\ninactive_file 1000\nactive_file 500\n",
 		"memory.events": "low 0\noom 3\noom_kill 0\n", "cpu.stat": "usage_usec 2500\nuser_usec 1\n",
 	})
 	if n, err := c.memory(); n != 3500 || err != nil {
@@ -129,12 +129,16 @@ func TestVersion2Readings(t *testing.T) {
 	if d, err := c.cpu(); d != 2500*time.Microsecond || err != nil {
 		t.Errorf("cpu %v, %v", d, err)
 	}
-	if c.oom() {
+	if killed, _ := c.oom(); killed {
 		t.Error("oom without a kill")
 	}
 	fakeV2(t, dir, map[string]string{"memory.events": "oom_kill 1\n"})
-	if !c.oom() {
-		t.Error("no oom in spite of a kill")
+	if killed, belowLimit := c.oom(); !killed || !belowLimit {
+		t.Errorf("a kill for the limit of all instances: %v, %v", killed, belowLimit)
+	}
+	fakeV2(t, dir, map[string]string{"memory.events": "oom 1\noom_kill 1\n"})
+	if killed, belowLimit := c.oom(); !killed || belowLimit {
+		t.Errorf("a kill for its own limit: %v, %v", killed, belowLimit)
 	}
 }
 

@@ -25,7 +25,7 @@ type cgroupTree struct {
 // v1Controllers lists the hierarchies joined under version 1. Each adds about 50 µs to
 // a start, so pids is omitted: the daemon is root under version 1, and the per-user
 // process limit does the same job.
-var v1Controllers = []string{"memory", "cpu"}
+var v1Controllers = []string{"memory", "cpu", "cpuacct"}
 
 // v2Controllers are enabled for the instances under version 2.
 var v2Controllers = []string{"memory", "pids", "cpu"}

@@ -29,7 +29,7 @@ var errParkedGone = errors.New("the parked shim is gone")
 
 // parkable reports whether a parked shim can run spec, whose defaults must be set.
 func parkable(spec *Spec) bool {
-	return spec.Pids == defaultPids && spec.NoFile == defaultNoFile && spec.TmpSize == defaultTmp &&
+	return spec.Pids == defaultPids && spec.NoFile == DefaultNoFile && spec.TmpSize == defaultTmp &&
 		len(spec.ReadPaths)+len(spec.WritePaths)+len(spec.Mounts) == 0 && len(spec.Files) <= parkedFiles && !spec.container()
 }
 

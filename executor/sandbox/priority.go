@@ -37,6 +37,21 @@ func (t cgroupTree) lowerPriority() bool {
 	return t.dirs["cpu"] != "" && writeFile(filepath.Join(t.dirs["cpu"], "cpu.shares"), cpuShares) == nil
 }
 
+// DivideWeight gives the instance 1/n of its normal CPU weight among the instances, down to a
+// thousandth. It does nothing without a CPU cgroup.
+func (p *Process) DivideWeight(n int) { p.jail.cgroup.divideWeight(n) }
+
+// divideWeight starts from ten times the kernel's default, which leaves room to divide. c may be nil.
+func (c *cgroup) divideWeight(n int) {
+	switch {
+	case c == nil:
+	case c.version == 2:
+		_ = c.set("", "cpu.weight", int64(max(1000/n, 1))) // the controller is optional
+	case c.dirs["cpu"] != "":
+		_ = c.set("cpu", "cpu.shares", int64(max(10240/n, 10)))
+	}
+}
+
 // lowerPriority adds the steps that raise the nice value and select SCHED_BATCH. With that
 // policy, an instance that receives a call does not preempt the daemon that sent it.
 func (s *script) lowerPriority() {

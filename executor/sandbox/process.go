@@ -40,6 +40,8 @@ type Process struct {
 
 	files    int64     // latest result of fileBytes
 	filesDue time.Time // when to measure again
+
+	peakCharged, peakUsed int64 // the latest peak with and without the file cache; see Usage
 }
 
 // Pid returns the pid of the instance's main process, in the daemon's namespace.
@@ -54,10 +56,14 @@ func (p *Process) Dir() string { return p.jail.dir }
 // The private directory may exist a little longer.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// State returns the exit state of the main process.
+// State returns the exit state of the main process. Until it exits, only OOM and Pressure are
+// current.
 func (p *Process) State() State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if !p.reaped && p.jail.cgroup != nil {
+		p.state.OOM, p.state.Pressure = p.jail.cgroup.oom()
+	}
 	return p.state
 }
 
@@ -131,7 +137,8 @@ func (p *Process) reap() {
 	final := State{Exited: true, Code: -1}
 	final.CPUTime, _ = p.cpuTime()
 	if p.jail.cgroup != nil {
-		final.Peak, final.OOM = p.jail.cgroup.peak(), p.jail.cgroup.oom()
+		final.Peak = p.jail.cgroup.peak()
+		final.OOM, final.Pressure = p.jail.cgroup.oom()
 	}
 	p.sweep()
 	var usage unix.Rusage

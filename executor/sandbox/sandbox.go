@@ -40,6 +40,7 @@ type Sandbox struct {
 	lowersSessions bool
 	// networkProblem is why the mode has no network namespaces.
 	networkProblem string
+	total          total
 
 	mu        sync.Mutex
 	processes map[*Process]struct{}
@@ -396,14 +397,13 @@ const instanceLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ012
 
 // Defaults for Spec.
 const (
-	defaultPids   = 1024 // as on AWS Lambda
-	defaultNoFile = 1024
-	defaultTmp    = 512 << 20
+	defaultPids = 1024 // as on AWS Lambda
+	defaultTmp  = 512 << 20
 )
 
 func setDefaults(spec *Spec) {
 	orDefault(&spec.Pids, defaultPids)
-	orDefault(&spec.NoFile, defaultNoFile)
+	orDefault(&spec.NoFile, DefaultNoFile)
 	orDefault(&spec.TmpSize, defaultTmp)
 }
 

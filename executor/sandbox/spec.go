@@ -25,6 +25,22 @@ const (
 	SecretsDir = "/run/secrets"
 )
 
+// DefaultNoFile is how many descriptors a process may have open, unless the daemon's own limit
+// is lower. Hundreds of calls may share them.
+const DefaultNoFile = 8192
+
+// DescriptorsPerInstance is how many of the daemon's descriptors an instance takes: its data plane,
+// two output pipes, a pidfd, the pipe for its exit status, and five for its network.
+const DescriptorsPerInstance = 10
+
+// Usage is what an instance has used so far.
+type Usage struct {
+	// Peak is the most memory in bytes, with the kernel's own and files in /tmp, but without the
+	// file cache.
+	Peak int64
+	CPU  time.Duration
+}
+
 // Mount maps a host directory to a path in an instance.
 type Mount struct {
 	// Source is an absolute path on the host.
@@ -82,7 +98,7 @@ type Spec struct {
 	Memory int64
 	// Pids limits processes and threads together; 0 means 1024.
 	Pids int
-	// NoFile limits open descriptors; 0 means 1024.
+	// NoFile limits open descriptors; 0 means DefaultNoFile.
 	NoFile int
 	// TmpSize limits the private /tmp in bytes; 0 means 512 MiB. Files there count
 	// towards Memory.
@@ -115,6 +131,8 @@ type State struct {
 	Signal syscall.Signal
 	// OOM is true if any process of the instance was OOM-killed.
 	OOM bool
+	// Pressure is true if that was for lack of memory on the node, below the instance's own limit.
+	Pressure bool
 	// CPUTime and Peak are the final readings for the whole instance.
 	CPUTime time.Duration
 	Peak    int64
@@ -127,6 +145,10 @@ var (
 
 	// ErrNoUID is returned by Start when every uid in the configured range is in use.
 	ErrNoUID = errors.New("no free user id for an instance")
+
+	// ErrNoDescriptors and ErrNoPids are wrapped by the error of Shortage. Stopping an instance helps.
+	ErrNoDescriptors = errors.New("the node is short of file descriptors")
+	ErrNoPids        = errors.New("the node is short of process ids")
 
 	// ErrFiles is wrapped by the error of Process.Memory if the instance has made its
 	// files impossible to measure. The caller should kill it.

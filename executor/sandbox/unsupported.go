@@ -116,3 +116,30 @@ func (*Sandbox) NetworkProblem() string { return "" }
 
 // Network returns nil.
 func (*Process) Network() *network.Link { return nil }
+
+// LimitTotal returns ErrUnsupported.
+func (*Sandbox) LimitTotal(int64) error { return ErrUnsupported }
+
+// Extend does nothing.
+func (*Sandbox) Extend(int64) (undo func()) { return func() {} }
+
+// TotalMemory returns 0.
+func (*Sandbox) TotalMemory() int64 { return 0 }
+
+// Shortage returns nil.
+func (*Sandbox) Shortage(int) error { return nil }
+
+// Usage returns the zero Usage.
+func (*Process) Usage() Usage { return Usage{} }
+
+// Waiting returns false.
+func (*Process) Waiting() bool { return false }
+
+// Descriptors returns 0.
+func (*Process) Descriptors() int { return 0 }
+
+// Expect does nothing.
+func (*Process) Expect(int64) {}
+
+// DivideWeight does nothing.
+func (*Process) DivideWeight(int) {}

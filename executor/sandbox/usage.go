@@ -3,6 +3,7 @@
 package sandbox
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -14,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Memory returns the instance's current usage in bytes: the cgroup's working set or,
+// Memory returns the instance's current usage in bytes: the cgroup's without the file cache or,
 // without a cgroup, the total PSS of its processes plus its files. Reading PSS walks page
 // tables at about 1 ms per 100 MB, so call it at most a few times a second. It returns
 // os.ErrProcessDone after the instance exits.
@@ -143,6 +144,65 @@ func (p *Process) peakLocked() int64 {
 		peak = max(peak, n)
 	}
 	return peak
+}
+
+// Usage returns the instance's usage so far. With a cgroup it takes some tens of microseconds,
+// and without one as long as Memory.
+func (p *Process) Usage() Usage {
+	c := p.jail.cgroup
+	if c == nil {
+		_, _ = p.Memory() // records the peak
+		return Usage{Peak: p.Peak(), CPU: p.CPUTime()}
+	}
+	peak := c.peak()
+	if peak == 0 { // before Linux 5.19, version 2 reports no peak
+		peak, _ = c.charged()
+	}
+	cpu := p.CPUTime()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if peak > p.peakCharged {
+		p.peakCharged, p.peakUsed = peak, max(p.peakUsed, peak-c.cache())
+	}
+	return Usage{Peak: p.peakUsed, CPU: cpu}
+}
+
+// Waiting reports whether no thread of the instance is running, or waiting for a CPU or a disk.
+// Unlike its CPU time, that does not depend on how busy the machine is.
+func (p *Process) Waiting() bool {
+	for _, pid := range p.living() {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+		for _, path := range threads {
+			text, _ := os.ReadFile(path) // the state follows the name, which is in parentheses
+			if rest := string(text[bytes.LastIndexByte(text, ')')+1:]); strings.HasPrefix(rest, " R") || strings.HasPrefix(rest, " D") {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// Descriptors returns the most descriptors that one of the instance's processes has open.
+func (p *Process) Descriptors() (most int) {
+	for _, pid := range p.living() {
+		path := fmt.Sprintf("/proc/%d/fd", pid)
+		if info, err := os.Stat(path); err == nil && info.Size() > 0 { // since Linux 6.2
+			most = max(most, int(info.Size()))
+		} else if open, err := os.ReadDir(path); err == nil {
+			most = max(most, len(open))
+		}
+	}
+	return most
+}
+
+// living is processes for a caller that does not hold the lock.
+func (p *Process) living() []int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.reaped {
+		return nil
+	}
+	return p.processes()
 }
 
 // CPUTime returns the CPU time that the instance has used. It is cheap enough to

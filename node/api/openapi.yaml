@@ -3072,7 +3072,7 @@ components:
           type: array
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, 80 for http, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default up to 256 for Go, Node.js, Python and gRPC plugins, 80 for http, otherwise 1.
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -3255,7 +3255,7 @@ components:
           type: array
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, 80 for http, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default up to 256 for Go, Node.js, Python and gRPC plugins, 80 for http, otherwise 1.
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -3598,6 +3598,9 @@ components:
           type: object
         leader: {type: boolean}
         memory_bytes: {type: integer}
+        memory_expected_bytes:
+          description: '`memory_expected_bytes` is the sum of the estimates by which the node admitted its instances.'
+          type: integer
         memory_limit_bytes: {type: integer}
         memory_used_bytes: {type: integer}
         name: {type: string}
@@ -3634,6 +3637,7 @@ components:
         - memory_bytes
         - memory_limit_bytes
         - memory_used_bytes
+        - memory_expected_bytes
         - instances
         - in_flight
         - queued

@@ -32,9 +32,9 @@ import (
 // Config has the parts of a node that an [Inspector] reads. All fields are required.
 type Config struct {
 	Name, Build, DataDir string
-	// Memory is what the node has for instances, and BlobCache for the S3 store's cache, in bytes.
-	Memory, BlobCache int64
-	Network           clusterpb.NetworkMode
+	// BlobCache is the size of the S3 store's cache, in bytes.
+	BlobCache int64
+	Network   clusterpb.NetworkMode
 	// ACME is set if the node orders certificates.
 	ACME bool
 	// Draining reports whether the node is stopping.

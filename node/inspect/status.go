@@ -59,13 +59,12 @@ func roleName(r clusterpb.Role) string {
 // nodeStatus is what a node reports about itself.
 type nodeStatus struct {
 	Instances, InFlight, Queued int
-	// MemoryUsed and Memory are what its instances have and may have, in bytes.
-	MemoryUsed, Memory int64
-	Index              uint64
-	Build              string
-	Functions          []wire.Load
-	SandboxWarnings    []string
-	// Problems concern its replicas of the Raft groups, and the S3 store.
+	Memory                      executor.MemoryUse
+	Index                       uint64
+	Build                       string
+	Functions                   []wire.Load
+	SandboxWarnings             []string
+	// Problems concern its replicas of the Raft groups, the S3 store, and what it has run out of.
 	Problems []wire.Alert
 	// BlobStore is nil unless the cluster has an S3 store.
 	BlobStore *wire.BlobStoreStatus
@@ -74,20 +73,21 @@ type nodeStatus struct {
 // addTo copies the figures that the node reported itself.
 func (own nodeStatus) addTo(s *wire.NodeStatus) {
 	s.Instances, s.InFlight, s.Queued, s.Functions = own.Instances, own.InFlight, own.Queued, own.Functions
-	s.MemoryUsedBytes, s.MemoryLimitBytes = own.MemoryUsed, own.Memory
+	s.MemoryUsedBytes, s.MemoryExpectedBytes, s.MemoryLimitBytes = own.Memory.Used, own.Memory.Expected, own.Memory.Limit
 	s.Index, s.Build, s.Warnings = own.Index, own.Build, own.SandboxWarnings
 }
 
 // ownStatus returns this node's live figures.
 func (in *Inspector) ownStatus() nodeStatus {
 	s := nodeStatus{
-		Memory: in.cfg.Memory, Index: uint64(in.cluster.View().Index()), Build: in.cfg.Build,
+		Memory: in.cfg.Executor.Memory(), Index: uint64(in.cluster.View().Index()), Build: in.cfg.Build,
 		SandboxWarnings: in.sandboxWarnings(), Problems: in.replicaProblems(),
 	}
 	if store := in.cfg.Blobs.Status(); store != nil {
 		s.BlobStore = &wire.BlobStoreStatus{CachedBytes: store.Bytes, Pending: store.Pending, PendingBytes: store.PendingBytes}
 		s.Problems = slices.Concat(s.Problems, alerts(wire.Critical, seeLog, store.Err), alerts(wire.Warning, seeLog, store.Conflict))
 	}
+	s.Problems = append(s.Problems, alerts(wire.Warning, seeLog, in.cfg.Executor.Shortages()...)...)
 	at := map[executor.Key]int{}
 	of := func(key executor.Key) *wire.Load {
 		if _, ok := at[key]; !ok {
@@ -102,7 +102,6 @@ func (in *Inspector) ownStatus() nodeStatus {
 	}
 	for _, instance := range in.cfg.Executor.Instances() {
 		of(instance.Key)
-		s.MemoryUsed += instance.MemoryLimit
 	}
 	for _, f := range in.cfg.Executor.Failing() {
 		of(f.Key).Problem = fmt.Sprintf("exited %d times in a row: %s", f.Failures, f.Reason)

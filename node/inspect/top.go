@@ -65,7 +65,7 @@ func (w *topWatch) report() wire.Top {
 // describe fills in the figures that the node reported itself.
 func (n *watched) describe(node *wire.TopNode) {
 	s := n.reply.Status
-	node.MemoryUsedBytes, node.MemoryLimitBytes = s.MemoryUsed, s.Memory
+	node.MemoryUsedBytes, node.MemoryLimitBytes = s.Memory.Used, s.Memory.Limit
 	node.Busy, node.Starting = n.reply.Busy, n.reply.Starting
 	// The two counts are not read atomically, so the difference can be negative.
 	node.Idle = max(s.Instances-node.Busy, 0)

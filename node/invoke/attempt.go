@@ -159,7 +159,7 @@ func (r *run) retryVerdict(ctx context.Context, err error) verdict {
 func (r *run) health(ctx context.Context, resp *plugins.Result, err error) scheduler.Health {
 	if err == nil {
 		switch failure := resp.FunctionError; {
-		case failure != nil && failure.Type == dispatch.TypeMemoryPressure:
+		case failure != nil && failure.Type == plugins.TypeMemoryPressure:
 			return scheduler.Inconclusive
 		case failure != nil, resp.Status >= http.StatusInternalServerError:
 			return scheduler.Failed
@@ -353,13 +353,17 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 	}
 	resp, err := p.cfg.Local.Invoke(ctx, t.spec, call)
 	t.counts.ranHere(err)
-	if exit, ok := errors.AsType[*plugins.ExitError](err); ok && !t.idempotent && !errors.Is(err, plugins.ErrNotStarted) {
-		// The call cannot be retried, so report the instance's exit like a panic.
+	if exit, ok := errors.AsType[*plugins.ExitError](err); ok && !errors.Is(err, plugins.ErrNotStarted) {
 		failure := &plugins.FunctionError{Type: "Runtime.ExitError", Message: exit.Cause.Error(), Unhandled: true}
 		if process, ok := errors.AsType[*executor.Exit](exit); ok {
-			failure.ExitCode = process.ExitCode()
+			if failure.ExitCode = process.ExitCode(); process.Pressure {
+				failure.Type = plugins.TypeMemoryPressure
+			}
 		}
-		err = failure
+		// Unless this path retries the call, report the instance's exit like a panic.
+		if !t.idempotent || failure.Type == plugins.TypeMemoryPressure && call.Queue != "" {
+			err = failure
+		}
 	}
 	resp, err = classify(resp, err)
 	if err == nil && call.WantLogs && p.cfg.Logs != nil {

@@ -31,7 +31,7 @@ func TestWhichOutcomesEjectANode(t *testing.T) {
 		{name: "failed start", err: &executor.StartError{Err: &plugins.InitError{}}, ejects: true},
 		{name: "status 404", status: frame.Result{Status: 404}},
 		{name: "full queue", err: executor.ErrQueueFull},
-		{name: "memory pressure", err: &plugins.FunctionError{Type: dispatch.TypeMemoryPressure}},
+		{name: "memory pressure", err: &plugins.FunctionError{Type: plugins.TypeMemoryPressure}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

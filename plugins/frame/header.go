@@ -57,13 +57,15 @@ const (
 	Ping
 	// Pong is the reply to a Ping.
 	Pong
+	// Exit reports that a worker process has exited. See [WorkerExit].
+	Exit
 
 	typeEnd
 )
 
 var typeNames = [typeEnd]string{
 	"INVALID", "HELLO", "READY", "INVOKE", "CHUNK", "CREDIT", "CANCEL", "RESULT", "ERROR", "REFUSED", "HOSTCALL", "HOSTREPLY", "DRAIN", "SETUP",
-	"PING", "PONG",
+	"PING", "PONG", "EXIT",
 }
 
 // String returns the name used in DESIGN.md.
@@ -94,7 +96,8 @@ const (
 	FlagStream
 	// FlagEnd marks the last CHUNK of a body.
 	FlagEnd
-	// FlagBulk marks a HELLO that carries the descriptor of a bulk connection.
+	// FlagBulk marks a HELLO that carries the descriptor of a bulk connection or of a worker's.
+	// On READY it means that the instance runs its calls in workers.
 	FlagBulk
 	// FlagReply marks a CHUNK as part of a reply. The id is not enough, because each
 	// side numbers its own calls.

@@ -79,6 +79,9 @@ type Stats struct {
 	CPU time.Duration
 	// PeakMemory is the process's peak RSS in bytes, or zero if unknown.
 	PeakMemory uint64
+	// Loop is the time for which an event loop was running or blocked instead of waiting for
+	// events. Like CPU, it includes concurrent calls. It is zero without an event loop.
+	Loop time.Duration
 }
 
 // Result is the head of a RESULT frame.
@@ -100,7 +103,8 @@ func (m *Result) AppendTo(b []byte) []byte {
 	b = AppendDuration(b, m.Stats.Run)
 	b = AppendDuration(b, m.Stats.Init)
 	b = AppendDuration(b, m.Stats.CPU)
-	return AppendUint(b, m.Stats.PeakMemory)
+	b = AppendUint(b, m.Stats.PeakMemory)
+	return AppendDuration(b, m.Stats.Loop)
 }
 
 // Parse decodes head into m. The strings do not share memory with head.
@@ -114,7 +118,22 @@ func (m *Result) ParseFrom(d *Decoder) error {
 	m.ContentType = d.String()
 	m.Status = uint16(min(d.Uint(), math.MaxUint16))
 	m.Attributes = d.Attributes()
-	m.Stats = Stats{Run: d.Duration(), Init: d.Duration(), CPU: d.Duration(), PeakMemory: d.Uint()}
+	m.Stats = Stats{Run: d.Duration(), Init: d.Duration(), CPU: d.Duration(), PeakMemory: d.Uint(), Loop: d.Duration()}
+	return d.Err()
+}
+
+// WorkerExit is the body of an EXIT frame.
+type WorkerExit struct {
+	// Worker counts the connections that the node has passed to the instance, from 1.
+	Worker uint64
+	// Code is the exit status, unless Signal is not zero.
+	Code, Signal uint8
+}
+
+// Parse decodes body into m.
+func (m *WorkerExit) Parse(body []byte) error {
+	d := NewDecoder(body)
+	*m = WorkerExit{Worker: d.Uint(), Code: uint8(d.Uint()), Signal: uint8(d.Uint())}
 	return d.Err()
 }
 

@@ -27,7 +27,7 @@ type SessionConfig struct {
 	// are refused. The Incoming, its head and its body are invalid after Handler
 	// returns.
 	Handler func(*Incoming)
-	// Control receives HELLO, SETUP, READY, DRAIN, PING, PONG and ERROR with id 0. It
+	// Control receives HELLO, SETUP, READY, DRAIN, PING, PONG, EXIT and ERROR with id 0. It
 	// runs on the reading goroutine and must not block or retain payload. An error
 	// closes the session. If nil, these frames are ignored.
 	Control func(h Header, payload []byte) error

@@ -64,7 +64,7 @@ func (f *processFunction) Invoke(ctx context.Context, call *plugins.Call) (*plug
 	reply, err := conn.Invoke(ctx, call)
 	if errors.Is(err, context.DeadlineExceeded) {
 		_ = cmd.Process.Kill()
-		<-conn.Done()
+		_ = conn.Close() // ends the processes that it has forked
 	}
 	return reply, err
 }

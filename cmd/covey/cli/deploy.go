@@ -221,6 +221,9 @@ func showChanges(sess *session, version *wire.Deployed) {
 			sess.say("changed %s: %s -> %s", c.Setting, c.From, c.To)
 		}
 	}
+	if version.Number == 1 && version.Spec.Concurrency == 0 {
+		sess.say("concurrent calls share an instance; `concurrency: 1` in %s, or --concurrency 1, turns that off", manifest.FileName)
+	}
 	for _, warning := range version.Warnings {
 		sess.say("warning: %s", warning)
 	}

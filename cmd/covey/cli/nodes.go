@@ -138,11 +138,11 @@ func nodeRole(n *wire.NodeStatus) string {
 }
 
 func nodeTable(nodes ...wire.NodeStatus) *table {
-	t := newTable("NAME", "ID", "STATE", "ROLE", "RELEASE", "API", "SANDBOX", "INSTANCES", "IN FLIGHT", "QUEUED", "MEMORY", "RUNTIMES", "LABELS")
+	t := newTable("NAME", "ID", "STATE", "ROLE", "RELEASE", "API", "SANDBOX", "INSTANCES", "IN FLIGHT", "QUEUED", "MEMORY USED/EXPECTED/LIMIT", "RUNTIMES", "LABELS")
 	for _, n := range nodes {
 		memory := "-"
 		if n.MemoryLimitBytes > 0 {
-			memory = size(n.MemoryUsedBytes) + " of " + size(n.MemoryLimitBytes)
+			memory = size(n.MemoryUsedBytes) + " / " + size(n.MemoryExpectedBytes) + " / " + size(n.MemoryLimitBytes)
 		}
 		t.row(n.Name, n.ID, nodeState(&n), nodeRole(&n), n.Build, n.API, n.Sandbox, n.Instances, n.InFlight, n.Queued, memory,
 			strings.Join(n.Runtimes, ","), labelText(n.Labels))

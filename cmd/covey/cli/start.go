@@ -95,6 +95,8 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	proxyFlag(f, &d.cfg.EgressProxy)
 	f.BoolVar(&d.cfg.UnrestrictedNetwork, "unrestricted-network", false, "if this machine cannot enforce network rules, run functions with the default network anyway, without restrictions")
 	f.BoolVar(&d.cfg.NormalPriority, "normal-priority", false, "run functions at the node's own CPU priority, if other busy programs would starve them")
+	f.BoolVar(&d.cfg.NoOvercommit, "no-overcommit", false, "reserve each instance's whole memory limit, instead of what its function was seen to use")
+	configurable(f, "no-overcommit")
 	configurable(f, "unrestricted-network")
 	configurable(f, "normal-priority")
 	f.StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")

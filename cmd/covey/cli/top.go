@@ -27,8 +27,8 @@ func topCommand(sess *session) *cobra.Command {
 		Short: "Show live load and latency for nodes and functions",
 		Long: `Show live activity across the cluster. Nodes that do not respond are marked.
 
-For nodes, CPU covers the whole machine, and MEMORY compares the sum of the instances'
-limits with its --node-memory. For functions, the rates, COLD (calls that waited for a
+For nodes, CPU covers the whole machine, and MEMORY compares what the instances
+use with its --node-memory. For functions, the rates, COLD (calls that waited for a
 cold start), P50 and P99 cover the calls that finished in the last interval. Percentiles
 are accurate to about 6%. WARM shows ready+starting instances and the number of nodes.
 

@@ -36,9 +36,12 @@ type NodeStatus struct {
 	MemoryBytes      int64 `json:"memory_bytes"`
 	MemoryLimitBytes int64 `json:"memory_limit_bytes"`
 	MemoryUsedBytes  int64 `json:"memory_used_bytes"`
-	Instances        int   `json:"instances"`
-	InFlight         int   `json:"in_flight"`
-	Queued           int   `json:"queued"`
+	// MemoryExpectedBytes is the sum of the estimates by which the node admitted its instances.
+	MemoryExpectedBytes int64 `json:"memory_expected_bytes"`
+
+	Instances int `json:"instances"`
+	InFlight  int `json:"in_flight"`
+	Queued    int `json:"queued"`
 
 	// Index is the last control log index that the node has applied.
 	Index uint64 `json:"index"`

@@ -144,28 +144,30 @@ func TestIntegrationCallbacks(t *testing.T) {
 }
 
 // Code from a finished call throws while another call is running.
-func TestIntegrationErrorOutsideCallEndsProcess(t *testing.T) {
+func TestIntegrationErrorOutsideCallSparesRunningCalls(t *testing.T) {
 	t.Parallel()
 	for _, wild := range []string{`throw new Error('wild')`, `Promise.reject(new Error('wild'))`} {
-		i := start(t, js(`exports.handler = ({ wait }) => {
-			if (wait) return new Promise(() => {});
-			setTimeout(() => { `+wild+`; }, 20);
+		i := start(t, js(`let finish;
+		exports.handler = async (wait) => {
+			if (wait) return new Promise((resolve) => { finish = resolve; });
+			while (!finish) await new Promise((r) => setTimeout(r, 1));
+			setTimeout(() => { setTimeout(finish, 20, 2); `+wild+`; }, 20);
 			return 1;
 		};`))
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			_, _, err := i.invoke(t, plugins.Call{Body: []byte(`{"wait":true}`)})
-			if _, ok := errors.AsType[*plugins.ExitError](err); !ok {
-				t.Errorf("the call in flight: %v", err)
+			if _, body, err := i.invoke(t, plugins.Call{Body: []byte("true")}); err != nil || string(body) != "2" {
+				t.Errorf("the call in flight got %s, %v", body, err)
 			}
 		})
-		if _, _, err := i.invoke(t, plugins.Call{}); err != nil {
+		if _, _, err := i.invoke(t, plugins.Call{Body: []byte("false")}); err != nil {
 			t.Error(err)
 		}
 		wg.Wait()
-		if status := i.wait(t); status != 1 || !strings.Contains(i.stderr.String(), "Error: wild") {
-			t.Errorf("status %d, output %s", status, i.stderr.String())
+		if _, _, err := i.invoke(t, plugins.Call{}); !errors.Is(err, plugins.ErrNotStarted) {
+			t.Errorf("the next call got %v", err)
 		}
+		testenv.Until(t, "the error is logged", func() bool { return strings.Contains(i.stderr.String(), "Error: wild") })
 	}
 }
 

@@ -71,7 +71,7 @@ func load(t *testing.T, handler string, host plugins.HostHandler, change func(*p
 	command := python.Command(interpreter, dir)
 	f := &function{t: t, cmd: exec.Command(command[0], command[1:]...), stdout: stdout, done: make(chan struct{})}
 	f.cmd.ExtraFiles = []*os.File{remote}
-	f.cmd.Env = []string{"COVEY_PLUGIN=1", "PATH=/usr/bin:/bin"}
+	f.cmd.Env = []string{"COVEY_PLUGIN=1", "PATH=/usr/bin:/bin", "TMPDIR=" + t.TempDir()}
 	f.cmd.Stdout, f.cmd.Stderr = output, &f.stderr
 	if err := f.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -84,8 +84,8 @@ func load(t *testing.T, handler string, host plugins.HostHandler, change func(*p
 	})
 	t.Cleanup(func() {
 		_ = f.cmd.Process.Kill()
+		_ = f.conn.Close() // ends the processes that it has forked
 		wg.Wait()
-		_ = f.conn.Close()
 		_ = stdout.Close()
 		if t.Failed() {
 			t.Logf("standard error:\n%s", f.stderr.String())
@@ -385,13 +385,12 @@ func TestIntegrationHandlerSetsExitStatus(t *testing.T) {
 	t.Parallel()
 	f := load(t, "main.exits", nil, nil)
 	_, err := f.invoke(t.Context(), "application/json", "3")
-	var exit *plugins.ExitError
-	if !errors.As(err, &exit) {
-		t.Errorf("got %v", err)
+	if <-f.done; !errors.As(err, new(*plugins.ExitError)) || f.cmd.ProcessState.ExitCode() != 3 {
+		t.Errorf("got %v, and %v", err, f.cmd.ProcessState)
 	}
-	<-f.done
-	if code := f.cmd.ProcessState.ExitCode(); code != 3 {
-		t.Errorf("exit status %d", code)
+	_, err = load(t, "main.exits", nil, shared).invoke(t.Context(), "application/json", "3")
+	if exit, ok := errors.AsType[*plugins.WorkerExitError](err); !ok || exit.Code != 3 {
+		t.Errorf("a worker's call got %v", err)
 	}
 }
 

@@ -6,6 +6,7 @@ const { CoveyError } = require('./covey/errors.js');
 const { decode, encode } = require('./covey/invoke.js');
 const shared = require('./covey/shared.js');
 const codec = require('./codec.js');
+const { endLines } = require('./console.js');
 const { failureOf } = require('./failure.js');
 const { flags, maxPayload, types } = require('./frames.js');
 
@@ -143,6 +144,7 @@ class Call {
 
 	end() {
 		this.finished = true;
+		endLines(this.context);
 		this.context.end();
 		this.wake?.();
 		this.runtime.session.done(this.id);
@@ -183,7 +185,7 @@ class Call {
 	begin(contentType) {
 		const { response } = this.context;
 		this.credit += this.runtime.session.peerWindow;
-		const none = { run: 0, init: 0, cpu: 0, peakMemory: 0 };
+		const none = { run: 0, init: 0, cpu: 0, peakMemory: 0, loop: 0 };
 		this.runtime.session.output.stream(types.result, this.id, (w) => {
 			codec.writeResult(w, withType(response, contentType), none);
 		});

@@ -24,6 +24,52 @@ function replace(console) {
 	console.dir = (value, options) => console.log('%s', inspect(value, { customInspect: false, ...options }));
 }
 
+// unfinished maps each tagged stream to the tag of its unfinished line.
+const unfinished = new Map();
+
+// tagOf returns the prefix that assigns a line to a call. See plugins/frame/DESIGN.md.
+function tagOf(context) {
+	return /^[ -~]+$/.test(context?.requestId ?? '') ? `\x1e${context.requestId}\x1f` : '';
+}
+
+// tagStreams tags each line that is written to process.stdout or process.stderr. Node creates
+// them on first use, which takes milliseconds.
+function tagStreams() {
+	for (const name of ['stdout', 'stderr']) {
+		const { get } = Object.getOwnPropertyDescriptor(process, name);
+		let stream;
+		Object.defineProperty(process, name, { get: () => (stream ??= tagStream(get.call(process))) });
+	}
+}
+
+function tagStream(stream) {
+	const { write } = stream;
+	stream.write = (chunk, encoding, done) => {
+		if (!(typeof chunk === 'string' || chunk instanceof Uint8Array) || chunk.length === 0) {
+			return write.call(stream, chunk, encoding, done);
+		}
+		const text = Buffer.from(chunk, typeof encoding === 'string' ? encoding : undefined).toString('latin1');
+		const [tag, open] = [tagOf(shared.storage.getStore()), unfinished.get(stream)];
+		const start = open === tag ? '' : open === undefined ? tag : `\n${tag}`;
+		if (text.endsWith('\n')) {
+			unfinished.delete(stream);
+		} else {
+			unfinished.set(stream, tag);
+		}
+		return write.call(stream, start + text.replace(/\n(?!$)/g, () => `\n${tag}`), 'latin1', typeof encoding === 'function' ? encoding : done);
+	};
+	return stream;
+}
+
+// endLines ends the lines that a call has left unfinished.
+function endLines(context) {
+	for (const [stream, tag] of unfinished) {
+		if (tag === tagOf(context)) {
+			shared.storage.run(context, () => stream.write('\n'));
+		}
+	}
+}
+
 // writeAll writes synchronously, so that no output is lost if the process dies. It
 // retries on EAGAIN because process.stderr may have made the pipe non-blocking.
 function writeAll(fd, text) {
@@ -45,4 +91,4 @@ function writeLog(line) {
 	writeAll(stderr, line);
 }
 
-module.exports = { replace, writeLog };
+module.exports = { endLines, replace, tagStreams, writeLog };

@@ -67,9 +67,9 @@ function main() {
 	runtime.hello();
 	output.flush();
 	replaceConsole();
-	catchErrors();
+	catchErrors(runtime.session);
 	provideToRequire();
-	warmUp();
+	warmUp(() => runtime.assigned);
 }
 
 main();

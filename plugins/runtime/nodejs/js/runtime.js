@@ -7,7 +7,7 @@ const Module = require('node:module');
 const shared = require('./covey/shared.js');
 const codec = require('./codec.js');
 const { Call, runningCall } = require('./call.js');
-const { replace, writeLog } = require('./console.js');
+const { replace, tagStreams, writeLog } = require('./console.js');
 const { failureOf } = require('./failure.js');
 const { flags, types } = require('./frames.js');
 const { load } = require('./load.js');
@@ -26,6 +26,7 @@ class Runtime {
 	#held = []; // calls that wait for READY
 	#ready = false;
 	#usedCPU = 0; // microseconds already reported
+	#usedLoop = 0; // milliseconds already reported
 	#initTime = 0; // milliseconds; reported with the first response
 	#hooks;
 
@@ -36,6 +37,11 @@ class Runtime {
 		this.handler = undefined;
 		this.maxOutput = Infinity;
 		this.#hooks = hooks;
+	}
+
+	// assigned reports whether the node has sent a function.
+	get assigned() {
+		return this.#setup !== undefined;
 	}
 
 	hello() {
@@ -81,8 +87,6 @@ class Runtime {
 	// initialise loads the function.
 	async initialise(setup) {
 		const began = performance.now();
-		const usage = process.resourceUsage();
-		this.#usedCPU = usage.userCPUTime + usage.systemCPUTime; // do not charge prewarming to a call
 		try {
 			for (const [name, value] of setup.env) {
 				process.env[name] = value;
@@ -95,6 +99,9 @@ class Runtime {
 			}
 			provideToImport(setup.code, setup.cache);
 			limitMemory(setup.memory);
+			if (setup.concurrency > 1) {
+				tagStreams();
+			}
 			if (setup.cache !== '') {
 				Module.enableCompileCache?.(setup.cache);
 			}
@@ -114,6 +121,7 @@ class Runtime {
 			this.#hooks.exit(0);
 			return;
 		}
+		this.stats(began); // Prewarming and loading are not part of the first call.
 		this.#initTime = performance.now() - began;
 		this.ready();
 	}
@@ -167,11 +175,14 @@ class Runtime {
 	stats(began) {
 		const usage = process.resourceUsage();
 		const used = usage.userCPUTime + usage.systemCPUTime;
+		const now = performance.now();
+		const busy = now - performance.nodeTiming.idleTime;
 		const stats = {
-			run: performance.now() - began, init: this.#initTime,
-			cpu: (used - this.#usedCPU) / 1000, peakMemory: usage.maxRSS * 1024,
+			run: now - began, init: this.#initTime,
+			cpu: (used - this.#usedCPU) / 1000, peakMemory: usage.maxRSS * 1024, loop: busy - this.#usedLoop,
 		};
 		this.#usedCPU = used;
+		this.#usedLoop = busy;
 		this.#initTime = 0;
 		return stats;
 	}
@@ -200,20 +211,25 @@ function limitMemory(memory) {
 	}
 }
 
-// catchErrors makes an uncaught error fail the call that threw it. Outside a call, the
-// error exits the process as usual, unless the function has installed its own listener.
-function catchErrors() {
-	process.on('uncaughtException', (err) => uncaught(err, 'uncaughtException'));
-	process.on('unhandledRejection', (reason) => uncaught(reason, 'unhandledRejection'));
+// catchErrors makes an uncaught error fail the call that threw it. Outside a call, the error
+// ends the instance as usual, unless the function has installed its own listener. The calls that
+// are running finish first.
+function catchErrors(session) {
+	for (const event of ['uncaughtException', 'unhandledRejection']) {
+		process.on(event, (err) => uncaught(err, event, session));
+	}
 }
 
-function uncaught(err, event) {
+function uncaught(err, event, session) {
 	const call = runningCall();
 	if (call !== undefined) {
 		call.fail(err, kinds.unhandled);
 	} else if (process.listenerCount(event) === 1) {
 		console.error(err);
-		process.exit(1);
+		session.broken = true;
+		if (session.served.size === 0 || !session.node.handler) {
+			process.exit(1);
+		}
 	}
 }
 

@@ -60,6 +60,7 @@ class Session {
 		this.node = node;
 		this.served = new Map(); // calls in flight
 		this.draining = false;
+		this.broken = false; // the node should replace the instance
 		this.peerWindow = 1 << 20;
 	}
 
@@ -139,7 +140,7 @@ class Session {
 			throw new ProtocolError(`call id ${id} is in use`);
 		}
 		const assembly = (header.flags & flags.more) !== 0 ? new Assembly(buffer, body, end) : undefined;
-		if (this.draining) {
+		if (this.draining || this.broken) {
 			this.refuse(id, 'draining', 'not accepting new calls');
 			return;
 		}

@@ -19,13 +19,19 @@ const common = [
 
 const calls = 20;
 
-async function warmUp() {
-	for (const name of common) {
-		await import(`node:${name}`);
-	}
-	format('info', formatWithOptions({}, 'dummy %s', 1), { n: 1 }, 'dummy');
-	for (const handler of ['script.handler', 'module.handler']) {
-		await exercise(handler);
+// warmUp stops as soon as wanted() is true, because a caller is then waiting for the process.
+async function warmUp(wanted) {
+	const steps = [
+		...common.map((name) => () => import(`node:${name}`)),
+		() => format('info', formatWithOptions({}, 'dummy %s', 1), { n: 1 }, 'dummy'),
+		...['script.handler', 'module.handler'].map((handler) => () => exercise(handler)),
+	];
+	for (const step of steps) {
+		await new Promise(setImmediate); // The loop reads the socket first.
+		if (wanted()) {
+			return;
+		}
+		await step();
 	}
 }
 

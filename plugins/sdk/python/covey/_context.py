@@ -100,7 +100,7 @@ class Context:
 
     @property
     def deadline(self):
-        """The Unix time at which the call times out and the instance is killed, or None."""
+        """The Unix time at which the call times out and its process is killed, or None."""
         return None if self._deadline is None else time.time() + self._deadline - time.monotonic()
 
     def remaining(self):

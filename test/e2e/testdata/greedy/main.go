@@ -2,8 +2,10 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
+	"strconv"
 	"sync"
 	"time"
 
@@ -12,10 +14,21 @@ import (
 
 func main() {
 	data := make([]byte, 6<<20)
+	var kept [][]byte
 	covey.Serve(func(ctx context.Context, payload []byte) ([]byte, error) {
 		switch {
 		case len(payload) == len(data): // keep the caller's copy in the daemon
 			<-time.After(time.Second)
+			return nil, nil
+		case bytes.HasPrefix(payload, []byte("grow ")): // to that many MiB
+			mib, _ := strconv.Atoi(string(payload[5:]))
+			if kept == nil {
+				<-time.After(time.Second) // until other instances have their calls too
+			}
+			for len(kept) < mib {
+				kept = append(kept, bytes.Repeat([]byte{1}, 1<<20))
+			}
+			<-time.After(50 * time.Millisecond)
 			return nil, nil
 		case string(payload) == "store":
 			for range 1000 {

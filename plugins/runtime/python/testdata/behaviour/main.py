@@ -4,6 +4,7 @@ import asyncio
 import atexit
 import functools
 import logging
+import mmap
 import os
 import subprocess
 import sys
@@ -16,6 +17,7 @@ import nesting
 atexit.register(lambda: print("the nest is empty"))
 closed = []
 produced = 0
+stream = mmap.mmap(-1, 2)  # Chunks that endless has produced in any worker, and whether it was closed.
 
 
 def describe(event, context):
@@ -59,13 +61,12 @@ def objects(event, context):
 
 def endless(event, context):
     """Stream until cancelled."""
-    global produced
     try:
         while True:
-            produced += 1
+            stream[0] += 1
             yield b"x" * 65536
     finally:
-        closed.append("sync")
+        stream[1] = 1
 
 
 async def endless_async(event, context):
@@ -82,7 +83,7 @@ async def endless_async(event, context):
 
 
 def endless_or_state(event, context):
-    return state(event, context) if event == "state" else endless(event, context)
+    return {"produced": stream[0], "closed": ["sync"] * stream[1]} if event == "state" else endless(event, context)
 
 
 def state(event, context):

@@ -2,6 +2,7 @@
 
 import hashlib
 import logging
+import mmap
 import os
 import sys
 import threading
@@ -19,7 +20,7 @@ if mode == "exit":
 
 lock = threading.Lock()
 cancelled = 0
-met = {}
+arrived = mmap.mmap(-1, 1 << 16)  # A byte for each worker process.
 
 
 def handler(event, context):
@@ -78,9 +79,9 @@ def stream(event, context):
 
 def meet(event, context):
     n = event["n"]
-    with lock:
-        barrier = met.setdefault(n, threading.Barrier(n))
-    barrier.wait(context.remaining())
+    arrived[os.getpid() % len(arrived)] = 1
+    while arrived[:].count(1) < n:
+        time.sleep(0.05)
     return {"n": n}
 
 

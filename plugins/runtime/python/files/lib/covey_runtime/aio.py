@@ -4,25 +4,45 @@ import asyncio
 import time
 from _thread import get_ident, start_new_thread
 
-from concurrent.futures import CancelledError
+from concurrent.futures import CancelledError, ThreadPoolExecutor
 
 from covey import Cancelled
 from covey._context import _current
 
 from . import wire
 from .call import encode_chunk, event
-
-
-def import_loop():
-    """Return the event loop that the function may have bound clients to while it was imported."""
-    try:
-        return asyncio.get_event_loop()
-    except RuntimeError:  # asyncio.run leaves none.
-        return None
+from .output import tag_streams
 
 
 def _usable(loop):
     return loop if loop and not loop.is_closed() and not loop.is_running() else asyncio.new_event_loop()
+
+
+def _time_loop(loop):
+    """Return a function that gives the seconds, since its last call, for which the loop was not idle.
+
+    A handler that blocks the loop uses no CPU time, so only this tells the node not to share it.
+    """
+    selector = getattr(loop, "_selector", None)
+    if selector is None:  # Another implementation, such as uvloop.
+        return None
+    select, since = selector.select, time.perf_counter()
+
+    def timed_select(timeout=None):
+        nonlocal since
+        began = time.perf_counter()
+        try:
+            return select(timeout)
+        finally:
+            since += time.perf_counter() - began
+
+    def busy():
+        nonlocal since
+        began, since = since, time.perf_counter()
+        return max(since - began, 0)
+
+    selector.select = timed_select
+    return busy
 
 
 class Tasks:
@@ -34,6 +54,11 @@ class Tasks:
         self._thread = get_ident()
         self._tasks = set()
         asyncio.set_event_loop(self._loop)
+        if getattr(self._loop, "_default_executor", None) is None:
+            # By default, all calls together could run only a few asyncio.to_thread at a time.
+            self._loop.set_default_executor(ThreadPoolExecutor(512, "asyncio"))
+        instance.loop_time = _time_loop(self._loop)
+        self._streams = tag_streams() if instance.setup.concurrency > 1 else ()
 
     def serve(self):
         """Run calls until the node drains the instance."""
@@ -81,6 +106,8 @@ class Tasks:
         except BaseException as exc:
             frame = call.failed(exc)
         call.on_cancel = None
+        for stream in self._streams:
+            stream.end_line(context)
         instance.finish(call, frame)
 
 

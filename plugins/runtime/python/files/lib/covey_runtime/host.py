@@ -1,6 +1,6 @@
 """Host calls: requests from a function to its node."""
 
-import asyncio
+import time
 from _thread import allocate_lock, get_ident
 
 from covey import Cancelled, Error, Reply
@@ -50,14 +50,31 @@ class Node:
 
     def __init__(self, instance):
         self._instance = instance
+        self._moving = allocate_lock()
+
+    def move(self, connect):
+        """Make later calls through the Instance that connect returns, and return it.
+
+        Threads that the module has started may be making calls, so these finish first.
+        """
+        with self._moving:
+            while self._instance.watched():
+                time.sleep(0.001)
+            self._instance = connect()
+            return self._instance
+
+    def _watch(self):
+        """Return the instance, which reads replies until its watch(False)."""
+        with self._moving:
+            self._instance.watch(True)
+            return self._instance
 
     def call(self, op, target, body, content_type, context, options=()):
         """Make a host call and block until it completes."""
         done = allocate_lock()
         done.acquire()
         host_call = HostCall(done.release)
-        instance = self._instance
-        instance.watch(True)
+        instance = self._watch()
         try:
             id_ = self._open(host_call, op, target, body, content_type, context, options)
             try:
@@ -72,6 +89,8 @@ class Node:
 
     async def acall(self, op, target, body, content_type, context, options=()):
         """Make a host call and await its reply."""
+        import asyncio
+
         loop = asyncio.get_running_loop()
         done = loop.create_future()
 
@@ -85,7 +104,7 @@ class Node:
         # The instance's loop reads replies itself. Other loops need the watcher.
         needs_watcher = loop is not instance.loop
         if needs_watcher:
-            instance.watch(True)
+            instance = self._watch()
         try:
             id_ = self._open(host_call, op, target, body, content_type, context, options)
             try:

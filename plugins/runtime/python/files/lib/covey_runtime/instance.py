@@ -1,24 +1,24 @@
 """Reads frames, schedules calls and shuts the process down.
 
 The main thread reads a call and runs it itself, which saves two thread switches. While it
-is busy, a watcher thread reads cancellations, credit and new calls. New calls go to worker
-threads if the function allows concurrency, and are queued otherwise. The watcher blocks on
-an epoll that is armed only during a call, so an ordinary call does not wake it.
+is busy, a watcher thread reads cancellations, credit and new calls, which it queues. The
+watcher blocks on an epoll that is armed only during a call, so an ordinary call does not wake it.
 """
 
 import atexit
+import gc
 import os
 import resource
 import select
 import socket
 import sys
+import time
 from _thread import allocate_lock, start_new_thread
 from collections import deque
 
-from . import aio, failure, wire
+from . import failure, loader, wire
 from .call import Call, parse_context
 from .connection import Assembly, Connection
-from .workers import WorkerPool
 
 AGENT = "covey-runtime-python/1"
 WINDOW = 1 << 20
@@ -30,14 +30,18 @@ _DONTWAIT = socket.MSG_DONTWAIT
 class Instance:
     """The connections to the node and the calls on them."""
 
-    def __init__(self, sock):
-        self.first = Connection(sock, carries_files=True)
+    def __init__(self, sock, output=None):
+        """output is set in a worker process; see output.Capture."""
+        self.first = Connection(sock, carries_files=output is None)
+        self.output = output
         self.setup = None
         self.handler = None
         self.raw = False
         self.import_loop = None
         self.loop = None
         """The event loop of an async function. It does its own reading."""
+        self.loop_time = None
+        """Returns how long that loop has been busy since the last call."""
         self.start_task = None
         """Starts a call on that loop, from any thread."""
         self.host_calls = {}
@@ -47,7 +51,6 @@ class Instance:
         """Initial stream credit, in bytes."""
         self._connections = {self.first.fd: self.first}
         self._pending = deque()
-        self._workers = None
         self._last_host_call = 0
         self._init_time = 0
         self._cpu = 0
@@ -63,12 +66,12 @@ class Instance:
         self._epoll.register(self.first.fd, select.EPOLLIN)
         self._watch_epoll = select.epoll()
         self._watch_epoll.register(self._epoll.fileno(), 0)
-        start_new_thread(self._watch, ())
+        self.watcher = False
+        """Whether the watcher thread exists. It starts late, so that the process can fork."""
 
     def greet(self):
-        """Print go-plugin's handshake and send HELLO."""
-        os.write(1, wire.HANDSHAKE)
-        self.first.send(wire.HELLO, 0, 0, wire.greeting(WINDOW, AGENT))
+        """Send HELLO. A worker has its connection to itself, and so needs no bulk connections."""
+        self.first.send(wire.HELLO, 0, 0, wire.greeting(WINDOW, AGENT, self.output and [("bulk", "0")]))
 
     def wait_for_setup(self):
         """Return the node's SETUP, or None if the connection closes first."""
@@ -82,30 +85,64 @@ class Instance:
                     self.fatal(err)
         return self.setup
 
-    def init_failed(self, exc):
-        """Tell the node that the function could not be loaded."""
-        self.first.send(wire.ERROR, 0, 0, b"", wire.failure(*failure.of(exc, wire.KIND_INIT)))
+    def run(self, main):
+        """Call main, and then exit the process."""
+        try:
+            main()
+        except SystemExit as exc:
+            self.exit(exc)
+        except BaseException as exc:
+            os.write(2, failure.trace(exc).encode(errors="backslashreplace"))
+            self.exit_now(1)
+        self.shut_down(0)
 
-    def ready(self, handler, raw, init_micros):
-        """Send READY; calls may run from now on."""
-        self.handler, self.raw = handler, raw
-        self._init_time = init_micros
-        if self.setup.concurrency > 1:
-            self._workers = WorkerPool(self, self.setup.concurrency)
+    def load(self):
+        """Import the function and return its handler. On failure, tell the node and exit."""
+        try:
+            return loader.load(self.setup)
+        except SystemExit:
+            raise
+        except BaseException as exc:
+            if self.output is not None:  # The instance has started, so the node will not log this.
+                os.write(2, failure.trace(exc).encode(errors="backslashreplace"))
+            try:
+                self.first.send(wire.ERROR, 0, 0, b"", wire.failure(*failure.of(exc, wire.KIND_INIT)))
+            except OSError:
+                pass
+            self.shut_down(1)
+
+    def start(self, handler, began):
+        """Send READY and run calls until the node drains the instance."""
+        self.handler, self.raw = handler, getattr(handler, "__covey_raw__", False)
+        self.import_loop = loader.import_loop()
+        serve = self.serve
+        if loader.is_async(handler):
+            from . import aio
+
+            serve = aio.Tasks(self).serve
+        gc.freeze()
+        gc.enable()
+        self.usage()  # Loading is not part of the first call.
+        self._init_time = max(int((time.perf_counter() - began) * 1e6), 1)
         self.first.send(wire.READY, 0, 0)
+        serve()
 
     # Serving on the main thread.
 
     def serve(self):
         """Run calls until the node drains the instance."""
-        handler, raw = self.handler, self.raw
+        handler, raw, output = self.handler, self.raw, self.output
         modify, inner = self._watch_epoll.modify, self._epoll.fileno()
+        with self._watch_lock:
+            self._start_watcher()
         while True:
             call = self._next()
             if call is None:
                 return
             with self._watch_lock:
                 modify(inner, select.EPOLLIN)
+            if output is not None:
+                output.begin(call.context.request_id)
             frame = call.run(handler, raw)
             with self._watch_lock:
                 self._busy = False
@@ -119,11 +156,8 @@ class Instance:
         with self._reading:
             while True:
                 if pending:
-                    call = pending.popleft()
                     self._busy = True
-                    while pending and self._workers is not None and self._workers.put(pending[0]):
-                        pending.popleft()
-                    return call
+                    return pending.popleft()
                 if self.drained:
                     return None
                 try:
@@ -141,6 +175,8 @@ class Instance:
         """Send a call's final frame."""
         # Flush first, so that the log is complete when the caller gets the response.
         flush()
+        if self.output is not None:
+            self.output.end()
         self._responding.add(call)
         # Release the slot before responding, or the next call could find it in use.
         call.conn.calls.pop(call.id, None)
@@ -151,6 +187,11 @@ class Instance:
         self._responding.discard(call)
         if self.first.draining:
             self.check_drained()
+
+    def _start_watcher(self):
+        if not self.watcher:
+            start_new_thread(self._watch, ())
+            self.watcher = True
 
     def _watch(self):
         """Read while the main thread is busy."""
@@ -169,9 +210,18 @@ class Instance:
     def watch(self, wanted):
         """Add (True) or drop (False) a reference that keeps the watcher reading."""
         with self._watch_lock:
+            self._start_watcher()
             self._watchers += 1 if wanted else -1
             open_ = self._watchers or self._busy
             self._watch_epoll.modify(self._epoll.fileno(), select.EPOLLIN if open_ else 0)
+
+    def watched(self):
+        """Return whether a host call is waiting for the watcher."""
+        return self._watchers > 0
+
+    def descriptors(self):
+        """Return the descriptors that the instance owns."""
+        return [*self._connections, self._epoll.fileno(), self._watch_epoll.fileno()]
 
     # Reading.
 
@@ -324,7 +374,7 @@ class Instance:
         """Schedule a complete call. Runs on the reading thread."""
         if self.loop is not None:
             self.start_task(call)
-        elif not (self._busy and self._workers is not None and self._workers.put(call)):
+        else:
             self._pending.append(call)
 
     def start_pending(self):
@@ -335,13 +385,15 @@ class Instance:
 
     def background(self):
         """Return the event loop for handlers that turn out to be async when they are called."""
+        from . import aio
+
         with self._watch_lock:
             if self._background is None:
                 self._background = aio.BackgroundLoop(self.import_loop)
             return self._background
 
     def usage(self):
-        """Return (init time, CPU time, peak memory) for a RESULT frame.
+        """Return (init time, CPU time, peak memory, loop time) for a RESULT frame.
 
         CPU time used by concurrent calls is charged to whichever finishes next, so the
         total matches the process's.
@@ -350,7 +402,7 @@ class Instance:
         cpu = int((used.ru_utime + used.ru_stime) * 1e6)
         spent, self._cpu = max(cpu - self._cpu, 0), cpu
         init, self._init_time = self._init_time, 0
-        return init, spent, used.ru_maxrss << 10
+        return init, spent, used.ru_maxrss << 10, int(self.loop_time() * 1e6) if self.loop_time else 0
 
     # Host calls.
 

@@ -115,6 +115,13 @@ def is_async(handler):
     return code is not None and bool(code.co_flags & (_CO_COROUTINE | _CO_ASYNC_GENERATOR))
 
 
+def import_loop():
+    """Return the event loop that the function may have bound clients to while it was imported."""
+    policy = getattr(sys.modules.get("asyncio.events"), "_event_loop_policy", None)
+    # get_event_loop would create a loop, whose descriptors would rule out forking.
+    return getattr(getattr(policy, "_local", None), "_loop", None)
+
+
 def compile_all(code, cache):
     """Compile all modules under code into cache, in the layout of sys.pycache_prefix.
 

@@ -2,10 +2,10 @@
 
 import importlib
 import os
-import sys
 
 # Each module costs a little memory and prewarming time, and saves milliseconds of cold
-# start. hashlib, ssl and their dependents are omitted because libcrypto takes 3 MB.
+# start. hashlib, ssl and their dependents are omitted because libcrypto takes 3 MB, and
+# asyncio because it takes as long as the rest of the start.
 _MODULES = (
     "__future__",
     "base64",
@@ -32,44 +32,16 @@ _MODULES = (
 )
 
 
-def load():
-    """Import the modules, skipping any that are not installed."""
-    _load_asyncio()
+def load(wanted):
+    """Import the modules that are installed and warm up, but stop as soon as wanted() is true."""
     for name in _MODULES:
+        if wanted():
+            return
         try:
             importlib.import_module(name)
         except ImportError:
             pass
-
-
-class _LateSSL:
-    """A placeholder in asyncio that imports ssl on first use."""
-
-    def __getattr__(self, name):
-        import ssl
-
-        for module in list(sys.modules.values()):
-            if getattr(module, "ssl", None) is self:
-                module.ssl = ssl
-        # Python 3.11 and later define this at import time, but only if ssl is
-        # available.
-        sys.modules["asyncio.sslproto"].SSLAgainErrors = (ssl.SSLWantReadError, ssl.SSLSyscallError)
-        return getattr(ssl, name)
-
-
-def _load_asyncio():
-    """Import asyncio without ssl, which doubles memory use and is needed only with a network."""
-    if "ssl" in sys.modules or "asyncio" in sys.modules:
-        return
-    sys.modules["ssl"] = None
-    try:
-        importlib.import_module("asyncio")
-    finally:
-        del sys.modules["ssl"]
-    late = _LateSSL()
-    for name, module in list(sys.modules.items()):
-        if name.startswith("asyncio.") and "ssl" in vars(module) and module.ssl is None:
-            module.ssl = late
+    warm_up()
 
 
 def warm_up():

@@ -3,12 +3,17 @@
 import gc
 import logging
 import os
+import select
 import socket
 import stat
 import sys
 import time
 
-from . import preload
+import covey
+
+from . import loader, preload, wire, workers
+from .host import Node
+from .instance import Instance
 
 _DATA_PLANE = 3
 
@@ -19,16 +24,6 @@ def main():
     if sock is None:
         sys.stderr.write("covey: a runtime needs the data plane on descriptor 3; a node starts it\n")
         os._exit(2)
-    preload.load()
-    # Import these after preload, which must be the first to import asyncio.
-    import asyncio
-
-    import covey
-
-    from . import aio, failure, loader  # noqa: F401
-    from .host import Node
-    from .instance import Instance
-
     for stream in (sys.stdout, sys.stderr):
         if stream is not None:
             # Pipes are block-buffered by default.
@@ -36,27 +31,16 @@ def main():
     root = logging.getLogger()
     root.addHandler(covey.LogHandler())
     root.setLevel(logging.INFO)
-    preload.warm_up()
-    asyncio.set_event_loop(asyncio.new_event_loop())
     instance = Instance(sock)
     covey._host._node = Node(instance)
-    # Preloaded objects are permanent, so exclude them from future collections.
-    gc.collect()
-    gc.freeze()
+    # What is loaded now is permanent, so exclude it from collections.
     gc.disable()
+    os.write(1, wire.HANDSHAKE)
     instance.greet()
-    try:
-        setup = instance.wait_for_setup()
-        if setup is None:
-            instance.exit_now(0)
-        serve = _initialise(instance, setup, time.perf_counter())
-        serve()
-    except SystemExit as exc:
-        instance.exit(exc)
-    except BaseException as exc:
-        os.write(2, failure.trace(exc).encode(errors="backslashreplace"))
-        instance.exit_now(1)
-    instance.shut_down(0)
+    # The node sends nothing until it has a function for this process.
+    preload.load(lambda: select.select([sock], [], [], 0)[0])
+    gc.freeze()
+    instance.run(lambda: _serve(instance))
 
 
 def _open():
@@ -72,30 +56,19 @@ def _open():
     return sock
 
 
-def _initialise(instance, setup, began):
-    """Load the function, send READY and return the serve loop."""
-    from . import aio, loader
-
+def _serve(instance):
+    """Wait for a function, load it and run its calls."""
+    setup = instance.wait_for_setup()
+    if setup is None:
+        instance.exit_now(0)
+    began = time.perf_counter()
     if setup.preparing:
         gc.enable()
         if setup.cache:
             loader.compile_all(setup.code, setup.cache)
         instance.exit_now(0)
-    try:
-        loader.prepare_process(setup)
-        handler = loader.load(setup)
-        instance.import_loop = aio.import_loop()
-        tasks = aio.Tasks(instance) if loader.is_async(handler) else None
-    except SystemExit:
-        raise
-    except BaseException as exc:
-        try:
-            instance.init_failed(exc)
-        except OSError:
-            pass
-        instance.shut_down(1)
-    gc.freeze()
-    gc.enable()
-    raw = getattr(handler, "__covey_raw__", False)
-    instance.ready(handler, raw, int((time.perf_counter() - began) * 1e6))
-    return instance.serve if tasks is None else tasks.serve
+    loader.prepare_process(setup)
+    if setup.concurrency == 1:
+        instance.start(instance.load(), began)
+    else:
+        workers.serve(instance, began)

@@ -14,8 +14,8 @@ HANDSHAKE = b"1|2|fd|3|frames\n"
 MAX_BODY = 1 << 30
 
 HELLO, READY, INVOKE, CHUNK, CREDIT, CANCEL, RESULT, ERROR, REFUSED, HOSTCALL, HOSTREPLY, DRAIN, SETUP = range(1, 14)
-PING, PONG = 14, 15
-LAST_TYPE = PONG
+PING, PONG, EXIT = 14, 15, 16
+LAST_TYPE = EXIT
 
 MORE, STREAM, END, BULK, REPLY = 1, 2, 4, 8, 16
 
@@ -157,9 +157,9 @@ class Decoder:
         return [(self.string(), self.string()) for _ in range(n)]
 
 
-def greeting(window, agent):
+def greeting(window, agent, pairs=None):
     """Encode the head of a HELLO frame."""
-    return uint(VERSION) + uint(VERSION) + uint(window) + uint(MAX_BODY) + string(agent) + attributes(None)
+    return uint(VERSION) + uint(VERSION) + uint(window) + uint(MAX_BODY) + string(agent) + attributes(pairs)
 
 
 def parse_greeting(head):
@@ -202,8 +202,8 @@ class Setup:
 _content_type = lru_cache(maxsize=8)(string)
 
 
-def result(content_type, status, pairs, run, init, cpu, peak):
-    """Encode the head of a RESULT frame; run, init and cpu are whole microseconds, peak is in bytes."""
+def result(content_type, status, pairs, run, init, cpu, peak, loop=0):
+    """Encode the head of a RESULT frame; run, init, cpu and loop are whole microseconds, peak is in bytes."""
     return (
         (_content_type(content_type) if content_type else b"\0")
         + uint(status)
@@ -212,6 +212,7 @@ def result(content_type, status, pairs, run, init, cpu, peak):
         + uint(init)
         + uint(cpu)
         + uint(peak)
+        + uint(loop)
     )
 
 

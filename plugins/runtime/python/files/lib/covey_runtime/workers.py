@@ -1,54 +1,270 @@
-"""Worker threads for calls that arrive while the main thread is busy."""
+"""Runs the calls of a plain function in worker processes, one call at a time in each.
 
-import threading
-from _thread import allocate_lock
-from _queue import SimpleQueue
+Workers are forked from a supervisor, which never runs a call. The node talks to each directly;
+see "Workers" in plugins/frame/DESIGN.md.
 
-# The sandbox allows 256 threads and processes. Leave some for the function.
-_MAX_THREADS = 192
+Whether forking is safe is known only after the module has run, so the process forks before that:
+
+- Usually the child loads the module and becomes the supervisor, or runs an async function itself.
+  The parent only passes on its exit status.
+- If loading has left something behind that forks must not share, the child becomes the first worker.
+  The parent is then the supervisor, and each further worker loads the module for itself.
+"""
+
+import gc
+import mmap
+import os
+import select
+import signal
+import socket
+import sys
+import time
+
+import covey
+
+from . import forking, loader, wire
+from .host import Node
+from .instance import Instance, flush
+from .output import SLOT, Capture
+
+# The sandbox allows 1,024 processes and threads, and a worker takes two.
+MAX_WORKERS = 500
 
 
-class WorkerPool:
-    """Starts threads on demand and keeps them. Only the reading thread calls put."""
+def serve(instance, began):
+    """Load the function and run its calls until the node drains the instance."""
+    shared = memoryview(mmap.mmap(-1, SLOT * MAX_WORKERS))
+    slots = [shared[at : at + SLOT] for at in range(0, len(shared), SLOT)]
+    capture = Capture(slots.pop())
+    parent, child = socket.socketpair()
+    pid = os.fork()
+    if pid:
+        child.close()
+        if not parent.recv(1):
+            capture.close()
+            _exit_like(os.waitpid(pid, 0)[1])
+        Supervisor(instance, slots, Instance.load, first=(pid, parent, capture)).serve()
+        return
+    parent.close()
+    before = forking.open_files(), forking.scratch_folders()
+    handler = instance.load()
+    is_async = loader.is_async(handler)
+    hazard = None if is_async else forking.hazard(*before, 1 + instance.watcher)
+    if hazard is not None:
+        covey._log.write_line(20, f"loading the module left {hazard}, so each worker process loads the module for itself")
+        _become_first_worker(instance, child, capture, handler)
+    child.close()
+    capture.close()
+    if is_async:
+        instance.start(handler, began)
+        return
+    seeds = forking.generators()
 
-    def __init__(self, instance, concurrency):
+    def inherit(_):
+        for seed in seeds:
+            seed()
+        return handler
+
+    Supervisor(instance, slots + [capture.slot], inherit).serve()
+
+
+def _exit_like(status):
+    if os.WIFSIGNALED(status):
+        if os.WTERMSIG(status) != signal.SIGKILL:
+            signal.signal(os.WTERMSIG(status), signal.SIG_DFL)
+        os.kill(os.getpid(), os.WTERMSIG(status))
+    os._exit(os.WEXITSTATUS(status))
+
+
+def _become_first_worker(instance, supervisor, capture, handler):
+    """Leave the main connection to the parent, and serve the first socket that it passes on."""
+
+    def connect():
+        flush()
+        supervisor.send(b"W")
+        fds = socket.recv_fds(supervisor, 1, 1)[1]
+        if not fds:
+            instance.shut_down(0)
+        os.set_inheritable(fds[0], False)
+        return _connect(fds[0], capture, instance.setup)
+
+    worker = covey._host._node.move(connect)
+    instance.first.sock.close()
+    worker.run(lambda: worker.start(handler, time.perf_counter()))
+
+
+def _connect(fd, capture, setup):
+    """Make this process a worker, and return its end of the connection to the node."""
+    os.setpgid(0, 0)
+    capture.attach()
+    os.makedirs(_tmp(os.getpid()), exist_ok=True)
+    os.environ["TMPDIR"] = _tmp(os.getpid())
+    if "tempfile" in sys.modules:
+        sys.modules["tempfile"].tempdir = None
+    sock = socket.socket(fileno=fd)
+    sock.setblocking(True)
+    worker = Instance(sock, capture)
+    worker.greet()
+    if worker.wait_for_setup() is None:
+        worker.exit_now(0)
+    worker.setup = setup
+    return worker
+
+
+def _tmp(pid):
+    """Return a worker's own temporary directory."""
+    return os.path.join(os.environ.get("TMPDIR", "/tmp"), f"worker-{pid}")
+
+
+class Supervisor:
+    """Starts, kills and reaps workers, and forwards their output."""
+
+    def __init__(self, instance, slots, load, first=None):
+        """load returns the handler in a new worker. first is a process that waits to become one."""
         self._instance = instance
-        self._max_threads = min(concurrency, _MAX_THREADS)
-        self._queue = SimpleQueue()
-        self._lock = allocate_lock()
-        self._free = 0  # idle threads minus queued calls
-        self._threads = 0
+        self._slots = slots
+        self._load = load
+        self._first = first
+        self._workers = {}  # (number, socket, Capture) by pid
+        self._passed = 0  # sockets that the node has sent
+        self._draining = False
+        self._handlers = {}  # by descriptor
+        self._epoll = select.epoll()
+        self._wakeup = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        self._old_wakeup = signal.set_wakeup_fd(self._wakeup[1], warn_on_full_buffer=False)
+        self._old_handler = signal.signal(signal.SIGCHLD, lambda *_: None) or signal.SIG_DFL
 
-    def put(self, call):
-        """Queue a call. Returns False if there are no workers and none can be started."""
-        with self._lock:
-            self._free -= 1
-            if self._free < 0 and self._threads < self._max_threads:
-                self._threads += 1
-                self._free += 1
-                if not self._start() and self._threads == 0:
-                    self._free += 1
-                    return False
-        self._queue.put(call)
-        return True
+    def serve(self):
+        """Supervise until the node has drained the instance and every worker has exited."""
+        conn = self._instance.first
+        self._on(conn.fd, select.EPOLLIN, self._read)
+        self._on(self._wakeup[0], select.EPOLLIN, self._reap)
+        flush()  # Each worker would repeat buffered output.
+        gc.freeze()  # A collection would copy every page that it visits.
+        conn.send(wire.READY, wire.BULK, 0)
+        while self._workers or not self._draining:
+            for fd, _ in self._epoll.poll():
+                if fd in self._handlers:
+                    self._handlers[fd]()
+                if fd in (conn.fd, self._wakeup[0]):
+                    break  # The other events may be for descriptors that were closed and reused.
 
-    def _start(self):
+    def _on(self, fd, events, handler):
+        self._handlers[fd] = handler
+        self._epoll.register(fd, events)
+
+    def _off(self, fd):
+        if self._handlers.pop(fd, None) is not None:
+            self._epoll.unregister(fd)
+
+    def _read(self):
+        conn = self._instance.first
         try:
-            threading.Thread(target=self._work, name=f"call-{self._threads}", daemon=True).start()
-        except RuntimeError:  # Thread limit reached; an existing worker will run the call.
-            self._threads -= 1
-            self._free -= 1
-            return False
-        return True
+            frames = conn.read()
+        except EOFError:
+            for pid in self._workers:
+                _kill(pid)
+            self._instance.exit_now(0)
+        for type_, flags, _, id_, _ in frames:
+            if type_ == wire.HELLO and flags & wire.BULK:
+                self._start(conn.files.pop(0))
+            elif type_ == wire.PING:
+                conn.send(wire.PONG, 0, 0)
+            elif type_ == wire.DRAIN:
+                self._draining = True
+            elif type_ == wire.INVOKE:
+                conn.send(wire.REFUSED, 0, id_, b"", wire.refusal("busy", "calls go to workers"))
 
-    def _work(self):
-        instance = self._instance
-        while True:
-            call = self._queue.get()
+    def _start(self, fd):
+        self._passed += 1
+        try:
+            pid, capture = self._adopt(fd) if self._first else self._fork(fd)
+        except OSError as err:
+            covey._log.write_line(30, f"cannot start a worker process: {err}")
+            self._report(self._passed, fd, 1 << 8)
+            return
+        capture.close_writers()
+        self._workers[pid] = (self._passed, fd, capture)
+        self._on(fd, select.EPOLLRDHUP, lambda: (self._off(fd), _kill(pid)))
+        for index, reader in enumerate(capture.readers):
+            self._on(reader, select.EPOLLIN, lambda i=index, r=reader: capture.forward(i) or self._off(r))
+
+    def _adopt(self, fd):
+        (pid, sock, capture), self._first = self._first, None
+        with sock:
+            socket.send_fds(sock, [b"S"], [fd])
+        return pid, capture
+
+    def _fork(self, fd):
+        if not self._slots:
+            raise OSError(f"an instance may have {MAX_WORKERS}")
+        capture = Capture(self._slots[-1])
+        try:
+            pid = os.fork()
+        except OSError:
+            capture.close()
+            raise
+        if pid == 0:
             try:
-                frame = call.run(instance.handler, instance.raw)
-            except SystemExit as exc:
-                instance.exit(exc)
-            instance.finish(call, frame)
-            with self._lock:
-                self._free += 1
+                self._work(fd, capture)
+            except BaseException:
+                sys.excepthook(*sys.exc_info())
+            os._exit(1)
+        self._slots.pop()
+        return pid, capture
+
+    def _work(self, fd, capture):
+        """Run a new worker. It does not return, so the objects of closed descriptors stay unused."""
+        began, instance = time.perf_counter(), self._instance
+        signal.set_wakeup_fd(self._old_wakeup)
+        signal.signal(signal.SIGCHLD, self._old_handler)
+        inherited = [self._epoll.fileno(), *self._wakeup, *instance.descriptors(), *instance.first.files]
+        for _, sock, other in self._workers.values():
+            inherited += (sock, *other.readers)
+        for other in inherited:
+            os.close(other)
+        worker = _connect(fd, capture, instance.setup)
+        covey._host._node = Node(worker)
+        worker.run(lambda: worker.start(self._load(worker), began))
+
+    def _reap(self):
+        os.read(self._wakeup[0], 4096)
+        while self._workers:
+            pid, status = os.waitpid(-1, os.WNOHANG)
+            if not pid:
+                return
+            if pid not in self._workers:
+                continue  # The module has started it.
+            number, fd, capture = self._workers.pop(pid)
+            _kill(-pid)  # what the worker has left running
+            for index, reader in enumerate(capture.readers):
+                self._off(reader)
+                capture.forward(index, final=True)
+            capture.close()
+            self._slots.append(capture.slot)
+            self._off(fd)
+            _remove(_tmp(pid))
+            self._report(number, fd, status)
+
+    def _report(self, number, fd, status):
+        """Send EXIT and end the worker's connection, which its children may still have open."""
+        body = wire.uint(number) + wire.uint(os.WEXITSTATUS(status)) + wire.uint(os.WTERMSIG(status))
+        self._instance.first.send(wire.EXIT, 0, 0, b"", body)
+        with socket.socket(fileno=fd) as sock:
+            sock.shutdown(socket.SHUT_RDWR)
+
+
+def _kill(pid):
+    try:
+        os.kill(pid, signal.SIGKILL)
+    except OSError:  # It has exited.
+        pass
+
+
+def _remove(path):
+    try:
+        os.rmdir(path)
+    except OSError:
+        import shutil
+
+        shutil.rmtree(path, ignore_errors=True)

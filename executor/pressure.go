@@ -1,0 +1,228 @@
+package executor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/plugins"
+)
+
+const (
+	// fillRate is about the most memory that one CPU can touch in a second, in bytes.
+	fillRate = 2 << 30
+	// minPressureInterval is the shortest time between two looks at the node's memory.
+	minPressureInterval = 2 * time.Millisecond
+	// pressureFor is how long the node admits no instances after it has had to kill one.
+	pressureFor = 500 * time.Millisecond
+	// shortageFor is how long Shortages reports a shortage after its last occurrence.
+	shortageFor = 5 * time.Minute
+)
+
+// machine is the subset of *sandbox.Sandbox that concerns all instances together.
+type machine interface {
+	LimitTotal(limit int64) error
+	TotalMemory() int64
+	Shortage(instances int) error
+}
+
+// guardMemory keeps overcommitted instances within the node's memory, until ctx is done. Like
+// earlyoom, it looks more often the sooner the memory could be full.
+func (e *Executor) guardMemory(ctx context.Context) {
+	for wait := time.Duration(0); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+		limit, overcommitted := e.limitTotal()
+		if wait = maintainEvery; !overcommitted {
+			continue
+		}
+		used, began := e.machine.TotalMemory(), time.Now()
+		wait = min(max(time.Duration(float64(limit-used)/fillRate/float64(runtime.NumCPU())*1e9), minPressureInterval), maintainEvery)
+		if used > limit/10*9 && !e.relieve(limit) {
+			wait = max(wait, minSampleInterval, 10*time.Since(began)) // the node may stay this full for hours
+		}
+	}
+}
+
+// limitTotal has the kernel limit all instances together. It returns that limit, and whether their
+// own limits add up to more.
+func (e *Executor) limitTotal() (limit int64, overcommitted bool) {
+	e.limitMu.Lock()
+	defer e.limitMu.Unlock()
+	limit, overcommitted = e.memory.ceiling()
+	if err := e.machine.LimitTotal(limit); err != nil {
+		e.shortages.note("limit", errdefs.WithRemedy(err, "start the node with --no-overcommit"))
+	}
+	return limit, overcommitted
+}
+
+// relieve frees memory if instances use more than they were admitted for, and reports whether it
+// did. It evicts idle instances, and then kills those furthest above their charge.
+func (e *Executor) relieve(limit int64) bool {
+	type suspect struct {
+		in         *instance
+		used, over int64
+	}
+	var suspects []suspect
+	var total int64
+	for _, p := range *e.pools.Load() {
+		for _, in := range p.running() {
+			used, _ := in.process.Memory() // 0 if it has just exited
+			if total += used; used > in.charged.Load() {
+				suspects = append(suspects, suspect{in, used, used - in.charged.Load()})
+			}
+		}
+	}
+	// The sum leaves out instances that are already stopping, and what the kernel has yet to reclaim.
+	excess := total - limit/10*8
+	if excess <= 0 || len(suspects) == 0 {
+		return false
+	}
+	e.memory.press(time.Now().Add(pressureFor))
+	for excess > 0 {
+		idle := e.evictOne(true)
+		if idle == nil {
+			break
+		}
+		used, _ := idle.process.Memory()
+		excess -= used
+	}
+	slices.SortFunc(suspects, func(a, b suspect) int { return cmp.Compare(b.over, a.over) })
+	for _, s := range suspects {
+		if excess > 0 && s.in.killForPressure() {
+			excess -= s.used
+		}
+	}
+	return true
+}
+
+// running returns the instances that have a process and are not being stopped.
+func (p *pool) running() (list []*instance) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for in := range p.all {
+		if (in.state == StateReady || in.state == StateDraining) && in.stopReason == "" {
+			list = append(list, in)
+		}
+	}
+	return list
+}
+
+// killForPressure kills the instance, unless it is stopping already.
+func (in *instance) killForPressure() bool {
+	p := in.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if in.stopReason != "" {
+		return false
+	}
+	in.pressed.Store(true)
+	p.distrustLocked(time.Now())
+	p.stopLocked(in, stopNow, "the node ran short of memory")
+	return true
+}
+
+// distrustLocked admits the version's instances by their full limit, after one has outgrown its
+// estimate and was killed. The retries of its calls then cannot be killed in the same way.
+func (p *pool) distrustLocked(now time.Time) {
+	p.profile.peak, p.profile.since = p.spec.Load().Memory, now
+	p.expect(p.profile.peak, p.profile.observations)
+	p.e.shortages.note("memory "+p.key.App+"/"+p.key.Function, errdefs.WithRemedy(
+		fmt.Errorf("the node ran short of memory and killed instances of %s/%s, which had outgrown their estimate", p.key.App, p.key.Function),
+		fmt.Sprintf("it now reserves %v for each; add nodes, or start this one with --no-overcommit", setting.Bytes(p.profile.peak))))
+}
+
+// shortages remembers what the node has recently run out of.
+type shortages struct {
+	mu     sync.Mutex
+	latest map[string]shortage // guarded by mu; by subject
+}
+
+type shortage struct {
+	err error
+	at  time.Time
+}
+
+func (s *shortages) note(subject string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.latest == nil {
+		s.latest = map[string]shortage{}
+	}
+	s.latest[subject] = shortage{err, time.Now()}
+}
+
+// Shortages describes what the node has run out of in the last five minutes: memory, descriptors,
+// process ids, user ids or connections. Each error has a remedy.
+func (e *Executor) Shortages() (errs []error) {
+	s := &e.shortages
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.latest, func(_ string, old shortage) bool { return time.Since(old.at) > shortageFor })
+	for _, subject := range slices.Sorted(maps.Keys(s.latest)) {
+		errs = append(errs, s.latest[subject].err)
+	}
+	return errs
+}
+
+// ConnectionsExhausted records for Shortages that an app was refused an outbound connection.
+func (e *Executor) ConnectionsExhausted(app string) {
+	e.shortages.note("connections "+app, errdefs.WithRemedy(
+		fmt.Errorf("app %s has used up its share of the node's outbound connections", app), "reuse connections, or "+raiseDescriptors))
+}
+
+const raiseDescriptors = "raise the node's `ulimit -n` (LimitNOFILE under systemd)"
+
+// lacks returns an ErrNoCapacity, and records the shortage, if err means that the machine has run
+// out of something other than memory. Otherwise it returns nil.
+func (e *Executor) lacks(err error) error {
+	for _, r := range []struct {
+		causes []error
+		remedy string
+	}{
+		{[]error{sandbox.ErrNoDescriptors, syscall.EMFILE, syscall.ENFILE}, raiseDescriptors},
+		{[]error{sandbox.ErrNoPids, syscall.EAGAIN}, "raise kernel.pid_max, kernel.threads-max and systemd's TasksMax"},
+		{[]error{sandbox.ErrNoUID}, "add nodes"},
+	} {
+		if slices.ContainsFunc(r.causes, func(cause error) bool { return errors.Is(err, cause) }) {
+			err = errdefs.WithRemedy(fmt.Errorf("cannot start another instance: %w", err), r.remedy)
+			e.shortages.note(r.remedy, err)
+			return plugins.WithMessage(ErrNoCapacity, err.Error())
+		}
+	}
+	return nil
+}
+
+// MemoryUse describes the memory of a node's instances, in bytes.
+type MemoryUse struct {
+	// Used is what they use now, without the file cache. Expected is the sum by which they were
+	// admitted, and Limit the most that they may use together.
+	Used, Expected, Limit int64
+}
+
+// Memory returns the current use of memory.
+func (e *Executor) Memory() MemoryUse {
+	use := MemoryUse{Used: e.machine.TotalMemory(), Expected: e.memory.inUse(), Limit: e.cfg.Memory}
+	if !e.launch.limitsMemory() {
+		use.Used = 0
+		for _, p := range *e.pools.Load() {
+			for _, in := range p.running() {
+				use.Used += in.polled.Load()
+			}
+		}
+	}
+	return use
+}

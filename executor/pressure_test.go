@@ -1,0 +1,142 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/plugins"
+)
+
+// withCgroups gives the node 1 GiB. A call uses as many MiB as its body has bytes, for a minute.
+func withCgroups(cfg *Config, l *fakeLauncher) {
+	cfg.Memory, l.cgroups = 1<<30, true
+	l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+		f.set(func() { f.memory = max(f.memory, int64(len(call.Body))<<20) })
+		select {
+		case <-time.After(time.Minute):
+		case <-ctx.Done():
+		}
+		return echo(ctx, f, call)
+	}
+}
+
+func patient(s *Spec) { s.Timeout, s.Queue = time.Hour, 10_000 }
+
+func TestInstancesAreAdmittedByUse(t *testing.T) {
+	for name, c := range map[string]struct {
+		overcommit  bool
+		mib, lo, hi int
+	}{
+		"small":         {true, 4, 100, 100},
+		"large":         {true, 60, 10, 13},
+		"no overcommit": {false, 4, 8, 8},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, func(cfg *Config, l *fakeLauncher) {
+				withCgroups(cfg, l)
+				cfg.Overcommit = c.overcommit
+			}, func(t *testing.T, r *rig) {
+				var wg sync.WaitGroup
+				wg.Go(func() { r.crowd(t, testSpec(patient), 100, make([]byte, c.mib)) })
+				time.Sleep(30 * time.Second)
+				n, use := r.l.living(), r.Memory()
+				if n < c.lo || n > c.hi || use.Used != int64(n*c.mib)<<20 || use.Expected < use.Used || use.Expected > use.Limit {
+					t.Errorf("%d instances run, with %+v", n, use)
+				}
+				wg.Wait()
+			})
+		})
+	}
+}
+
+func TestPressureKillsOnlyInstancesAboveTheirEstimate(t *testing.T) {
+	onFakes(t, withCgroups, func(t *testing.T, r *rig) {
+		steady := testSpec(patient, func(s *Spec) { s.App, s.Memory = "steady", 512<<20 })
+		hog := testSpec(patient)
+		r.crowd(t, hog, 40, []byte{0})
+		var wg sync.WaitGroup
+		wg.Go(func() { r.crowd(t, steady, 1, make([]byte, 200)) }) // the largest instance
+		time.Sleep(time.Second)
+		errs := make(chan error, 40)
+		for range cap(errs) {
+			wg.Go(func() {
+				_, err := r.Invoke(t.Context(), hog, &plugins.Call{Body: make([]byte, 120)})
+				errs <- err
+			})
+		}
+		time.Sleep(5 * time.Second)
+		if use := r.Memory(); use.Used > use.Limit {
+			t.Errorf("the instances still use %+v", use)
+		}
+		if got := fmt.Sprint(r.Shortages()); !strings.Contains(got, "killed instances of default/hello") {
+			t.Errorf("the shortages are %s", got)
+		}
+		wg.Wait()
+		killed := 0
+		for range cap(errs) {
+			if err := <-errs; err != nil {
+				if exit, ok := errors.AsType[*Exit](err); !ok || !exit.Pressure {
+					t.Errorf("a call got %v", err)
+				}
+				killed++
+			}
+		}
+		if killed == 0 || killed == cap(errs) {
+			t.Errorf("%d calls were killed", killed)
+		}
+		r.crowd(t, hog, 40, make([]byte, 120)) // the retries wait for memory instead
+		time.Sleep(shortageFor)
+		if errs := r.Shortages(); len(errs) > 0 {
+			t.Errorf("the shortages are still %v", errs)
+		}
+	})
+}
+
+func TestOtherShortagesEvictIdleInstancesAndAreReported(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		withCgroups(cfg, l)
+		l.maxInstances = 3
+	}, func(t *testing.T, r *rig) {
+		for i := range 5 {
+			r.crowd(t, testSpec(patient, func(s *Spec) { s.Function = fmt.Sprint("f", i) }), 1, nil)
+		}
+		if errs := r.Shortages(); len(errs) > 0 {
+			t.Errorf("eviction was enough, but the shortages are %v", errs)
+		}
+		r.crowd(t, testSpec(patient), 10, nil)
+		if got := fmt.Sprint(r.Shortages()); r.l.living() > 3 || !strings.Contains(got, "ulimit -n") {
+			t.Errorf("%d instances run, and the shortages are %s", r.l.living(), got)
+		}
+	})
+}
+
+func TestBusyInstancesOfAnAppShareOneWeight(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			for range 200 {
+				f.set(func() { f.computing, f.cpu = true, f.cpu+5*time.Millisecond })
+				time.Sleep(100 * time.Millisecond)
+			}
+			return echo(ctx, f, call)
+		}
+	}, func(t *testing.T, r *rig) {
+		var wg sync.WaitGroup
+		wg.Go(func() { r.crowd(t, testSpec(func(s *Spec) { s.App = "modest" }), 1, nil) })
+		time.Sleep(time.Second)
+		wg.Go(func() { r.crowd(t, testSpec(), 24, nil) })
+		time.Sleep(15 * time.Second)
+		for i, f := range r.l.instances() {
+			f.set(func() {
+				if i == 0 && f.weight > 1 || i > 0 && f.weight != 16 {
+					t.Errorf("instance %d divides its weight by %d", i, f.weight)
+				}
+			})
+		}
+		wg.Wait()
+	})
+}

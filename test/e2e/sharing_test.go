@@ -1,0 +1,171 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// A hundred small instances on a node with 1 GiB grow to 5 GiB together, beside a larger instance
+// of another app.
+func TestIntegrationInstancesOutgrowTheNode(t *testing.T) {
+	testenv.Root(t)
+	const instances = 100
+	n := newNode(t, "node-1")
+	n.bin, _ = n.limitMemory(1 << 30)
+	n.start("--init", "--node-memory", "0", "--normal-priority=false") // undoes the harness's settings
+	defer n.kill()                                                     // before its cgroup is removed
+	c := &cluster{t: t, nodes: []*node{n}, token: adminToken(t, n)}
+	cl, program := c.once(), filepath.Join(filepath.Dir(coveyBin), "greedy")
+	grow := func(app string, mib int) *client.Call {
+		return &client.Call{App: app, Function: "f", Body: fmt.Append(nil, "grow ", mib)}
+	}
+	nodetest.Deploy(t, c.client(), "steady/f", program, wire.FunctionSpec{MemoryBytes: 256 << 20, Concurrency: 1})
+	testenv.Poll(t, func() error { _, err := cl.Invoke(t.Context(), grow("steady", 100)); return err })
+	ctx, stop := context.WithCancel(t.Context())
+	var steady sync.WaitGroup
+	defer steady.Wait()
+	defer stop()
+	steady.Go(func() {
+		for ctx.Err() == nil {
+			if _, err := cl.Invoke(t.Context(), grow("steady", 100)); err != nil {
+				t.Errorf("the other app got %v", err)
+				return
+			}
+		}
+	})
+
+	nodetest.Deploy(t, c.client(), "hog/f", program, wire.FunctionSpec{MemoryBytes: 64 << 20, Concurrency: 1, Min: instances})
+	testenv.Poll(t, func() error {
+		nodes, err := c.list(n)
+		if err == nil && nodes[0].Instances <= instances {
+			err = fmt.Errorf("the node has %d instances", nodes[0].Instances)
+		}
+		return err
+	})
+
+	var events errgroup.Group
+	for range instances {
+		events.Go(func() error {
+			id, err := cl.InvokeAsync(ctx, grow("hog", 50), client.AsyncOptions{})
+			if err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(ctx, 2*testenv.Timeout)
+			defer cancel()
+			result, err := c.client().WaitInvocation(ctx, "hog", id)
+			if err == nil && (result.Status != wire.InvocationSucceeded || result.Attempts != 1) {
+				err = fmt.Errorf("an event ended as %+v", result)
+			}
+			return err
+		})
+	}
+	if err := events.Wait(); err != nil {
+		t.Error(err)
+	}
+	// On a busy machine, the node may learn from the first instances before the others grow.
+	killed := regexp.MustCompile(`exits_total.*pressure.* [1-9]\d*`).FindString(c.metricsText())
+	t.Log(killed)
+	if status, err := c.status(n); err != nil || killed != "" && !strings.Contains(fmt.Sprint(status), "killed instances of hog/f") {
+		t.Errorf("the status is %+v, %v", status, err)
+	}
+}
+
+// The module of this function can run only once in an instance, and takes longer than a call may.
+func TestIntegrationPythonModuleThatAllowsOneWorker(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	o := operator{t, newCluster(t, 1).nodes[0].dir}
+	o.do("deploy f %s --runtime python --concurrency 4 --timeout 2s --start-timeout 1m", folder(t, "main.py", `
+import time
+time.sleep(2.5)
+lock = open("/tmp/lock", "x")
+def handler(seconds, context):
+    time.sleep(seconds)
+`))
+	o.expect(false, "timed out", "invoke f -d 60")
+	var calls errgroup.Group
+	for range 4 {
+		calls.Go(func() error { _, err := covey("--data-dir", o.dir, "invoke", "f", "-d", "0.1"); return err })
+	}
+	if err := calls.Wait(); err != nil {
+		t.Error(err)
+	}
+}
+
+const queriesAtImportTime = `
+import os, random, numpy, psycopg
+connection = psycopg.connect(os.environ["DATABASE"], autocommit=True)
+def handler(event, context):
+    answer = connection.execute("SELECT %s::int, pg_sleep(0.02)", [event]).fetchone()[0]
+    return {"Answer": answer, "Draws": [random.random(), numpy.random.random()]}
+`
+
+const drawsInForks = `
+import random, time, numpy
+generator = numpy.random.default_rng()
+numpy.random.random()
+def handler(event, context):
+    time.sleep(0.02)
+    return {"Answer": event, "Draws": [random.random(), numpy.random.random(), generator.random()]}
+`
+
+func TestIntegrationPythonWorkersKeepApart(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	packages := testenv.Dependency(t, "numeric-python")
+	db, sql := startPostgres(t)
+	sql("ALTER SYSTEM SET max_connections = 300")
+	sql("ALTER ROLE postgres PASSWORD 'quail'")
+	db.restart()
+	sql("SELECT")
+	c := newCluster(t, 1)
+	code := folder(t, "queries.py", queriesAtImportTime, "draws.py", drawsInForks)
+	shell(t, `cp -r "$1"/* "$2"`, packages, code)
+	for _, module := range []string{"queries", "draws"} {
+		operator{t, c.nodes[0].dir}.do("deploy %s %s --runtime python --handler %[1]s.handler --network %[3]s --env DATABASE=postgres://postgres:quail@%[3]s"+
+			" --start-timeout 1m --timeout 2m", module, code, db.addr)
+		var callers errgroup.Group
+		callers.SetLimit(testenv.Size(10, 200))
+		var drawn sync.Map
+		cl := c.once()
+		for i := range testenv.Size(300, 10_000) {
+			callers.Go(func() error {
+				reply, err := cl.Invoke(t.Context(), &client.Call{App: "default", Function: module, ContentType: "application/json", Body: fmt.Append(nil, i)})
+				if err != nil {
+					return err
+				}
+				var got struct {
+					Answer int
+					Draws  []float64
+				}
+				if err := json.Unmarshal(reply.Body, &got); err != nil || got.Answer != i {
+					return fmt.Errorf("call %d got %s", i, reply.Body)
+				}
+				for _, number := range got.Draws {
+					if _, repeated := drawn.LoadOrStore(number, true); repeated {
+						return fmt.Errorf("%v was drawn twice", number)
+					}
+				}
+				return nil
+			})
+		}
+		if err := callers.Wait(); err != nil {
+			t.Errorf("%s: %v", module, err)
+		}
+	}
+}
