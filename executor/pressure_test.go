@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
@@ -70,6 +71,7 @@ func TestPressureKillsOnlyInstancesAboveTheirEstimate(t *testing.T) {
 			})
 		}
 		time.Sleep(5 * time.Second)
+		synctest.Wait()
 		if use := r.Memory(); use.Used > use.Limit {
 			t.Errorf("the instances still use %+v", use)
 		}
