@@ -64,9 +64,11 @@ func TestAutomaticConcurrencyFollowsTheCostOfCalls(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-				f.set(func() { f.cpu, f.memory = f.cpu+c.cpu, max(f.memory, int64(f.running)*c.memory) })
+				f.set(func() { f.memory = max(f.memory, int64(f.running)*c.memory) })
 				time.Sleep(c.cpu + c.wait + 8*time.Millisecond)
-				return echo(ctx, f, call)
+				resp, err := echo(ctx, f, call)
+				resp.Stats.CPU = c.cpu
+				return resp, err
 			}), func(t *testing.T, r *rig) {
 				spec := testSpec(automatic, func(s *Spec) { s.Max = 1 })
 				r.crowd(t, spec, 1, nil)
@@ -118,9 +120,9 @@ func TestCallsJoinOthersThatOnlyWait(t *testing.T) {
 
 func TestComputingCallsDoNotFillTheMemoryWithInstances(t *testing.T) {
 	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-		for range 500 {
-			f.set(func() { f.computing, f.cpu = true, f.cpu+time.Microsecond })
-			time.Sleep(10 * time.Millisecond)
+		for d := 5 * time.Millisecond; d < 2*time.Second; d += d / 4 {
+			f.set(func() { f.computing, f.cpu = true, f.cpu+d/100 })
+			time.Sleep(d)
 		}
 		return echo(ctx, f, call)
 	}), func(t *testing.T, r *rig) {

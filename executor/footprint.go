@@ -67,6 +67,8 @@ type footprint struct {
 	measured          int // proven at that time
 	finished, overlap int
 	reported          time.Duration // CPU or event loop time
+	unfinished        int           // calls that were running when the latest one finished
+	carried           time.Duration // their part of the CPU time before that measurement
 }
 
 // begin records that a call has begun, and that busy calls are running with it.
@@ -74,9 +76,10 @@ func (f *footprint) begin(busy int) {
 	f.admitted, f.overlap = max(f.admitted, busy), max(f.overlap, busy)
 }
 
-// finish records a completed call that began as one of company calls, and reports whether a
-// measurement is due.
-func (f *footprint) finish(now time.Time, took time.Duration, company int, stats *plugins.Stats) bool {
+// finish records a completed call that began as one of company calls and leaves busy others. It
+// reports whether a measurement is due.
+func (f *footprint) finish(now time.Time, took time.Duration, company, busy int, stats *plugins.Stats) bool {
+	f.unfinished = busy
 	f.finished, f.progress, f.proven = f.finished+1, now, max(f.proven, company)
 	f.reported += min(max(stats.CPU, stats.Loop, 0), time.Hour)
 	if f.duration == 0 || took < f.duration {
@@ -106,7 +109,9 @@ func (f *footprint) afterFinish(r reading, current, busy int) (int, callCost) {
 		cpu = max(cpu, r.CPU-f.last.CPU)
 	}
 	backlog, finished := max(cpuBacklog, f.duration/2), time.Duration(max(f.finished, 1))
-	low := min(f.fits(r, f.proven, f.growth), int(backlog*finished/cpu))
+	most := max(cpu, f.carried)
+	f.carried = most * time.Duration(f.unfinished) / (finished + time.Duration(f.unfinished))
+	low := min(f.fits(r, f.proven, f.growth), int(backlog*finished/most))
 	high := min(f.fits(r, f.admitted, f.growth), int(backlog*(finished+time.Duration(busy))/cpu))
 	cost := callCost{memory: (r.Peak - f.base.Peak) / r.sharers(f.proven), cpu: max(cpu/(finished+time.Duration(busy)), 1)}
 	f.last, f.finished, f.overlap, f.reported = r, 0, busy, 0

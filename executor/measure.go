@@ -40,6 +40,10 @@ func (in *instance) read() reading {
 func (in *instance) measure(now time.Time) {
 	p, r := in.p, in.read()
 	p.mu.Lock()
+	if in.footprint.finished == 0 { // another measurement has covered the call
+		p.mu.Unlock()
+		return
+	}
 	r = in.recordLocked(r, now, true)
 	if p.computes > 0 { // their duration is then spent waiting for a CPU
 		in.footprint.duration = 0

@@ -288,7 +288,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	}
 	in.payload -= s.payload
 	in.spare = append(in.spare, s)
-	measure := took > 0 && in.state == StateReady && (in.spec.Concurrency == 0 || p.e.cfg.Overcommit) && in.footprint.finish(now, took, s.company, &stats)
+	measure := took > 0 && in.state == StateReady && (in.spec.Concurrency == 0 || p.e.cfg.Overcommit) && in.footprint.finish(now, took, s.company, in.busy, &stats)
 	p.cpuFraction.observe(stats.CPU, took, p.e.cpuDemand.loadFactor())
 	s.dropDemandLocked()
 	in.lastUsed = now

@@ -174,11 +174,14 @@ func TestNewSharesApplyImmediately(t *testing.T) {
 func TestScaleHookIsAskedAgainWhileCallsWait(t *testing.T) {
 	var b *barrier
 	var asked []capacity.ScaleInput
+	var mu sync.Mutex
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		b = newBarrier()
 		l.handler, l.initTime = b.handle, 4*time.Millisecond
 		began := time.Now()
 		cfg.Scale = func(in capacity.ScaleInput) bool {
+			mu.Lock()
+			defer mu.Unlock()
 			asked = append(asked, in)
 			return time.Since(began) > 60*time.Millisecond
 		}
