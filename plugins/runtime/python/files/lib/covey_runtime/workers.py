@@ -185,7 +185,8 @@ class Supervisor:
             return
         capture.close_writers()
         self._workers[pid] = (self._passed, fd, capture)
-        self._on(fd, select.EPOLLRDHUP, lambda: (self._off(fd), _kill(pid)))
+        # Not EPOLLRDHUP, which a drained worker causes itself.
+        self._on(fd, select.EPOLLHUP, lambda: (self._off(fd), _kill(pid)))
         for index, reader in enumerate(capture.readers):
             self._on(reader, select.EPOLLIN, lambda i=index, r=reader: capture.forward(i) or self._off(r))
 
