@@ -43,7 +43,7 @@ func (p *pool) limitSharingLocked(n int, now time.Time) {
 // other, as they do for a small connection pool or a blocked event loop.
 func (s *slot) countTimeoutLocked() {
 	in := s.in
-	if in.spec.Concurrency != 0 || s.limit < in.spec.Timeout || time.Now().Before(s.call.Deadline) {
+	if in.spec.Concurrency != 0 || in.footprint.admitted < 2 || s.limit < in.spec.Timeout || time.Now().Before(s.call.Deadline) {
 		return
 	}
 	if in.timeouts++; in.timeouts%2 == 0 {

@@ -170,6 +170,30 @@ func TestTimeoutsOfCallsThatWaitForEachOtherLowerTheConcurrency(t *testing.T) {
 	})
 }
 
+func TestTimeoutsOfLoneCallsLeaveTheConcurrencyAlone(t *testing.T) {
+	onFakes(t, func(_ *Config, l *fakeLauncher) {
+		l.workers = 10 // so that the instance survives timeouts
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			if call.RequestID == "hang" {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return byRequestID(ctx, f, call)
+		}
+	}, func(t *testing.T, r *rig) {
+		spec := testSpec(automatic)
+		for range 2 {
+			if err := r.call(t.Context(), spec, "hang"); !errors.Is(err, plugins.ErrTimeout) {
+				t.Fatalf("got %v", err)
+			}
+			synctest.Wait()
+		}
+		if most := r.crowd(t, spec, 10, nil); most == 1 {
+			t.Error("calls no longer share an instance")
+		}
+	})
+}
+
 func TestWaitingForACPUIsNoReasonToShare(t *testing.T) {
 	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 		f.set(func() { f.computing, f.cpu = true, f.cpu+200*time.Millisecond })

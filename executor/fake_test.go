@@ -34,6 +34,7 @@ type fakeLauncher struct {
 
 	cgroups      bool // which lets the executor overcommit
 	maxInstances int
+	workers      int // of each instance
 }
 
 // fakeInstance implements both the process and the data plane.
@@ -190,7 +191,7 @@ func (p fakePlane) Done() <-chan struct{} { return p.gone }
 func (p fakePlane) Close() error          { return nil }
 
 func (p fakePlane) Wait()        {}
-func (p fakePlane) Workers() int { return 0 }
+func (p fakePlane) Workers() int { return p.l.workers }
 
 func (p fakePlane) Claim(context.Context, time.Time) (*plugins.Worker, error) { return nil, nil }
 
