@@ -211,7 +211,7 @@ func (c *Cluster) servers() []raftgroup.Server {
 		}
 		servers = append(servers, raftgroup.Server{
 			ID: raftgroup.NodeID(m.ID), Addr: addr, Avoid: m.Draining || addr == "",
-			Prefer: m.Role == clusterpb.Role_ROLE_VOTER, WrongClock: c.clock.suspect(m.ID),
+			Prefer: m.Role == clusterpb.Role_ROLE_VOTER, WrongClock: c.clock.suspect(m.ID), Zone: m.Labels["zone"],
 		})
 	}
 	c.book.Store(&addressBook{view: view, gossip: generation, clocks: clocks, servers: servers})

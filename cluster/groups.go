@@ -41,6 +41,7 @@ func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	cfg.Mux, cfg.Servers, cfg.ShareDiskWith = c.mux, c.servers, c.group
 	cfg.Exit, cfg.Timings, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Disk
 	cfg.Logger, cfg.Registerer = c.cfg.Logger, c.cfg.Registerer
+	cfg.Voters = func() int { return c.View().Voters() }
 	cfg.OnOpen = func(g *raftgroup.Group) { c.groups.Store(name, g) }
 	return cfg
 }

@@ -159,6 +159,7 @@ type Command struct {
 	//	*Command_Put
 	//	*Command_Delete
 	//	*Command_BootstrapEvents
+	//	*Command_SetVoters
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -524,6 +525,15 @@ func (x *Command) GetBootstrapEvents() *BootstrapEvents {
 	return nil
 }
 
+func (x *Command) GetSetVoters() *SetVoters {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetVoters); ok {
+			return x.SetVoters
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -659,6 +669,10 @@ type Command_BootstrapEvents struct {
 	BootstrapEvents *BootstrapEvents `protobuf:"bytes,44,opt,name=bootstrap_events,json=bootstrapEvents,proto3,oneof"`
 }
 
+type Command_SetVoters struct {
+	SetVoters *SetVoters `protobuf:"bytes,230,opt,name=set_voters,json=setVoters,proto3,oneof"`
+}
+
 func (*Command_BootstrapCluster) isCommand_Op() {}
 
 func (*Command_PutMember) isCommand_Op() {}
@@ -722,6 +736,8 @@ func (*Command_Put) isCommand_Op() {}
 func (*Command_Delete) isCommand_Op() {}
 
 func (*Command_BootstrapEvents) isCommand_Op() {}
+
+func (*Command_SetVoters) isCommand_Op() {}
 
 // BootstrapCluster is the first command in a cluster's log.
 type BootstrapCluster struct {
@@ -868,6 +884,52 @@ func (x *RemoveMember) GetId() string {
 	return ""
 }
 
+// SetVoters chooses the number of voters in each Raft group.
+type SetVoters struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 3 or 5. With 0, the size of the cluster decides.
+	Voters        uint32 `protobuf:"varint,1,opt,name=voters,proto3" json:"voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetVoters) Reset() {
+	*x = SetVoters{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetVoters) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetVoters) ProtoMessage() {}
+
+func (x *SetVoters) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetVoters.ProtoReflect.Descriptor instead.
+func (*SetVoters) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SetVoters) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
 // SetRole records a member's role in the control group.
 type SetRole struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -879,7 +941,7 @@ type SetRole struct {
 
 func (x *SetRole) Reset() {
 	*x = SetRole{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +953,7 @@ func (x *SetRole) String() string {
 func (*SetRole) ProtoMessage() {}
 
 func (x *SetRole) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +966,7 @@ func (x *SetRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRole.ProtoReflect.Descriptor instead.
 func (*SetRole) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{4}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetRole) GetId() string {
@@ -932,7 +994,7 @@ type SetDraining struct {
 
 func (x *SetDraining) Reset() {
 	*x = SetDraining{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1006,7 @@ func (x *SetDraining) String() string {
 func (*SetDraining) ProtoMessage() {}
 
 func (x *SetDraining) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1019,7 @@ func (x *SetDraining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDraining.ProtoReflect.Descriptor instead.
 func (*SetDraining) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SetDraining) GetId() string {
@@ -992,7 +1054,7 @@ type Deploy struct {
 
 func (x *Deploy) Reset() {
 	*x = Deploy{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1066,7 @@ func (x *Deploy) String() string {
 func (*Deploy) ProtoMessage() {}
 
 func (x *Deploy) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1079,7 @@ func (x *Deploy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deploy.ProtoReflect.Descriptor instead.
 func (*Deploy) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Deploy) GetApp() string {
@@ -1076,7 +1138,7 @@ type DeleteFunction struct {
 
 func (x *DeleteFunction) Reset() {
 	*x = DeleteFunction{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1150,7 @@ func (x *DeleteFunction) String() string {
 func (*DeleteFunction) ProtoMessage() {}
 
 func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1163,7 @@ func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFunction.ProtoReflect.Descriptor instead.
 func (*DeleteFunction) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteFunction) GetApp() string {
@@ -1135,7 +1197,7 @@ type DeleteVersion struct {
 
 func (x *DeleteVersion) Reset() {
 	*x = DeleteVersion{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1147,7 +1209,7 @@ func (x *DeleteVersion) String() string {
 func (*DeleteVersion) ProtoMessage() {}
 
 func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1160,7 +1222,7 @@ func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVersion.ProtoReflect.Descriptor instead.
 func (*DeleteVersion) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteVersion) GetVersion() *VersionRef {
@@ -1190,7 +1252,7 @@ type PutAlias struct {
 
 func (x *PutAlias) Reset() {
 	*x = PutAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1264,7 @@ func (x *PutAlias) String() string {
 func (*PutAlias) ProtoMessage() {}
 
 func (x *PutAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1277,7 @@ func (x *PutAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAlias.ProtoReflect.Descriptor instead.
 func (*PutAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PutAlias) GetApp() string {
@@ -1273,7 +1335,7 @@ type DeleteAlias struct {
 
 func (x *DeleteAlias) Reset() {
 	*x = DeleteAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1347,7 @@ func (x *DeleteAlias) String() string {
 func (*DeleteAlias) ProtoMessage() {}
 
 func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1360,7 @@ func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlias.ProtoReflect.Descriptor instead.
 func (*DeleteAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteAlias) GetApp() string {
@@ -1341,7 +1403,7 @@ type PutAssignments struct {
 
 func (x *PutAssignments) Reset() {
 	*x = PutAssignments{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1415,7 @@ func (x *PutAssignments) String() string {
 func (*PutAssignments) ProtoMessage() {}
 
 func (x *PutAssignments) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1428,7 @@ func (x *PutAssignments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAssignments.ProtoReflect.Descriptor instead.
 func (*PutAssignments) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PutAssignments) GetPut() []*Assignment {
@@ -1394,7 +1456,7 @@ type PutReservations struct {
 
 func (x *PutReservations) Reset() {
 	*x = PutReservations{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1468,7 @@ func (x *PutReservations) String() string {
 func (*PutReservations) ProtoMessage() {}
 
 func (x *PutReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1481,7 @@ func (x *PutReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutReservations.ProtoReflect.Descriptor instead.
 func (*PutReservations) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PutReservations) GetChanges() []*ReservationChange {
@@ -1441,7 +1503,7 @@ type ReservationChange struct {
 
 func (x *ReservationChange) Reset() {
 	*x = ReservationChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +1515,7 @@ func (x *ReservationChange) String() string {
 func (*ReservationChange) ProtoMessage() {}
 
 func (x *ReservationChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +1528,7 @@ func (x *ReservationChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservationChange.ProtoReflect.Descriptor instead.
 func (*ReservationChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReservationChange) GetApp() string {
@@ -1504,7 +1566,7 @@ type ShareChange struct {
 
 func (x *ShareChange) Reset() {
 	*x = ShareChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +1578,7 @@ func (x *ShareChange) String() string {
 func (*ShareChange) ProtoMessage() {}
 
 func (x *ShareChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +1591,7 @@ func (x *ShareChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareChange.ProtoReflect.Descriptor instead.
 func (*ShareChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ShareChange) GetNode() string {
@@ -1563,7 +1625,7 @@ type PutToken struct {
 
 func (x *PutToken) Reset() {
 	*x = PutToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1637,7 @@ func (x *PutToken) String() string {
 func (*PutToken) ProtoMessage() {}
 
 func (x *PutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1650,7 @@ func (x *PutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutToken.ProtoReflect.Descriptor instead.
 func (*PutToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PutToken) GetToken() *Token {
@@ -1608,7 +1670,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1682,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1695,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RevokeToken) GetId() string {
@@ -1653,7 +1715,7 @@ type TouchTokens struct {
 
 func (x *TouchTokens) Reset() {
 	*x = TouchTokens{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1665,7 +1727,7 @@ func (x *TouchTokens) String() string {
 func (*TouchTokens) ProtoMessage() {}
 
 func (x *TouchTokens) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1678,7 +1740,7 @@ func (x *TouchTokens) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchTokens.ProtoReflect.Descriptor instead.
 func (*TouchTokens) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TouchTokens) GetUses() []*TokenUse {
@@ -1699,7 +1761,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1773,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1786,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TokenUse) GetId() string {
@@ -1752,7 +1814,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +1826,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +1839,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -1807,7 +1869,7 @@ type PutLimits struct {
 
 func (x *PutLimits) Reset() {
 	*x = PutLimits{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +1881,7 @@ func (x *PutLimits) String() string {
 func (*PutLimits) ProtoMessage() {}
 
 func (x *PutLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +1894,7 @@ func (x *PutLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLimits.ProtoReflect.Descriptor instead.
 func (*PutLimits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PutLimits) GetApp() string {
@@ -1869,7 +1931,7 @@ type PutBudgetStatus struct {
 
 func (x *PutBudgetStatus) Reset() {
 	*x = PutBudgetStatus{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1881,7 +1943,7 @@ func (x *PutBudgetStatus) String() string {
 func (*PutBudgetStatus) ProtoMessage() {}
 
 func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1894,7 +1956,7 @@ func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBudgetStatus.ProtoReflect.Descriptor instead.
 func (*PutBudgetStatus) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PutBudgetStatus) GetApp() string {
@@ -1935,7 +1997,7 @@ type RecordUsage struct {
 
 func (x *RecordUsage) Reset() {
 	*x = RecordUsage{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1947,7 +2009,7 @@ func (x *RecordUsage) String() string {
 func (*RecordUsage) ProtoMessage() {}
 
 func (x *RecordUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1960,7 +2022,7 @@ func (x *RecordUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordUsage.ProtoReflect.Descriptor instead.
 func (*RecordUsage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RecordUsage) GetNode() string {
@@ -2012,7 +2074,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2086,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2099,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Put) GetResource() *Resource {
@@ -2079,7 +2141,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2153,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2166,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Delete) GetResource() *Resource {
@@ -2145,7 +2207,7 @@ type UseSealingKey struct {
 
 func (x *UseSealingKey) Reset() {
 	*x = UseSealingKey{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2219,7 @@ func (x *UseSealingKey) String() string {
 func (*UseSealingKey) ProtoMessage() {}
 
 func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2232,7 @@ func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSealingKey.ProtoReflect.Descriptor instead.
 func (*UseSealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UseSealingKey) GetFingerprint() []byte {
@@ -2193,7 +2255,7 @@ type Reseal struct {
 
 func (x *Reseal) Reset() {
 	*x = Reseal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2205,7 +2267,7 @@ func (x *Reseal) String() string {
 func (*Reseal) ProtoMessage() {}
 
 func (x *Reseal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2218,7 +2280,7 @@ func (x *Reseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reseal.ProtoReflect.Descriptor instead.
 func (*Reseal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Reseal) GetOld() [][]byte {
@@ -2245,7 +2307,7 @@ type RetireSealingKeys struct {
 
 func (x *RetireSealingKeys) Reset() {
 	*x = RetireSealingKeys{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2257,7 +2319,7 @@ func (x *RetireSealingKeys) String() string {
 func (*RetireSealingKeys) ProtoMessage() {}
 
 func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2270,7 +2332,7 @@ func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireSealingKeys.ProtoReflect.Descriptor instead.
 func (*RetireSealingKeys) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RetireSealingKeys) GetFingerprints() [][]byte {
@@ -2291,7 +2353,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2303,7 +2365,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2316,7 +2378,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2336,7 +2398,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2410,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2423,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2383,7 +2445,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2457,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2470,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2446,7 +2508,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2520,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2533,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2526,7 +2588,7 @@ type RecordCollection struct {
 
 func (x *RecordCollection) Reset() {
 	*x = RecordCollection{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2600,7 @@ func (x *RecordCollection) String() string {
 func (*RecordCollection) ProtoMessage() {}
 
 func (x *RecordCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2613,7 @@ func (x *RecordCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordCollection.ProtoReflect.Descriptor instead.
 func (*RecordCollection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RecordCollection) GetName() string {
@@ -2565,7 +2627,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xd6\x12\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\x95\x13\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2606,7 +2668,9 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x13retire_sealing_keys\x18\x8f\x01 \x01(\v2#.covey.cluster.v1.RetireSealingKeysH\x00R\x11retireSealingKeys\x12)\n" +
 	"\x03put\x18( \x01(\v2\x15.covey.cluster.v1.PutH\x00R\x03put\x122\n" +
 	"\x06delete\x18) \x01(\v2\x18.covey.cluster.v1.DeleteH\x00R\x06delete\x12N\n" +
-	"\x10bootstrap_events\x18, \x01(\v2!.covey.cluster.v1.BootstrapEventsH\x00R\x0fbootstrapEventsB\x04\n" +
+	"\x10bootstrap_events\x18, \x01(\v2!.covey.cluster.v1.BootstrapEventsH\x00R\x0fbootstrapEvents\x12=\n" +
+	"\n" +
+	"set_voters\x18\xe6\x01 \x01(\v2\x1b.covey.cluster.v1.SetVotersH\x00R\tsetVotersB\x04\n" +
 	"\x02op\"V\n" +
 	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
@@ -2615,7 +2679,9 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\tPutMember\x120\n" +
 	"\x06member\x18\x01 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\"\x1e\n" +
 	"\fRemoveMember\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"E\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"#\n" +
+	"\tSetVoters\x12\x16\n" +
+	"\x06voters\x18\x01 \x01(\rR\x06voters\"E\n" +
 	"\aSetRole\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x16.covey.cluster.v1.RoleR\x04role\"9\n" +
@@ -2750,117 +2816,119 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
 	(*BootstrapCluster)(nil),  // 2: covey.cluster.v1.BootstrapCluster
 	(*PutMember)(nil),         // 3: covey.cluster.v1.PutMember
 	(*RemoveMember)(nil),      // 4: covey.cluster.v1.RemoveMember
-	(*SetRole)(nil),           // 5: covey.cluster.v1.SetRole
-	(*SetDraining)(nil),       // 6: covey.cluster.v1.SetDraining
-	(*Deploy)(nil),            // 7: covey.cluster.v1.Deploy
-	(*DeleteFunction)(nil),    // 8: covey.cluster.v1.DeleteFunction
-	(*DeleteVersion)(nil),     // 9: covey.cluster.v1.DeleteVersion
-	(*PutAlias)(nil),          // 10: covey.cluster.v1.PutAlias
-	(*DeleteAlias)(nil),       // 11: covey.cluster.v1.DeleteAlias
-	(*PutAssignments)(nil),    // 12: covey.cluster.v1.PutAssignments
-	(*PutReservations)(nil),   // 13: covey.cluster.v1.PutReservations
-	(*ReservationChange)(nil), // 14: covey.cluster.v1.ReservationChange
-	(*ShareChange)(nil),       // 15: covey.cluster.v1.ShareChange
-	(*PutToken)(nil),          // 16: covey.cluster.v1.PutToken
-	(*RevokeToken)(nil),       // 17: covey.cluster.v1.RevokeToken
-	(*TouchTokens)(nil),       // 18: covey.cluster.v1.TouchTokens
-	(*TokenUse)(nil),          // 19: covey.cluster.v1.TokenUse
-	(*UseJoinToken)(nil),      // 20: covey.cluster.v1.UseJoinToken
-	(*PutLimits)(nil),         // 21: covey.cluster.v1.PutLimits
-	(*PutBudgetStatus)(nil),   // 22: covey.cluster.v1.PutBudgetStatus
-	(*RecordUsage)(nil),       // 23: covey.cluster.v1.RecordUsage
-	(*Put)(nil),               // 24: covey.cluster.v1.Put
-	(*Delete)(nil),            // 25: covey.cluster.v1.Delete
-	(*UseSealingKey)(nil),     // 26: covey.cluster.v1.UseSealingKey
-	(*Reseal)(nil),            // 27: covey.cluster.v1.Reseal
-	(*RetireSealingKeys)(nil), // 28: covey.cluster.v1.RetireSealingKeys
-	(*BootstrapEvents)(nil),   // 29: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 30: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 31: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 32: covey.cluster.v1.Result
-	(*RecordCollection)(nil),  // 33: covey.cluster.v1.RecordCollection
-	(*Actor)(nil),             // 34: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 35: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 36: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 37: covey.cluster.v1.AwsSdk
-	(*BlobStore)(nil),         // 38: covey.cluster.v1.BlobStore
-	(*Advisories)(nil),        // 39: covey.cluster.v1.Advisories
-	(*Member)(nil),            // 40: covey.cluster.v1.Member
-	(Role)(0),                 // 41: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 42: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 43: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 44: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 45: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 46: covey.cluster.v1.Token
-	(*Limits)(nil),            // 47: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 48: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 49: covey.cluster.v1.Usage
-	(*Resource)(nil),          // 50: covey.cluster.v1.Resource
+	(*SetVoters)(nil),         // 5: covey.cluster.v1.SetVoters
+	(*SetRole)(nil),           // 6: covey.cluster.v1.SetRole
+	(*SetDraining)(nil),       // 7: covey.cluster.v1.SetDraining
+	(*Deploy)(nil),            // 8: covey.cluster.v1.Deploy
+	(*DeleteFunction)(nil),    // 9: covey.cluster.v1.DeleteFunction
+	(*DeleteVersion)(nil),     // 10: covey.cluster.v1.DeleteVersion
+	(*PutAlias)(nil),          // 11: covey.cluster.v1.PutAlias
+	(*DeleteAlias)(nil),       // 12: covey.cluster.v1.DeleteAlias
+	(*PutAssignments)(nil),    // 13: covey.cluster.v1.PutAssignments
+	(*PutReservations)(nil),   // 14: covey.cluster.v1.PutReservations
+	(*ReservationChange)(nil), // 15: covey.cluster.v1.ReservationChange
+	(*ShareChange)(nil),       // 16: covey.cluster.v1.ShareChange
+	(*PutToken)(nil),          // 17: covey.cluster.v1.PutToken
+	(*RevokeToken)(nil),       // 18: covey.cluster.v1.RevokeToken
+	(*TouchTokens)(nil),       // 19: covey.cluster.v1.TouchTokens
+	(*TokenUse)(nil),          // 20: covey.cluster.v1.TokenUse
+	(*UseJoinToken)(nil),      // 21: covey.cluster.v1.UseJoinToken
+	(*PutLimits)(nil),         // 22: covey.cluster.v1.PutLimits
+	(*PutBudgetStatus)(nil),   // 23: covey.cluster.v1.PutBudgetStatus
+	(*RecordUsage)(nil),       // 24: covey.cluster.v1.RecordUsage
+	(*Put)(nil),               // 25: covey.cluster.v1.Put
+	(*Delete)(nil),            // 26: covey.cluster.v1.Delete
+	(*UseSealingKey)(nil),     // 27: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 28: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 29: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 30: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 31: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 32: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 33: covey.cluster.v1.Result
+	(*RecordCollection)(nil),  // 34: covey.cluster.v1.RecordCollection
+	(*Actor)(nil),             // 35: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 36: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 37: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 38: covey.cluster.v1.AwsSdk
+	(*BlobStore)(nil),         // 39: covey.cluster.v1.BlobStore
+	(*Advisories)(nil),        // 40: covey.cluster.v1.Advisories
+	(*Member)(nil),            // 41: covey.cluster.v1.Member
+	(Role)(0),                 // 42: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 43: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 44: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 45: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 46: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 47: covey.cluster.v1.Token
+	(*Limits)(nil),            // 48: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 49: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 50: covey.cluster.v1.Usage
+	(*Resource)(nil),          // 51: covey.cluster.v1.Resource
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	34, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	35, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
-	5,  // 4: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
-	6,  // 5: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
-	7,  // 6: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
-	8,  // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
-	9,  // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
-	10, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
-	11, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
-	12, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
-	16, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
-	17, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
-	20, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
-	18, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
-	21, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
-	22, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
-	23, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	35, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	30, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
-	13, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	36, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	37, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	38, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
-	33, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
-	39, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	26, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	27, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	28, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
-	24, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
-	25, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
-	29, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	40, // 33: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	41, // 34: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	42, // 35: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	43, // 36: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	44, // 37: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	45, // 38: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	43, // 39: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 40: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 41: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	46, // 42: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	19, // 43: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	47, // 44: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	48, // 45: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	49, // 46: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	50, // 47: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
-	50, // 48: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
-	0,  // 49: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	31, // 50: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	6,  // 4: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
+	7,  // 5: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
+	8,  // 6: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
+	9,  // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
+	10, // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
+	11, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
+	12, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
+	13, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
+	17, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
+	18, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
+	21, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
+	19, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
+	22, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
+	23, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
+	24, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
+	36, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	31, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	14, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
+	37, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	38, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	39, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
+	34, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
+	40, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	27, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	28, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	29, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	25, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
+	26, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
+	30, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	5,  // 33: covey.cluster.v1.Command.set_voters:type_name -> covey.cluster.v1.SetVoters
+	41, // 34: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	42, // 35: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	43, // 36: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	44, // 37: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	45, // 38: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	46, // 39: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	44, // 40: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	15, // 41: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	16, // 42: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	47, // 43: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	20, // 44: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	48, // 45: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	49, // 46: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	50, // 47: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	51, // 48: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
+	51, // 49: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
+	0,  // 50: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	32, // 51: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -2905,6 +2973,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_Put)(nil),
 		(*Command_Delete)(nil),
 		(*Command_BootstrapEvents)(nil),
+		(*Command_SetVoters)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2912,7 +2981,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

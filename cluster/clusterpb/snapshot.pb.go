@@ -332,8 +332,10 @@ type SnapshotHeader struct {
 	Advisories          *Advisories   `protobuf:"bytes,150,opt,name=advisories,proto3" json:"advisories,omitempty"`
 	SealingKey          *SealingKey   `protobuf:"bytes,140,opt,name=sealing_key,json=sealingKey,proto3" json:"sealing_key,omitempty"`
 	BlobStore           *BlobStore    `protobuf:"bytes,220,opt,name=blob_store,json=blobStore,proto3" json:"blob_store,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// See SetVoters.
+	Voters        uint32 `protobuf:"varint,230,opt,name=voters,proto3" json:"voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -441,6 +443,13 @@ func (x *SnapshotHeader) GetBlobStore() *BlobStore {
 		return x.BlobStore
 	}
 	return nil
+}
+
+func (x *SnapshotHeader) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
 }
 
 // SnapshotTrailer ends a stream, so that readers can detect truncation.
@@ -830,7 +839,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x128\n" +
 	"\bresource\x18\r \x01(\v2\x1a.covey.cluster.v1.ResourceH\x00R\bresource\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailerB\b\n" +
-	"\x06record\"\x81\x04\n" +
+	"\x06record\"\x9a\x04\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x1d\n" +
@@ -848,7 +857,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\vsealing_key\x18\x8c\x01 \x01(\v2\x1c.covey.cluster.v1.SealingKeyR\n" +
 	"sealingKey\x12;\n" +
 	"\n" +
-	"blob_store\x18\xdc\x01 \x01(\v2\x1b.covey.cluster.v1.BlobStoreR\tblobStore\"C\n" +
+	"blob_store\x18\xdc\x01 \x01(\v2\x1b.covey.cluster.v1.BlobStoreR\tblobStore\x12\x17\n" +
+	"\x06voters\x18\xe6\x01 \x01(\rR\x06voters\"C\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"[\n" +

@@ -238,7 +238,11 @@ func (m *manager) IsPotentialVoter(t autopilot.NodeType) bool { return t == auto
 // CalculatePromotionsAndDemotions implements autopilot.Promoter.
 func (m *manager) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
 	all := m.candidates(s)
-	promote, demote := planVotes(all, m.g.cfg.Timings.Replace)
+	chosen := 0
+	if m.g.cfg.Voters != nil {
+		chosen = m.g.cfg.Voters()
+	}
+	promote, demote := planVotes(all, chosen, m.g.cfg.Timings.Replace)
 	return autopilot.RaftChanges{
 		Promotions: serverIDs(promote),
 		Demotions:  serverIDs(demote),

@@ -38,6 +38,31 @@ func TestRolesGrowWithTheCluster(t *testing.T) {
 	})
 }
 
+func TestChosenVotersSpreadOverZones(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		var chosen atomic.Int32
+		w := newTestCluster(t, 6, func(c *Config) { c.Voters = func() int { return int(chosen.Load()) } })
+		w.settle(3, 2)
+		// The voters share a zone, and only the observer is in the third.
+		g := w.leader().group
+		w.mu.Lock()
+		for i, s := range w.known {
+			w.known[i].Zone = map[Role]string{Voter: "a", Standby: "b", Observer: "c"}[g.RoleOf(s.ID)]
+		}
+		w.mu.Unlock()
+		for _, voters := range []int{3, 5} {
+			chosen.Store(int32(voters))
+			testenv.Eventually(t, "a quorum that outlasts a zone", func() error {
+				if q := w.leader().group.Quorum(t.Context()); q.Voters != voters || q.Zones != 3 || !q.ZoneMayFail {
+					return fmt.Errorf("it is %+v", q)
+				}
+				return nil
+			})
+		}
+	})
+}
+
 func TestDemotedVoterComesBackByItself(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {

@@ -183,6 +183,9 @@ type Config struct {
 	// replicated state. It is called often and concurrently, and must not block. An
 	// empty result means unknown and causes no changes.
 	Servers func() []Server
+	// Voters, if set, returns the number of voters to aim for, or 0 to derive it from the number
+	// of Servers. It must not block.
+	Voters func() int
 	// Seeds, if set, returns more nodes to ask for a repair, in case the damage has also
 	// emptied Servers.
 	Seeds func() []Server

@@ -53,6 +53,9 @@ type Server struct {
 	Avoid bool
 	// Prefer gives the node priority when several could fill a role.
 	Prefer bool
+	// Zone names the nodes that may fail together. Votes spread over zones. A node without one
+	// may be in any of them.
+	Zone string
 	// WrongClock makes a leader hand over to a healthy voter without the mark, if there is
 	// one.
 	WrongClock bool

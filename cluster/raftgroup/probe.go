@@ -217,6 +217,9 @@ type Quorum struct {
 	Leader NodeID
 	// Healthy counts the Voters that respond to the leader and follow it.
 	Voters, Healthy int
+	// Zones counts the zones of the voters. ZoneMayFail is set if the quorum would outlast any one.
+	Zones       int
+	ZoneMayFail bool
 }
 
 // Spare returns how many more voters may fail. It is negative without a quorum.
@@ -241,6 +244,7 @@ func (g *Group) probeQuorum(ctx context.Context) (Quorum, error) {
 // quorumOf counts voters on the leader.
 func (g *Group) quorumOf(voters, healthy []NodeID) Quorum {
 	q := Quorum{Leader: g.cfg.ID, Voters: len(voters)}
+	q.Zones, q.ZoneMayFail = zoneTolerance(g.cfg.Servers(), voters, healthy)
 	for _, id := range voters {
 		if slices.Contains(healthy, id) {
 			q.Healthy++

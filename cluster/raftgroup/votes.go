@@ -35,28 +35,38 @@ func votersWanted(nodes int) int {
 }
 
 // planVotes is a pure function that returns the nodes to promote and, in the required
-// order, to demote. It aims for an odd number of voters.
+// order, to demote. It aims for an odd number of voters, spread over the zones. chosen
+// overrides that number, as far as there are enough nodes.
 //
 // An unreachable, avoided or removed voter keeps its vote until a stable standby can
 // replace it. An even number would be no safer, and dropping to the next odd number
 // could lose the majority.
-func planVotes(all []candidate, replace time.Duration) (promote, demote []NodeID) {
+func planVotes(all []candidate, chosen int, replace time.Duration) (promote, demote []NodeID) {
 	if slices.ContainsFunc(all, func(c candidate) bool { return c.leader && !c.known }) {
 		return nil, nil // a removed leader is about to stop, and must leave the votes to the others
 	}
 	voters, standbys := rankVoters(all, replace)
 	wanted := votersWanted(countKnown(all))
+	if chosen > 0 {
+		wanted = min(chosen, (countKnown(all)-1)|1) // the largest odd number that fits
+	}
 
-	var keep []candidate
-	for _, v := range voters {
-		if v.keepsVote(replace) && len(keep) < wanted {
-			keep = append(keep, v)
+	keep := slices.DeleteFunc(slices.Clone(voters), func(v candidate) bool { return !v.keepsVote(replace) })
+	if len(keep) == wanted && len(voters) == wanted && !slices.ContainsFunc(keep, func(v candidate) bool { return !v.healthy }) {
+		if i := slices.IndexFunc(standbys, func(s candidate) bool { return spreads(s, keep) }); i >= 0 {
+			keep = append(keep, standbys[i]) // and another voter makes room
 		}
 	}
-	for _, s := range standbys {
-		if len(keep) < wanted {
-			keep = append(keep, s)
+	for len(keep) > wanted {
+		i := len(keep) - 1
+		if keep[i].healthy {
+			i = mostCrowded(keep)
 		}
+		keep = slices.Delete(keep, i, i+1)
+	}
+	for len(keep) < wanted && len(standbys) > 0 {
+		next := slices.MinFunc(standbys, func(a, b candidate) int { return cmp.Compare(neighbors(a, keep), neighbors(b, keep)) })
+		keep, standbys = append(keep, next), slices.DeleteFunc(standbys, func(s candidate) bool { return s.ID == next.ID })
 	}
 	// Among the rest prefer live voters, even removed ones. They preserve the majority
 	// until a standby can replace them.
@@ -141,24 +151,24 @@ func dropOne(keep []candidate, replace time.Duration) []candidate {
 // planStandbys chooses at most one standby to remove or add. Autopilot handles nodes
 // that are no longer in Config.Servers.
 func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
-	var (
-		standbys, fresh []candidate
-		voters          int
-	)
+	var voters, standbys, fresh []candidate
 	for _, c := range all {
 		switch {
 		case c.role == Voter && c.known:
 			// Do not count removed voters, or they would keep out the standby that must
 			// replace them.
-			voters++
+			voters = append(voters, c)
 		case c.role == Standby && c.known:
 			standbys = append(standbys, c)
 		case c.role == Observer && !c.Avoid && c.healthy:
 			fresh = append(fresh, c)
 		}
 	}
-	slices.SortFunc(fresh, byPreference)
-	wanted := max(0, min(standbysMax, countKnown(all)-voters))
+	members := slices.Concat(voters, standbys)
+	slices.SortFunc(fresh, func(a, b candidate) int {
+		return cmp.Or(compareBool(spreads(b, voters), spreads(a, voters)), cmp.Compare(neighbors(a, members), neighbors(b, members)), byPreference(a, b))
+	})
+	wanted := max(0, min(standbysMax, countKnown(all)-len(voters)))
 	// The least useful one is last.
 	slices.SortFunc(standbys, func(a, b candidate) int {
 		return cmp.Or(compareBool(b.stable, a.stable), compareBool(b.healthy, a.healthy),
@@ -170,8 +180,12 @@ func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 	case len(standbys) < wanted && len(fresh) > 0:
 		return "", fresh[0].ID
 	case len(standbys) > 0 && len(fresh) > 0:
-		// Replace an unreachable or avoided standby when another node is available.
-		if last := standbys[len(standbys)-1]; last.unreachable >= replace || last.Avoid {
+		// Replace an unreachable or avoided standby when another node is available. Also make
+		// room for a node in a zone that lacks votes.
+		needed := spreads(fresh[0], voters) && !slices.ContainsFunc(standbys, func(s candidate) bool {
+			return spreads(s, voters) && s.unreachable < replace && !s.Avoid
+		})
+		if last := standbys[len(standbys)-1]; last.unreachable >= replace || last.Avoid || needed {
 			return last.ID, ""
 		}
 	}

@@ -79,7 +79,7 @@ func TestPlanVotes(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			promote, demote := planVotes(cluster(tt.nodes), testReplace)
+			promote, demote := planVotes(cluster(tt.nodes), 0, testReplace)
 			if got := words(promote); got != tt.promote {
 				t.Errorf("promotes %q, want %q", got, tt.promote)
 			}
@@ -135,6 +135,28 @@ func TestSuccessorOnlyOfAnAvoidedLeader(t *testing.T) {
 	}
 }
 
+func TestZoneTolerance(t *testing.T) {
+	t.Parallel()
+	// Each letter is a voter's zone. A capital is unhealthy, and a dash has no zone.
+	for text, want := range map[string]string{
+		"---": "0 false", "a": "1 false", "aab": "2 false", "abc": "3 true", "abC": "3 false", "ab-": "2 false",
+		"aabbc": "3 true", "aaabc": "3 false", "aabbC": "3 false", "abcdE": "5 true",
+	} {
+		var servers []Server
+		var voters, healthy []NodeID
+		for i, zone := range strings.Split(text, "") {
+			id := NodeID(fmt.Sprint(i))
+			servers, voters = append(servers, Server{ID: id, Zone: strings.Trim(strings.ToLower(zone), "-")}), append(voters, id)
+			if zone == strings.ToLower(zone) {
+				healthy = append(healthy, id)
+			}
+		}
+		if got := fmt.Sprint(zoneTolerance(append(servers, Server{ID: "standby", Zone: "z"}), voters, append(healthy, "standby"))); got != want {
+			t.Errorf("%s: %s, want %s", text, got, want)
+		}
+	}
+}
+
 func words(ids []NodeID) string {
 	var out []string
 	for _, id := range ids {
@@ -148,12 +170,12 @@ func words(ids []NodeID) string {
 func TestVotesSettle(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		all := drawCluster(t)
+		all, chosen := drawCluster(t), rapid.SampledFrom([]int{0, 3, 5}).Draw(t, "chosen")
 		for round := 0; ; round++ {
 			if round > 60 {
 				t.Fatalf("never settles: %+v", all)
 			}
-			promote, demote := planVotes(all, testReplace)
+			promote, demote := planVotes(all, chosen, testReplace)
 			remove, add := planStandbys(all, testReplace)
 			stale := slices.ContainsFunc(all, func(c candidate) bool { return !c.known && c.role == Standby })
 			if len(promote)+len(demote) == 0 && remove == "" && add == "" && !stale {
@@ -189,6 +211,9 @@ func TestVotesSettle(t *testing.T) {
 			all = slices.DeleteFunc(all, func(c candidate) bool { return !c.known && c.role == Standby })
 		}
 		wanted, known := votersWanted(countKnown(all)), countKnown(all)
+		if chosen > 0 && known >= chosen {
+			wanted = chosen
+		}
 		if n := len(votersOf(all)); n > wanted {
 			t.Fatalf("%d voters for %d nodes", n, known)
 		}
@@ -202,6 +227,19 @@ func TestVotesSettle(t *testing.T) {
 			if n := countRole(all, Standby); n != min(standbysMax, known-wanted) {
 				t.Fatalf("%d standbys for %d good nodes", n, known)
 			}
+			votes := map[string]int{}
+			for _, c := range all {
+				if c.role == Voter {
+					votes[c.Zone]++
+				}
+			}
+			for _, c := range all {
+				for zone, n := range votes {
+					if c.role != Voter && n > votes[c.Zone]+1 {
+						t.Fatalf("zone %s has %d votes while %s has none: %+v", zone, n, c.ID, all)
+					}
+				}
+			}
 		}
 	})
 }
@@ -209,10 +247,12 @@ func TestVotesSettle(t *testing.T) {
 func drawCluster(t *rapid.T) []candidate {
 	n := rapid.IntRange(1, 12).Draw(t, "nodes")
 	sick := rapid.Bool().Draw(t, "sick")
+	zones := rapid.SampledFrom([][]string{{""}, {"a", "b"}, {"a", "b", "c"}, {"a", "b", "c", "d"}}).Draw(t, "zones")
 	all := make([]candidate, n)
 	for i := range all {
 		c := candidate{Server: Server{ID: NodeID(fmt.Sprintf("n%d", i))}, known: true, healthy: true, stable: true}
 		c.role = rapid.SampledFrom([]Role{Observer, Standby, Voter}).Draw(t, "role")
+		c.Zone = rapid.SampledFrom(zones).Draw(t, "zone")
 		if i == 0 {
 			c.role, c.leader = Voter, true
 		} else if sick {

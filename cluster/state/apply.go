@@ -124,6 +124,8 @@ func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refu
 		return tx.useBlobStore(op.UseBlobStore)
 	case *clusterpb.Command_RecordCollection:
 		return tx.recordCollection(op.RecordCollection.GetName())
+	case *clusterpb.Command_SetVoters:
+		return tx.setVoters(op.SetVoters.GetVoters())
 	case *clusterpb.Command_PutAwsSdk:
 		return tx.putAWSSDK(op.PutAwsSdk)
 	case *clusterpb.Command_PutAdvisories:
@@ -212,6 +214,15 @@ func (tx txn) recordCollection(name string) *clusterpb.Refusal {
 	tx.blobStore = proto.CloneOf(tx.blobStore)
 	names := append(tx.blobStore.Collections, name)
 	tx.blobStore.Collections = names[max(0, len(names)-kept):]
+	return nil
+}
+
+// setVoters records the operator's choice. The leaders of the groups act on it.
+func (tx txn) setVoters(n uint32) *clusterpb.Refusal {
+	if n != 0 && n != 3 && n != 5 {
+		return invalid("a cluster cannot have %d voters; choose 3 or 5", n)
+	}
+	tx.voters = n
 	return nil
 }
 

@@ -32,6 +32,7 @@ var descriptions = map[protoreflect.Name]description{
 	"use_join_token":      {"join", "", "node/${node}", ""},
 	"remove_member":       {"delete", "", "node/${id}", ""},
 	"set_draining":        {"drain", "", "node/${id}", ""},
+	"set_voters":          {"put", "", "voters", "voters"},
 	"put_token":           {"create", "${token.app}", "token/${token.id}", "token.kind token.scopes token.uses token.description"},
 	"revoke_token":        {"delete", "", "token/${id}", ""},
 	"put_network_rules":   {"put", "", "network", "default ceiling private"},

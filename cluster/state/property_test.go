@@ -129,6 +129,8 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 	case 10:
 		if rapid.Bool().Draw(t, "collection") {
 			return &clusterpb.Command{Op: &clusterpb.Command_RecordCollection{RecordCollection: &clusterpb.RecordCollection{Name: source}}}
+		} else if rapid.Bool().Draw(t, "voters") {
+			return &clusterpb.Command{Op: &clusterpb.Command_SetVoters{SetVoters: &clusterpb.SetVoters{Voters: rapid.Uint32Range(0, 5).Draw(t, "count")}}}
 		} else if rapid.Bool().Draw(t, "blob store") {
 			return &clusterpb.Command{Op: &clusterpb.Command_UseBlobStore{UseBlobStore: &clusterpb.BlobStore{Url: "s3://" + source, Marker: "m"[:number%2]}}}
 		}

@@ -49,7 +49,7 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 	next.audit = v.audit
 	next.timeMs, next.clusterID, next.level, next.network = v.timeMs, id, v.level, v.network
 	next.apps, next.functions, next.retired, next.usage = v.apps, v.functions, v.retired, v.usage
-	next.awsSDK, next.advisories = v.awsSDK, v.advisories
+	next.awsSDK, next.advisories, next.voters = v.awsSDK, v.advisories, v.voters
 	for _, t := range tables() {
 		t.restore(txn{next}, v, false)
 	}
@@ -114,7 +114,7 @@ func (d *snapshotReader) read() (*View, error) {
 	v.index, v.timeMs = Index(head.GetIndex()), max(0, head.GetTimeUnixMs())
 	v.clusterID, v.level = ClusterID(head.GetClusterId()), head.GetFeatureLevel()
 	v.eventsBootstrapNode, v.network, v.awsSDK = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork(), head.GetAwsSdk()
-	v.advisories = head.GetAdvisories()
+	v.advisories, v.voters = head.GetAdvisories(), head.GetVoters()
 	v.sealingKey, v.blobStore = head.GetSealingKey(), head.GetBlobStore()
 	if err := unknownIn(rec); err != nil {
 		return nil, err

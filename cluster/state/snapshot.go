@@ -33,7 +33,7 @@ func (v *View) write(w io.Writer, records iter.Seq[*clusterpb.SnapshotRecord]) e
 	s.put(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Header{Header: &clusterpb.SnapshotHeader{
 		Format: snapshotFormat, FeatureLevel: v.level, ClusterId: string(v.clusterID),
 		Index: uint64(v.index), TimeUnixMs: v.timeMs, EventsBootstrapNode: string(v.eventsBootstrapNode), Network: v.network,
-		AwsSdk: v.awsSDK, Advisories: v.advisories, SealingKey: v.sealingKey, BlobStore: v.blobStore,
+		AwsSdk: v.awsSDK, Advisories: v.advisories, SealingKey: v.sealingKey, BlobStore: v.blobStore, Voters: v.voters,
 	}}})
 	// The header does not count as a record.
 	s.records = 0

@@ -20,6 +20,7 @@ type View struct {
 	timeInDoubt bool
 	clusterID   ClusterID
 	level       uint32
+	voters      uint32
 	// eventsBootstrapNode is empty until a node is chosen.
 	eventsBootstrapNode NodeID
 	network             *clusterpb.NetworkRules
@@ -208,6 +209,9 @@ func (v *View) TokenByHash(hash [32]byte) *Token {
 
 // Tokens returns all tokens, sorted by ID.
 func (v *View) Tokens() []*Token { return slices.Collect(all(v.tokens, "")) }
+
+// Voters returns the number of voters that an operator chose, or 0.
+func (v *View) Voters() int { return int(v.voters) }
 
 // AWSSDK returns the SDKs that nodes provide to functions, or nil.
 func (v *View) AWSSDK() *clusterpb.AwsSdk { return v.awsSDK }

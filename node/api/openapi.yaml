@@ -2379,6 +2379,22 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Returns metered usage
       tags: [telemetry]
+  /v1/voters:
+    put:
+      description: The votes move in the background.
+      operationId: setVoters
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/VotersRequest'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Chooses the number of voters in both Raft groups
+      tags: [cluster]
 components:
   parameters:
     Idempotency-Key:
@@ -4060,6 +4076,9 @@ components:
           $ref: '#/components/schemas/BlobStoreStatus'
           description: '`blob_store` is absent if blobs are on the nodes'' disks.'
         build: {type: string}
+        chosen_voters:
+          description: '`chosen_voters` is the number of voters that an operator chose, or 0.'
+          type: integer
         cluster_id: {type: string}
         fault_tolerance:
           description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum.'
@@ -4088,6 +4107,12 @@ components:
           description: '`problems` lists what is wrong, the most urgent first. `warnings` has the same as lines of text.'
           items: {type: string}
           type: array
+        zone_may_fail:
+          description: '`zones` counts the values of the label "zone" among the voters. `zone_may_fail` reports whether the cluster would outlast the loss of any one zone.'
+          type: boolean
+        zones:
+          description: '`zones` counts the values of the label "zone" among the voters. `zone_may_fail` reports whether the cluster would outlast the loss of any one zone.'
+          type: integer
       required:
         - cluster_id
         - node
@@ -4096,6 +4121,8 @@ components:
         - quorum
         - fault_tolerance
         - groups
+        - zones
+        - zone_may_fail
         - voters
         - standbys
         - observers
@@ -4750,6 +4777,15 @@ components:
         spec: {$ref: '#/components/schemas/FunctionSpec'}
         version: {minimum: 0, type: integer}
       required: [app, function, version, created, spec]
+      type: object
+    VotersRequest:
+      description: VotersRequest chooses the number of voters.
+      properties:
+        voters:
+          description: '`voters` is 3 or 5. With 0, the size of the cluster decides.'
+          minimum: 0
+          type: integer
+      required: [voters]
       type: object
     Vulnerability:
       description: Vulnerability is an advisory that affects a package.

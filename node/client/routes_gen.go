@@ -123,6 +123,11 @@ func (c *Client) Nodes(ctx context.Context) ([]wire.NodeStatus, error) {
 	return out.Items, err
 }
 
+// SetVoters chooses the number of voters in both Raft groups. The votes move in the background.
+func (c *Client) SetVoters(ctx context.Context, in wire.VotersRequest) error {
+	return c.fetch(ctx, "PUT", "/v1/voters", in, nil, true)
+}
+
 // Connections lists an app's connections, with their lag and errors.
 func (c *Client) Connections(ctx context.Context, app string) ([]wire.Connection, error) {
 	var out wire.List[wire.Connection]

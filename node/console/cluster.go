@@ -76,6 +76,11 @@ func nodes(r *request) (*page, error) {
 	s := d.Status.V
 	p := &page{template: "nodes", Section: "Nodes", Command: "covey nodes", Data: &d}
 	p.Title = fmt.Sprintf("%d of %s up. %d more may fail.", s.Alive, plural(len(d.Nodes.V), "node"), s.FaultTolerance)
+	if s.ZoneMayFail {
+		p.Title += " Any one zone may fail."
+	} else if s.Zones > 0 {
+		p.Title += " No zone may fail."
+	}
 	if d.Status.Err != nil {
 		p.Title = "Nodes"
 	} else if !s.Quorum {

@@ -74,6 +74,8 @@ func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire
 		add(wire.Warning, "if this lasts, run `covey doctor`", "only one voter: the other nodes are catching up or unreachable")
 	case s.Voters == 1 && nodes == 2:
 		add(wire.Warning, "run at least three nodes", "only one voter: losing its disk loses the cluster's state")
+	case nodes < s.ChosenVoters:
+		add(wire.Warning, "add nodes, or run `covey node voters auto`", fmt.Sprintf("%d voters were chosen, but the cluster has only %d nodes", s.ChosenVoters, nodes))
 	}
 	for _, m := range view.Members() {
 		if m.Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 	"sync"
 
 	"github.com/covey-dev/covey/cluster"
@@ -31,20 +30,21 @@ func (in *Inspector) replicas() []replica {
 	}
 }
 
-// quorums asks both leaders about their voters, and returns how many more nodes may fail.
-func (in *Inspector) quorums(ctx context.Context) (groups []wire.GroupStatus, tolerance int) {
+// quorums asks both leaders about their voters, and records in s what may fail.
+func (in *Inspector) quorums(ctx context.Context, s *wire.Status) {
 	replicas := in.replicas()
-	groups, spare := make([]wire.GroupStatus, len(replicas)), make([]int, len(replicas))
+	found := make([]raftgroup.Quorum, len(replicas))
 	var asking sync.WaitGroup
 	for i, r := range replicas {
-		asking.Go(func() {
-			q := r.Quorum(ctx)
-			groups[i] = wire.GroupStatus{Name: r.name, Leader: string(q.Leader), Voters: q.Voters, Healthy: q.Healthy}
-			spare[i] = q.Spare()
-		})
+		asking.Go(func() { found[i] = r.Quorum(ctx) })
 	}
 	asking.Wait()
-	return groups, max(0, slices.Min(spare))
+	for i, q := range found {
+		s.Groups = append(s.Groups, wire.GroupStatus{Name: replicas[i].name, Leader: string(q.Leader), Voters: q.Voters, Healthy: q.Healthy})
+	}
+	control, events := found[0], found[1]
+	s.FaultTolerance = max(0, min(control.Spare(), events.Spare()))
+	s.Zones, s.ZoneMayFail = max(control.Zones, events.Zones), control.ZoneMayFail && events.ZoneMayFail
 }
 
 // replicaProblems describes this node's diverged and repaired replicas.

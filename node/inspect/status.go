@@ -115,7 +115,7 @@ func (in *Inspector) Status(ctx context.Context) wire.Status {
 	s := wire.Status{
 		ClusterID: string(in.cluster.ClusterID()), Node: string(in.cluster.ID()), Name: in.cfg.Name,
 		Leader: string(in.cluster.Leader()), Index: uint64(view.Index()), FeatureLevel: view.FeatureLevel(),
-		Apps: len(view.Apps()), Functions: len(view.Functions("")), Build: in.cfg.Build, Started: in.started,
+		Apps: len(view.Apps()), Functions: len(view.Functions("")), Build: in.cfg.Build, Started: in.started, ChosenVoters: view.Voters(),
 	}
 	for _, m := range view.Members() {
 		switch m.Role {
@@ -138,7 +138,7 @@ func (in *Inspector) Status(ctx context.Context) wire.Status {
 	var nodes []query.Result[nodeStatus]
 	var connections, failing []wire.Alert
 	var asking sync.WaitGroup
-	asking.Go(func() { s.Groups, s.FaultTolerance = in.quorums(ctx) })
+	asking.Go(func() { in.quorums(ctx, &s) })
 	asking.Go(func() { nodes = in.status.Live(ctx, struct{}{}) })
 	asking.Go(func() { connections = in.connectionProblems(ctx) })
 	asking.Go(func() { failing = in.failingVersions(ctx) })

@@ -21,7 +21,7 @@ func (g nodeCommands) commands() []*cobra.Command {
 	nodes := g.listCommand()
 	nodes.Use, nodes.Short, nodes.Example = "nodes", `List nodes (short for "node list")`, "  covey nodes"
 	return []*cobra.Command{g.statusCommand(), nodes, group("node", "Manage nodes", g.listCommand(), g.showCommand(),
-		g.drainCommand(true), g.drainCommand(false), g.deleteCommand())}
+		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.votersCommand())}
 }
 
 // statusCommand is `covey status`. It fails without a quorum, so scripts can poll it.
@@ -60,6 +60,11 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	t.row("leader", leader)
 	t.row("quorum", s.Quorum)
 	t.row("fault tolerance", fmt.Sprintf("%d more of the nodes may fail", s.FaultTolerance))
+	if s.ZoneMayFail {
+		t.row("zones", fmt.Sprintf("any one of %d may fail", s.Zones))
+	} else if s.Zones > 0 {
+		t.row("zones", fmt.Sprintf("%d, and none may fail; that takes healthy nodes with the label zone in three", s.Zones))
+	}
 	for _, group := range s.Groups {
 		health := "no leader"
 		if group.Leader != "" {

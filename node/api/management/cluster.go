@@ -10,6 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -55,6 +56,8 @@ func (s *Cluster) Routes() []rest.Route {
 		// RemoveNode removes a node and permanently retires its ID. Unless force is true, it refuses while the
 		// node may hold the only copy of a blob.
 		{Method: "DELETE", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.removeNode, Params: "force"},
+		// SetVoters chooses the number of voters in both Raft groups. The votes move in the background.
+		{Method: "PUT", Path: "/v1/voters", Action: auth.Admin, On: rest.OnCluster, Handle: s.setVoters, In: wire.VotersRequest{}},
 		// Backup takes a backup of state and code at one index. Without a recipient, the header Covey-Warning says what a
 		// restore would lose.
 		{Method: "GET", Path: "/v1/backup", Action: auth.Admin, On: rest.OnCluster, Handle: s.backup, Out: rest.Media("*/*"), Params: "recipient"},
@@ -64,6 +67,18 @@ func (s *Cluster) Routes() []rest.Route {
 // status serves GET /v1/status: the cluster as this node sees it.
 func (s *Cluster) status(c *rest.Request) error {
 	return c.Reply(http.StatusOK, s.Health.Status(c.R.Context()))
+}
+
+// setVoters serves PUT /v1/voters.
+func (s *Cluster) setVoters(c *rest.Request) error {
+	var in wire.VotersRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_SetVoters{SetVoters: &clusterpb.SetVoters{Voters: in.Voters}}}); err != nil {
+		return err
+	}
+	return c.NoContent()
 }
 
 // diagnose serves GET /v1/diagnosis.

@@ -69,6 +69,12 @@ type Status struct {
 	// the Groups loses its quorum.
 	FaultTolerance int           `json:"fault_tolerance"`
 	Groups         []GroupStatus `json:"groups"`
+	// Zones counts the values of the label "zone" among the voters. ZoneMayFail reports whether
+	// the cluster would outlast the loss of any one zone.
+	Zones       int  `json:"zones"`
+	ZoneMayFail bool `json:"zone_may_fail"`
+	// ChosenVoters is the number of voters that an operator chose, or 0.
+	ChosenVoters int `json:"chosen_voters,omitempty"`
 	// Voters, Standbys, Observers and Alive count nodes.
 	Voters    int `json:"voters"`
 	Standbys  int `json:"standbys"`
@@ -156,6 +162,12 @@ type Finding struct {
 	Detail string `json:"detail"`
 	// Fix says what to do. It is empty if the check passed.
 	Fix string `json:"fix,omitempty"`
+}
+
+// VotersRequest chooses the number of voters.
+type VotersRequest struct {
+	// Voters is 3 or 5. With 0, the size of the cluster decides.
+	Voters uint32 `json:"voters"`
 }
 
 // DrainRequest is the body of a drain.
