@@ -150,8 +150,11 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		resp.Usage.Init = in.readyAt.Sub(in.requestedAt)
 	}
 	if err != nil {
-		err = s.fail(ctx, err, took)
-		return s.failed(resp, took, err)
+		reported := s.fail(ctx, err, took)
+		if req.Exclusive && (ctx.Err() != nil || errors.Is(reported, plugins.ErrTimeout)) {
+			in.awaitStop(ctx, err)
+		}
+		return s.failed(resp, took, reported)
 	}
 	in.observe(resp, g, took)
 	s.stats = plugins.Stats{CPU: resp.Usage.CPU, Run: min(max(resp.Stats.Run, time.Microsecond), took), Loop: resp.Stats.Loop}
@@ -161,7 +164,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		if longLived {
 			s.markLongLived()
 		}
-		resp.Stream = &stream{s: s, inner: resp.Stream, ctx: ctx, began: began, usage: resp.Usage, upload: req.Upload, longLived: longLived}
+		resp.Stream = &stream{s: s, inner: resp.Stream, ctx: ctx, began: began, usage: resp.Usage, upload: req.Upload, longLived: longLived, exclusive: req.Exclusive}
 		return resp, nil
 	}
 	if !s.disarm() {

@@ -171,7 +171,7 @@ func (e *Executor) close() {
 // necessary. It returns when the response, or the start of a stream, arrives. ctx and
 // the request's deadline cover both queueing and running, and cancellation is forwarded
 // to the instance. If the call reached an instance, the result reports its usage even
-// on failure.
+// on failure. An exclusive call returns, and its stream ends, only once the handler has stopped.
 //
 // An error that wraps plugins.ErrNotStarted means that the call did not start. The
 // other errors are *plugins.FunctionError, plugins.ErrTimeout, *plugins.ExitError if the

@@ -21,6 +21,7 @@ type stream struct {
 
 	upload    *plugins.Upload // may be nil
 	longLived bool
+	exclusive bool // it ends only once the handler has stopped
 }
 
 var _ io.ReadCloser = (*stream)(nil)
@@ -47,6 +48,9 @@ func (st *stream) Close() error {
 	}
 	err := st.inner.Close()
 	st.err = io.ErrClosedPipe
+	if st.exclusive {
+		defer st.s.in.awaitStop(st.ctx, abortedStream{error: st.err, inner: st.inner})
+	}
 	if !st.s.disarm() {
 		st.account(st.s.timeOut())
 		return err
@@ -62,7 +66,10 @@ func (st *stream) finish(err error) {
 	_ = st.inner.Close() // Read already returned the error
 	switch {
 	case !errors.Is(err, io.EOF):
-		st.err = s.fail(st.ctx, abortedStream{error: err, inner: st.inner}, took)
+		aborted := abortedStream{error: err, inner: st.inner}
+		if st.err = s.fail(st.ctx, aborted, took); st.exclusive && (st.ctx.Err() != nil || errors.Is(st.err, plugins.ErrTimeout)) {
+			s.in.awaitStop(st.ctx, aborted)
+		}
 	case s.disarm():
 		s.in.p.release(s, time.Now(), max(took, 1))
 		st.err = io.EOF

@@ -4,7 +4,7 @@ import asyncio
 import time
 from _thread import get_ident, start_new_thread
 
-from concurrent.futures import CancelledError, ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 
 from covey import Cancelled
 from covey._context import _current
@@ -182,13 +182,20 @@ class BackgroundLoop:
 
     def run(self, call, output, began):
         """Await output on the loop and return the call's final frame."""
-        future = asyncio.run_coroutine_threadsafe(settle(call, output, began), self._loop)
-        call.on_cancel = future.cancel
-        try:
+        # Wait for the task itself: a cancelled future would report the call while it still runs.
+        finished = Future()
+
+        def start():
+            task = self._loop.create_task(settle(call, output, began))
+            task.add_done_callback(finished.set_result)
+            call.on_cancel = lambda: self._loop.call_soon_threadsafe(task.cancel)
             if call.context._is_cancelled:
-                future.cancel()
-            return future.result()
-        except CancelledError:
+                task.cancel()
+
+        self._loop.call_soon_threadsafe(start)
+        try:
+            return finished.result().result()
+        except asyncio.CancelledError:
             return call.failed(Cancelled())
         finally:
             call.on_cancel = None

@@ -1,0 +1,48 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/covey-dev/covey/plugins"
+)
+
+// awaitStop waits until the handler of an exclusive call has stopped, after the data plane has
+// given up on it with err. After a timeout, the instance's other calls may finish first. Once
+// ctx is done, the event may soon run elsewhere, so the instance is killed in spite of them.
+func (in *instance) awaitStop(ctx context.Context, err error) {
+	if errors.Is(err, plugins.ErrNotStarted) || errors.As(err, new(*plugins.FunctionError)) {
+		return
+	}
+	var settled <-chan struct{}
+	if in.spec.Runtime == plugins.RuntimeHTTP { // a server does not say when it has dropped a request
+		const why = "it may still be processing an ordered event that timed out or was cancelled"
+		in.retire(why)
+		in.stopSoon(why)
+	} else if c, ok := errors.AsType[settler](err); ok {
+		settled = c.Settled()
+	}
+	grace := in.p.e.cancelGrace
+	if in.forks {
+		grace += plugins.WorkerGrace // killing the worker spares the other calls
+	}
+	var kill <-chan time.Time
+	for cancelled := ctx.Done(); ; {
+		select {
+		case <-in.dead:
+			return
+		case <-settled:
+			select {
+			case <-in.plane.Done(): // it has only disconnected so far
+				settled = nil
+			default:
+				return
+			}
+		case <-cancelled:
+			cancelled, kill = nil, time.After(grace)
+		case <-kill:
+			in.stop(stopNow, "the call of an ordered event or a job kept running after its cancellation")
+		}
+	}
+}
