@@ -45,6 +45,10 @@ type Task struct {
 	Revoked context.Context
 }
 
+// StopTime is how long a call may go on after its exclusive lease was revoked, or after the
+// lease's holder died. It includes a call that the holder forwarded to a node that it cannot reach.
+const StopTime = 8 * time.Second
+
 // Store provides items, and transactions across items, queues and streams. A read sees
 // every write acknowledged before it.
 type Store interface {
@@ -88,8 +92,11 @@ type Policy struct {
 	// queue, whose leases are renewed automatically, and 30 s for a queue requested by
 	// name.
 	Lease time.Duration
-	// Exclusive keeps two nodes from processing a message at the same time. A node that
-	// cannot renew its lease revokes the task before any leader redelivers the message.
+	// Ordered makes the leases of messages with a key exclusive, and Serial those of all
+	// messages. A node that cannot renew such a lease revokes the task, and has StopTime to
+	// stop it before any leader redelivers the message.
+	Ordered, Serial bool
+	// Exclusive gives all messages the longer exclusive leases that jobs need.
 	Exclusive bool
 	// Slots, if set, returns how many of the queue's messages a node may hold. It must be fast.
 	Slots func(node string) int

@@ -162,6 +162,7 @@ func (n *Node) drain() error {
 		// Continue the shutdown. The remaining calls die with their instances.
 		n.log.Warn().Err(err).Msg("calls were still running at the end of the drain timeout")
 	}
+	n.dispatch.AwaitExclusive(ctx)
 	return nil
 }
 

@@ -14,14 +14,15 @@ func (l *leaseManager) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnRe
 	}
 }
 
-// refused rechecks a message if the leader's own settlement was refused.
+// refused rechecks a message if the leader's own settlement was refused, or that of an
+// overtaken lease.
 func (l *leaseManager) refused(txn *eventspb.Txn, r *eventspb.Refusal) {
 	if r.GetCode() != eventspb.RefusalCode_REFUSAL_CODE_LEASE {
 		return
 	}
 	for _, s := range txn.GetSettles() {
 		c := l.queue(s.GetLease().GetQueue()).leases[s.GetLease().GetSeq()]
-		if c != nil && c.settling && c.attempt == s.GetLease().GetAttempt() {
+		if c != nil && (c.settling || c.overtaken) && sameGrant(c.pb(), s.GetLease()) {
 			l.recheck(c)
 		}
 	}
@@ -78,9 +79,12 @@ func (l *leaseManager) appended(queue string) {
 // granted it.
 func (l *leaseManager) settled(s *eventspb.Settle) {
 	q, seq := l.queue(s.GetLease().GetQueue()), s.GetLease().GetSeq()
-	if c := q.leases[seq]; c != nil {
+	switch c, fence := q.leases[seq], s.GetLease().GetFence(); {
+	case c != nil && fence != 0 && fence < c.fence:
+		c.overtaken = true
+	case c != nil:
 		l.drop(c)
-	} else {
+	default:
 		q.forget(seq)
 		if q.keyed {
 			l.restart(q) // the key is unknown, so any message may now be unblocked

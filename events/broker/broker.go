@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -92,6 +91,8 @@ const (
 	stateFile = "events.db"
 	// journalFile is the lease journal.
 	journalFile = "leases"
+	// idleFile means that the last run left no call running under an exclusive lease.
+	idleFile = "idle"
 	// handOverTimeout limits the leadership transfer at shutdown.
 	handOverTimeout = 2 * time.Second
 )
@@ -150,6 +151,9 @@ func open(cfg Config) (*Broker, error) {
 	p.Client = newClient((*clusterDialer)(p), p.log)
 	p.admit = cfg.Admit
 	p.server.held = p.held
+	if os.Remove(filepath.Join(cfg.Group.Dir, idleFile)) != nil && m.Applied() > 0 {
+		p.held.stopping = time.Now().Add(events.StopTime) // it may have crashed with calls on other nodes
+	}
 	p.clock.observe(m.ClockMs())
 	cfg.Group.DiskFSM = replica{store: m, onApplied: p.onApplied}
 	if p.group, err = raftgroup.Open(cfg.Group); err != nil {
@@ -178,6 +182,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			b.handOver()
+			b.markIdle()
 		case <-work.Done():
 		}
 		stop()
@@ -240,8 +245,19 @@ func (b *Broker) handOver() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 	defer cancel()
+	asked, _ := b.held.election()
 	if err := b.group.TransferLeadership(ctx, ""); err != nil {
 		b.log.Info().Err(err).Msg("failed to transfer events leadership")
+		return
+	}
+	// Without this node's report, its successor would hold ordered messages back.
+	select {
+	case <-asked.Done():
+		_, successor := b.held.election()
+		if client, err := (*clusterDialer)(b).dial(ctx, successor); err == nil {
+			_, _ = client.Renew(ctx, &eventspb.RenewRequest{AfterReports: true}) // a failure only costs time
+		}
+	case <-ctx.Done():
 	}
 }
 
@@ -302,7 +318,9 @@ func (b *Broker) lead(ctx context.Context) {
 		policy: b.cfg.Policy, wall: b.cfg.Clock, clock: b.clock.observe(b.store.ClockMs()),
 		log: b.log, counters: b.counters, term: term,
 		journal: filepath.Join(b.cfg.Group.Dir, journalFile),
-		recover: func(ctx context.Context, adopt func(string, []*eventspb.Held)) { b.collectLeases(ctx, term, adopt) },
+		recover: func(ctx context.Context, adopt adoptFunc, resume func()) bool {
+			return b.collectLeases(ctx, term, adopt, resume)
+		},
 	}, b.store, raftProposer{b.group})
 	b.leading.Store(l)
 	defer b.leading.Store(nil)
@@ -328,46 +346,6 @@ func (b *Broker) caller(ctx context.Context) string {
 		return node
 	}
 	return string(b.cfg.Group.ID)
-}
-
-const (
-	// recoverTimeout is how long a new leader waits for unresponsive nodes.
-	recoverTimeout = 5 * time.Second
-	// recoverBackoff is the delay before querying a node again.
-	recoverBackoff = 100 * time.Millisecond
-)
-
-// collectLeases asks every live node for its leases, for at most recoverTimeout.
-func (b *Broker) collectLeases(ctx context.Context, term uint64, adopt func(string, []*eventspb.Held)) {
-	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
-	defer cancel()
-	var wg sync.WaitGroup
-	for _, node := range b.cfg.Live() {
-		wg.Go(func() {
-			// Stop waiting for a node once it is declared dead.
-			for ctx.Err() == nil && slices.Contains(b.cfg.Live(), node) {
-				held, err := b.fetchLeases(ctx, node, term)
-				if err == nil {
-					adopt(node, held)
-					return
-				}
-				b.log.Debug().Err(err).Str("peer", node).Msg("failed to collect leases from peer")
-				backoff.Sleep(ctx, recoverBackoff)
-			}
-		})
-	}
-	wg.Wait()
-}
-
-func (b *Broker) fetchLeases(ctx context.Context, node string, term uint64) ([]*eventspb.Held, error) {
-	client, err := (*clusterDialer)(b).dial(ctx, node)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, recoverTimeout/3)
-	defer cancel()
-	res, err := client.Holding(ctx, &eventspb.HoldingRequest{Term: term})
-	return res.GetHeld(), err
 }
 
 // clusterDialer implements dialer for a Broker.

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math/rand/v2"
 	"time"
 
 	"github.com/rs/zerolog"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -19,6 +21,8 @@ const (
 	renewEvery = servedLease / 4
 	// leaseSlack is added to the leader's wait time to get the client's timeout.
 	leaseSlack = 5 * time.Second
+	// abandonTimeout limits the attempt to hand back the leases of a cancelled request.
+	abandonTimeout = time.Second
 )
 
 // AdmitFunc may refuse a transaction that adds data. Deletes and settlements bypass it.
@@ -121,9 +125,16 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 	defer cancel()
 	var works []*events.Work
 	err := c.finder.poll(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+		req, sent := proto.CloneOf(req), time.Now()
+		req.Id = rand.Uint64()
 		res, err := leader.Lease(ctx, req)
 		if err == nil {
-			works = c.held.accept(res, req.GetQueue() == "")
+			works = c.held.accept(res, sent, req.GetQueue() == "")
+		} else if errors.Is(ctx.Err(), context.Canceled) && req.GetQueue() == "" {
+			// The node is draining, and messages may be on their way to it. If this fails, they expire.
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
+			defer cancel()
+			_, _ = leader.Renew(ctx, &eventspb.RenewRequest{Abandoned: req.GetId()})
 		}
 		return err
 	})
@@ -158,7 +169,7 @@ func (c *Client) renew(ctx context.Context, req *eventspb.RenewRequest) (res *ev
 // renewLoop renews this node's leases until ctx is done. An idle node sends no
 // requests.
 func (c *Client) renewLoop(ctx context.Context) {
-	for {
+	for ctx.Err() == nil {
 		leases, others := c.held.renewals()
 		if len(leases) == 0 && !others {
 			select {
@@ -167,12 +178,20 @@ func (c *Client) renewLoop(ctx context.Context) {
 				return
 			}
 		}
+		// A request to a dead leader can hang for most of an exclusive lease's hold, so an
+		// election starts the next round.
+		elected, _ := c.held.election()
+		round, cancel := context.WithCancel(ctx)
+		stop := context.AfterFunc(elected, cancel)
 		if len(leases) > 0 {
-			c.renewAll(ctx, leases)
+			c.renewAll(round, leases)
 		}
-		if !backoff.Sleep(ctx, renewEvery) {
-			return
+		backoff.Sleep(round, renewEvery)
+		if !stop() {
+			_, leader := c.held.election()
+			c.finder.last.Store(&leader)
 		}
+		cancel()
 	}
 }
 
@@ -184,7 +203,8 @@ func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease) {
 	sent := time.Now()
 	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: leases})
 	if err != nil {
-		// Keep processing. The next leader will ask for this node's leases.
+		// Keep processing, as long as the holds of exclusive leases allow. The next leader will
+		// ask for this node's leases.
 		c.log.Debug().Err(err).Msg("failed to renew leases")
 		return
 	}

@@ -14,8 +14,9 @@
 // seconds pass, it delivers only new messages. Once a node has responded, it rejects
 // deliveries from earlier terms.
 //
-// An exclusive lease, which jobs use, also expires on its holder, and earlier than on the
-// leader. A new leader waits out such leases before it delivers older messages of their queues.
+// An exclusive lease, which jobs and ordered messages use, also expires on its holder, and
+// earlier than on the leader. A new leader waits out those that may be unreported before it
+// delivers the older messages that need one. See docs/adr/0052-ordered-leases.md.
 //
 // # Policies
 //

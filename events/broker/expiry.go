@@ -30,9 +30,14 @@ type messageLease struct {
 	key     string
 	node    string
 	until   time.Time
-	index   int // the heap index, or -1
-	// exclusive means that the holder stops before until; see events.Policy.Exclusive.
-	exclusive bool
+	index   int    // the heap index, or -1
+	request uint64 // the ID of the request that it was granted to, or 0
+	// exclusive, job and fence are as in eventspb.Lease.
+	exclusive, job bool
+	fence          uint64
+	// overtaken means that the holder of an earlier grant has settled the message. The lease
+	// still blocks the key until its own holder has finished.
+	overtaken bool
 	// cancelled means that the holder should stop processing.
 	cancelled bool
 	// settling means that the leader has proposed a settlement.
@@ -40,7 +45,7 @@ type messageLease struct {
 }
 
 func (c *messageLease) pb() *eventspb.Lease {
-	return &eventspb.Lease{Queue: c.queue.name, Seq: c.seq, Attempt: c.attempt, Exclusive: c.exclusive}
+	return &eventspb.Lease{Queue: c.queue.name, Seq: c.seq, Attempt: c.attempt, Exclusive: c.exclusive, Job: c.job, Fence: c.fence}
 }
 
 // leaseHeap is a min-heap ordered by expiry.
@@ -118,13 +123,14 @@ func (l *leaseManager) duration(policy events.Policy, asked time.Duration, serve
 // renew extends leases. An unknown lease must come from a previous leader, and is
 // adopted unless the message has been leased again.
 func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewResponse {
+	l.abandon(req.GetAbandoned())
 	res := &eventspb.RenewResponse{}
 	for _, pb := range req.GetLeases() {
 		c := l.queue(pb.GetQueue()).leases[pb.GetSeq()]
 		if c == nil {
 			c = l.adopt(node, &eventspb.Held{Lease: pb})
 		}
-		if c == nil || c.attempt != pb.GetAttempt() || c.settling {
+		if c == nil || !sameGrant(c.pb(), pb) || c.settling {
 			res.Lost = append(res.Lost, pb)
 			continue
 		}
@@ -132,8 +138,8 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 			res.Cancelled = append(res.Cancelled, pb)
 		}
 		c.until = l.now().Add(l.duration(c.queue.policy, time.Duration(req.GetLeaseMs())*time.Millisecond, c.queue.policy.Serve))
-		if pb.GetExclusive() {
-			c.node, c.until = node, l.now().Add(exclusiveLease) // a lease from the journal has no node yet
+		if _, length := exclusiveTimes(c.job); c.exclusive {
+			c.node, c.until = node, l.now().Add(length) // a lease from the journal has no node yet
 		}
 		heap.Fix(&l.expiries, c.index)
 	}
@@ -156,10 +162,10 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 	q.forget(pb.GetSeq())
 	c := &messageLease{
 		queue: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
-		until: l.now().Add(l.duration(q.policy, 0, q.policy.Serve)), exclusive: pb.GetExclusive(),
+		until: l.now().Add(l.duration(q.policy, 0, q.policy.Serve)), exclusive: pb.GetExclusive(), job: pb.GetJob(), fence: pb.GetFence(),
 	}
-	if c.exclusive {
-		c.until = l.now().Add(exclusiveLease)
+	if _, length := exclusiveTimes(c.job); c.exclusive {
+		c.until = l.now().Add(length)
 	}
 	if ms := held.GetRemainingMs(); ms != 0 {
 		c.until = l.now().Add(time.Duration(ms) * time.Millisecond)

@@ -19,26 +19,33 @@ const grantBytes = 1 << 20
 
 // leaseRequest is a pending request for messages.
 type leaseRequest struct {
+	id    uint64
 	node  string
 	queue string // empty means any served queue
 	// remaining and batches are how many more messages and batches the request accepts.
 	remaining, batches int
-	lease              time.Duration
+	lease, wait        time.Duration
+	fenced             time.Time // when it was granted exclusive leases, or zero
 	got                []*eventspb.Batch
 	bytes              int
 	reply              chan []*eventspb.Batch // capacity 1, so sending never blocks
 }
 
-// lease waits for messages and leases them to node.
-func (l *leaseManager) lease(ctx context.Context, node string, req *eventspb.LeaseRequest) ([]*eventspb.Batch, error) {
+func newLeaseRequest(node string, req *eventspb.LeaseRequest) *leaseRequest {
 	a := &leaseRequest{
+		id: req.GetId(), wait: min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait),
 		node: node, queue: req.GetQueue(), remaining: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
 		lease: time.Duration(req.GetLeaseMs()) * time.Millisecond, reply: make(chan []*eventspb.Batch, 1),
 	}
 	if a.batches <= 0 {
 		a.batches = a.remaining
 	}
-	wait := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
+	return a
+}
+
+// lease waits for messages and leases them to the request's node.
+func (l *leaseManager) lease(ctx context.Context, a *leaseRequest) ([]*eventspb.Batch, error) {
+	wait := time.NewTimer(a.wait)
 	defer wait.Stop()
 	// The request is added even if ctx is done first, so it must be removed below.
 	if err := l.do(ctx, func() { l.requests = append(l.requests, a) }); errors.Is(err, errLeadershipLost) {
@@ -83,14 +90,18 @@ func (l *leaseManager) takeBack(a *leaseRequest) {
 			for _, d := range b.GetDeliveries() {
 				q := l.queue(b.GetQueue())
 				if c := q.leases[d.GetLease().GetSeq()]; c != nil && c.attempt == d.GetLease().GetAttempt() {
-					l.journal.released(d.GetLease())
-					l.drop(c)
-					l.rescan(q, c.seq)
+					l.release(c)
 				}
 			}
 		}
 	default:
 	}
+}
+
+// release makes a message deliverable again without counting an attempt.
+func (l *leaseManager) release(c *messageLease) {
+	l.journal.released(c.pb())
+	l.recheck(c)
 }
 
 // serve grants batches round-robin, which spreads even a few messages across all
@@ -241,14 +252,16 @@ func (l *leaseManager) followers(q *queueState, limit int) (found []follower) {
 
 // grant leases one message to a request.
 func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest, now time.Time) *eventspb.Delivery {
-	length, exclusive := l.duration(q.policy, a.lease, a.queue == ""), q.policy.Exclusive && a.queue == ""
-	if exclusive {
-		length = exclusiveLease
-	}
 	c := &messageLease{
-		queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(),
-		node: a.node, until: now.Add(length), exclusive: exclusive,
+		queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: a.node, request: a.id,
 	}
+	length := l.duration(q.policy, a.lease, a.queue == "")
+	if a.queue == "" && (q.policy.Exclusive || q.ordered(c.key)) {
+		l.fence++
+		c.exclusive, c.job, c.fence, a.fenced = true, q.policy.Exclusive, l.fence, now
+		_, length = exclusiveTimes(c.job)
+	}
+	c.until = now.Add(length)
 	l.add(c)
 	lease := c.pb()
 	l.journal.granted(lease)

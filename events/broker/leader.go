@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -26,10 +27,13 @@ type leaderConfig struct {
 	journal string
 	// term is the Raft term.
 	term uint64
-	// recover collects each node's leases and passes them to adopt. It returns when all
-	// nodes have responded or the wait times out.
-	recover func(ctx context.Context, adopt func(node string, held []*eventspb.Held))
+	// recover collects each node's leases and passes them to adopt. It calls resume once it has
+	// waited long enough for the live nodes. It reports whether all nodes have responded.
+	recover func(ctx context.Context, adopt adoptFunc, resume func()) (complete bool)
 }
+
+// adoptFunc receives a node's report of its leases.
+type adoptFunc func(node string, report *eventspb.HoldingResponse)
 
 // leader performs the leader-only work for one term. It does not depend on Raft.
 type leader struct {
@@ -42,6 +46,8 @@ type leader struct {
 	notifier *notifier
 	// recovered is closed once the nodes have reported their leases from earlier terms.
 	recovered chan struct{}
+	// confirmed is a recent time, on the replicated clock, at which a quorum still followed this leader.
+	confirmed atomic.Pointer[time.Time]
 }
 
 func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
@@ -59,15 +65,17 @@ func (l *leader) run(ctx context.Context) {
 	tasks.Go(func() { l.leases.run(ctx) })
 	tasks.Go(func() { l.fanout.run(ctx) })
 	tasks.Go(func() { l.maintain(ctx) })
-	l.cfg.recover(ctx, func(node string, held []*eventspb.Held) {
-		l.leases.post(func() {
-			for _, h := range held {
-				l.leases.adopt(node, h)
-			}
-		})
+	resume := sync.OnceFunc(func() {
+		l.leases.post(l.leases.finishRecovery)
+		close(l.recovered)
 	})
-	l.leases.post(l.leases.finishRecovery)
-	close(l.recovered)
+	adopt := func(node string, report *eventspb.HoldingResponse) {
+		l.leases.post(func() { l.leases.adoptReport(node, report) })
+	}
+	if l.cfg.recover(ctx, adopt, resume) {
+		l.leases.post(l.leases.allReported)
+	}
+	resume()
 	<-ctx.Done()
 	l.writer.close()
 	tasks.Wait()

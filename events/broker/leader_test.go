@@ -29,9 +29,11 @@ func TestNewLeaderShowsARunningJobAsRunning(t *testing.T) {
 		l := newLeader(leaderConfig{
 			policy: func(string) events.Policy { return events.Policy{Serve: true, Exclusive: true} },
 			wall:   clock.System{}, clock: replicatedClock{at: time.Now()}, log: zerolog.Nop(), counters: newCounters(), term: 2,
-			recover: func(_ context.Context, adopt func(string, []*eventspb.Held)) {
+			recover: func(_ context.Context, adopt adoptFunc, _ func()) bool {
 				time.Sleep(time.Second)
-				adopt("worker", []*eventspb.Held{{Lease: &eventspb.Lease{Queue: queue, Seq: 1, Attempt: 1, Exclusive: true}}})
+				job := &eventspb.Lease{Queue: queue, Seq: 1, Attempt: 1, Exclusive: true, Job: true}
+				adopt("worker", &eventspb.HoldingResponse{Held: []*eventspb.Held{{Lease: job}}})
+				return true
 			},
 		}, m, disk)
 		disk.onApplied = l.onApplied

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -56,8 +57,13 @@ type leaseManager struct {
 	// recovered means that nodes have reported their leases, so messages from before
 	// this term may be delivered.
 	recovered bool
-	// quarantineEnd is when the exclusive leases of earlier terms expire, or zero after that.
-	quarantineEnd time.Time
+	// orderQuarantine and jobsQuarantine are when the unreported exclusive leases of earlier terms
+	// expire, or zero after that.
+	orderQuarantine, jobsQuarantine time.Time
+	// stopping is when the last call ends whose node has reported that it is stopping it.
+	stopping time.Time
+	// fence is the latest fencing token.
+	fence uint64
 	// refusedNode means that Policy.Slots kept a queue from a waiting request.
 	refusedNode bool
 
@@ -74,7 +80,7 @@ var errLeadershipLost = errors.New("leadership lost")
 func newLeaseManager(l *leader) *leaseManager {
 	return &leaseManager{
 		store: l.store, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counters: l.cfg.counters,
-		path: l.cfg.journal, wall: l.cfg.wall,
+		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.term << fenceBits,
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		queues: make(map[string]*queueState), active: make(map[string]*queueState), batching: make(map[string]*queueState),
 	}
@@ -158,7 +164,9 @@ func (l *leaseManager) start() {
 	var err error
 	l.journal, l.journaled, err = openJournal(l.path)
 	l.report(err)
-	l.due.Ms, l.quarantineEnd = l.now().UnixMilli(), l.now().Add(exclusiveLease)
+	now := l.now()
+	l.due.Ms, l.stopping = now.UnixMilli(), now
+	l.orderQuarantine, l.jobsQuarantine = now.Add(orderedLease), now.Add(jobLease)
 	found, err := l.store.Queues()
 	l.report(err)
 	for _, f := range found {
@@ -168,24 +176,46 @@ func (l *leaseManager) start() {
 	l.lookAhead()
 }
 
+// adoptReport takes over the leases that a node has reported.
+func (l *leaseManager) adoptReport(node string, report *eventspb.HoldingResponse) {
+	for _, h := range report.GetHeld() {
+		l.adopt(node, h)
+	}
+	if end := l.now().Add(time.Duration(report.GetStoppingMs()) * time.Millisecond); end.After(l.stopping) {
+		l.stopping = end
+	}
+}
+
 // finishRecovery makes deliverable all messages that no node reported as leased.
 func (l *leaseManager) finishRecovery() {
 	if l.recovered {
 		return
 	}
 	l.recovered = true
-	for _, pb := range l.journaled {
-		// The lease was granted but not reported, so its node, possibly this one, has
-		// crashed. If it is only cut off, an exclusive lease must expire first.
-		pb.Exclusive = l.queue(pb.GetQueue()).policy.Exclusive
-		if c := l.adopt("", &eventspb.Held{Lease: pb}); c != nil && !c.exclusive {
-			l.settleLost(c)
-		}
-	}
-	l.journaled = nil
+	l.settleJournaled()
 	for _, q := range l.queues {
 		l.restart(q)
 	}
+}
+
+// settleJournaled counts an attempt for each lease that was granted but not reported. Its node,
+// possibly this one, has crashed. If it is only cut off, an exclusive lease must expire first.
+func (l *leaseManager) settleJournaled() {
+	if !l.recovered {
+		return
+	}
+	l.journaled = slices.DeleteFunc(l.journaled, func(pb *eventspb.Lease) bool {
+		if l.queue(pb.GetQueue()).policy.Exclusive {
+			pb.Exclusive, pb.Job = true, true
+		}
+		if pb.GetExclusive() && !pb.GetJob() && !l.orderQuarantine.IsZero() {
+			return false
+		}
+		if c := l.adopt("", &eventspb.Held{Lease: pb}); c != nil && !c.job {
+			l.settleLost(c)
+		}
+		return true
+	})
 }
 
 // inFlight yields all leases.
@@ -249,8 +279,10 @@ func (l *leaseManager) nextWake(now time.Time) time.Duration {
 	if len(l.expiries) > 0 {
 		d = min(d, l.expiries[0].until.Sub(now))
 	}
-	if !l.quarantineEnd.IsZero() {
-		d = min(d, l.quarantineEnd.Sub(now))
+	for _, end := range [...]time.Time{l.orderQuarantine, l.jobsQuarantine} {
+		if !end.IsZero() {
+			d = min(d, end.Sub(now))
+		}
 	}
 	if l.refusedNode {
 		d = min(d, slotsRetry)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -19,7 +20,13 @@ type localLeases struct {
 	// term is the latest term to which this node has reported its leases. Grants from
 	// earlier terms are rejected, because the new leader does not know about them.
 	term uint64
-	held map[messageRef]*localLease
+	// leader leads that term, and current is done once a later leader has asked.
+	leader  string
+	current context.Context
+	end     context.CancelFunc
+	held    map[messageRef]*localLease
+	// stopping is when the last call ends whose exclusive lease is no longer in held.
+	stopping time.Time
 }
 
 // messageRef identifies a queued message.
@@ -39,14 +46,18 @@ type localLease struct {
 }
 
 func newLocalLeases() *localLeases {
-	return &localLeases{wake: make(chan struct{}, 1), held: make(map[messageRef]*localLease)}
+	l := &localLeases{wake: make(chan struct{}, 1), held: make(map[messageRef]*localLease)}
+	l.current, l.end = context.WithCancel(context.Background())
+	return l
 }
 
 func refOf(c *eventspb.Lease) messageRef { return messageRef{c.GetQueue(), c.GetSeq()} }
 
 // accept records granted leases and returns their tasks. renewed selects automatic
-// renewal. It returns nil if the grant comes from a stale term.
-func (l *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*events.Work {
+// renewal. It returns nil if the grant comes from a stale term. Exclusive leases count from
+// when the request was sent, because the response may have been delayed.
+func (l *localLeases) accept(res *eventspb.LeaseResponse, sent time.Time, renewed bool) []*events.Work {
+	age := time.Since(sent) - time.Duration(res.GetWaitedMs())*time.Millisecond
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if res.GetTerm() < l.term {
@@ -62,8 +73,11 @@ func (l *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*event
 			} else {
 				one.until = time.Now().Add(time.Duration(d.GetLeaseMs()) * time.Millisecond)
 			}
-			if d.GetLease().GetExclusive() {
-				one.fence = time.AfterFunc(exclusiveHold, func() { l.drop(events.ErrLeaseLost, one.lease) })
+			if hold, _ := exclusiveTimes(one.lease.GetJob()); one.lease.GetExclusive() {
+				if age >= hold {
+					one.revoke(events.ErrLeaseLost)
+				}
+				one.fence = time.AfterFunc(hold-age, func() { l.drop(events.ErrLeaseLost, one.lease) })
 			}
 			l.held[refOf(d.GetLease())] = one
 			w.Tasks = append(w.Tasks, task)
@@ -75,10 +89,14 @@ func (l *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*event
 }
 
 // report returns all leases for a new leader and fences off earlier terms.
-func (l *localLeases) report(term uint64) []*eventspb.Held {
+func (l *localLeases) report(term uint64, leader string) *eventspb.HoldingResponse {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.term = max(l.term, term)
+	if term > l.term {
+		l.end()
+		l.term, l.leader = term, leader
+		l.current, l.end = context.WithCancel(context.Background())
+	}
 	l.sweepLocked()
 	all := make([]*eventspb.Held, 0, len(l.held))
 	for _, one := range l.held {
@@ -88,7 +106,15 @@ func (l *localLeases) report(term uint64) []*eventspb.Held {
 		}
 		all = append(all, pb)
 	}
-	return all
+	return &eventspb.HoldingResponse{Held: all, StoppingMs: max(time.Until(l.stopping).Milliseconds(), 0)}
+}
+
+// election returns a context that is done when the next leader asks for this node's leases, and
+// the leader that asked last.
+func (l *localLeases) election() (next context.Context, leader string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.current, l.leader
 }
 
 // sweepLocked removes expired leases.
@@ -131,7 +157,8 @@ func (l *localLeases) confirm(sent time.Time, leases []*eventspb.Lease) {
 	defer l.mu.Unlock()
 	for _, c := range leases {
 		if one := l.held[refOf(c)]; one != nil && one.lease == c && one.fence != nil {
-			one.fence.Reset(exclusiveHold - time.Since(sent))
+			hold, _ := exclusiveTimes(c.GetJob())
+			one.fence.Reset(hold - time.Since(sent))
 		}
 	}
 }
@@ -142,12 +169,14 @@ func (l *localLeases) drop(cause error, leases ...*eventspb.Lease) {
 	defer l.mu.Unlock()
 	for _, c := range leases {
 		one := l.held[refOf(c)]
-		if one == nil || one.lease.GetAttempt() != c.GetAttempt() {
+		if one == nil || !sameGrant(one.lease, c) {
 			continue
 		}
 		delete(l.held, refOf(c))
 		if one.fence != nil {
-			one.fence.Stop()
+			if one.fence.Stop(); errors.Is(cause, events.ErrLeaseLost) {
+				l.stopping = time.Now().Add(events.StopTime)
+			}
 		}
 		if one.revoke != nil {
 			one.revoke(cause)

@@ -154,7 +154,7 @@ func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.T
 	if q.leases[s.GetSeq()] != nil || s.GetDueMs() > now.UnixMilli() {
 		return false
 	}
-	if l.quarantined(q, s.GetSeq()) {
+	if l.quarantined(q, s) {
 		q.skipped = true
 		return false
 	}

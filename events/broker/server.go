@@ -48,15 +48,17 @@ func (s *server) Commit(ctx context.Context, req *eventspb.CommitRequest) (*even
 
 // Lease implements eventspb.EventsServer.
 func (s *server) Lease(ctx context.Context, req *eventspb.LeaseRequest) (*eventspb.LeaseResponse, error) {
-	return onLeader(s, func(l *leader) (*eventspb.LeaseResponse, error) {
-		batches, err := l.leases.lease(ctx, s.caller(ctx), req)
-		return &eventspb.LeaseResponse{Batches: batches, Term: l.cfg.term}, err
-	})
+	return onLeader(s, func(l *leader) (*eventspb.LeaseResponse, error) { return l.lease(ctx, s.caller(ctx), req) })
 }
 
 // Renew implements eventspb.EventsServer.
 func (s *server) Renew(ctx context.Context, req *eventspb.RenewRequest) (*eventspb.RenewResponse, error) {
 	return onLeader(s, func(l *leader) (*eventspb.RenewResponse, error) {
+		if req.GetAfterReports() {
+			if err := l.awaitReports(ctx); err != nil {
+				return nil, err
+			}
+		}
 		if anyExclusive(req.GetLeases()) { // a deposed leader must not extend them
 			if err := l.proposer.readBarrier(ctx); err != nil {
 				return nil, err
@@ -139,8 +141,8 @@ func (s *server) Blobs(ctx context.Context, req *eventspb.BlobsRequest) (*events
 }
 
 // Holding implements eventspb.EventsServer. Every node serves it, not only the leader.
-func (s *server) Holding(_ context.Context, req *eventspb.HoldingRequest) (*eventspb.HoldingResponse, error) {
-	return &eventspb.HoldingResponse{Held: s.held.report(req.GetTerm())}, nil
+func (s *server) Holding(ctx context.Context, req *eventspb.HoldingRequest) (*eventspb.HoldingResponse, error) {
+	return s.held.report(req.GetTerm(), s.caller(ctx)), nil
 }
 
 // localClient calls the server in the same process.

@@ -45,7 +45,7 @@ func openSingleNode(path string, policy func(name string) events.Policy, log zer
 		policy: policy, wall: clk, clock: replicatedClock{ms: m.ClockMs(), at: time.Now()},
 		log: log, counters: newCounters(), term: 1,
 		journal: path + "." + journalFile,
-		recover: func(context.Context, func(string, []*eventspb.Held)) {},
+		recover: func(context.Context, adoptFunc, func()) bool { return true },
 	}, m, disk)
 	disk.onApplied = s.leader.onApplied
 	srv := &server{

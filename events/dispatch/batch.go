@@ -199,23 +199,25 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 		deliveries[i] = b.tasks[at].Delivery
 	}
 	req := callOf(b.rule, deliveries[0].GetMessage())
-	req.Queue, req.Exclusive = b.queue, deliveries[0].GetLease().GetExclusive()
+	req.Queue = b.queue
 	if b.rule.Job {
 		req.RequestID = CallID(b.queue, req.RequestID)
 	}
+	var fence uint64
 	for _, d := range deliveries {
+		req.Exclusive, fence = req.Exclusive || d.GetLease().GetExclusive(), max(fence, d.GetLease().GetFence())
 		req.Depth = max(req.Depth, depthOf(d.GetMessage()))
 		req.Earlier = max(req.Earlier, d.GetLease().GetAttempt()-1)
 	}
-	if b.rule.Payload == nil {
-		return req, nil
+	if b.rule.Payload != nil {
+		p, err := b.rule.Payload(b.queue, deliveries)
+		if err != nil {
+			return nil, err
+		}
+		req.Body, req.ContentType = p.Body, p.ContentType
+		req.SetAttributes(p.Attributes)
 	}
-	p, err := b.rule.Payload(b.queue, deliveries)
-	if err != nil {
-		return nil, err
-	}
-	req.Body, req.ContentType = p.Body, p.ContentType
-	req.SetAttributes(p.Attributes)
+	setFence(req, fence)
 	return req, nil
 }
 
@@ -282,6 +284,10 @@ func (d *Dispatcher) sleep(ctx context.Context, delay time.Duration) bool {
 
 // invokeOnce makes one call and copies the parts of the response that are needed later.
 func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string) outcome {
+	if req.Exclusive {
+		b.d.exclusive.Add(1)
+		defer b.d.exclusive.Add(-1)
+	}
 	start := time.Now()
 	resp, node, err := b.d.cfg.Invoker.Deliver(ctx, req, avoid)
 	defer resp.Release()
@@ -323,7 +329,7 @@ func (b *batch) needsResponse() bool {
 }
 
 // batchContext returns a context that is cancelled once all the given tasks are
-// revoked.
+// revoked, or once an exclusive lease is lost.
 func (b *batch) batchContext(ctx context.Context, indexes []int) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var left atomic.Int64
@@ -332,12 +338,18 @@ func (b *batch) batchContext(ctx context.Context, indexes []int) (context.Contex
 	left.Store(int64(len(indexes)))
 	stops := make([]func() bool, 0, len(indexes))
 	for _, i := range indexes {
-		if v := b.tasks[i].Revoked; v != nil {
-			stops = append(stops, context.AfterFunc(v, func() {
-				if left.Add(-1) == 0 {
-					cancel()
-				}
-			}))
+		t := b.tasks[i]
+		revoked := func() {
+			if o, _ := revokedOutcome(t.Revoked); left.Add(-1) == 0 || o.kind == leaseLost && t.GetLease().GetExclusive() {
+				cancel()
+			}
+		}
+		switch {
+		case t.Revoked == nil:
+		case t.Revoked.Err() != nil:
+			revoked() // before the call can start
+		default:
+			stops = append(stops, context.AfterFunc(t.Revoked, revoked))
 		}
 	}
 	return ctx, func() {

@@ -2,12 +2,14 @@ package dispatch
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // These attributes carry an asynchronous call's settings. They are hidden from
@@ -69,6 +71,17 @@ func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
 		}
 	}
 	return &call
+}
+
+// attrFence is the attribute in which a function gets its fencing token.
+const attrFence = "fencing-token"
+
+// setFence gives a call its fencing token, unless that is 0. It drops any that a sender has set.
+func setFence(call *plugins.Call, token uint64) {
+	call.Attributes = slices.DeleteFunc(call.Attributes, func(a frame.Attribute) bool { return a.Name == attrFence })
+	if token != 0 {
+		call.AddAttribute(attrFence, strconv.FormatUint(token, 10))
+	}
 }
 
 // depthOf returns the number of invocations that led to a message. An invalid value

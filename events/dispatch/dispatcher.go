@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,6 +27,8 @@ type Dispatcher struct {
 	pacers  pacers
 	// jobs maps the call of each running job to its description.
 	jobs sync.Map
+	// exclusive counts the running calls under exclusive leases.
+	exclusive atomic.Int64
 	// draining is done once this node stops accepting work.
 	draining context.Context
 	drain    context.CancelFunc
@@ -50,6 +53,13 @@ func New(cfg Config) (*Dispatcher, error) {
 // Drain permanently stops leasing messages. Messages that are waiting for an instance
 // are released, and running calls continue.
 func (d *Dispatcher) Drain() { d.drain() }
+
+// AwaitExclusive waits until no ordered call or job is running, or ctx is done. Such a call may
+// run on another node, where cancelling it could kill an instance that others share.
+func (d *Dispatcher) AwaitExclusive(ctx context.Context) {
+	for d.exclusive.Load() > 0 && backoff.Sleep(ctx, 10*time.Millisecond) {
+	}
+}
 
 // Run leases and processes messages until ctx is done. It then cancels running calls,
 // settles them as failed attempts, and returns when nothing is in flight.

@@ -85,3 +85,33 @@ func joinIDs(separator string) func(string, []*eventspb.Delivery) (*Payload, err
 		return &Payload{Body: []byte(strings.Join(ids, separator))}, nil
 	}
 }
+
+func TestLosingOneExclusiveLeaseCancelsItsBatch(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		lost, revoke := context.WithCancelCause(t.Context())
+		forged := &eventspb.Message{Id: "a", Key: "k", Attributes: map[string]string{attrFence: "99"}}
+		work := &events.Work{Queue: queueQ, Tasks: []*events.Task{
+			{Delivery: &eventspb.Delivery{Message: forged, Lease: &eventspb.Lease{Attempt: 1, Exclusive: true, Fence: 7}}, Revoked: lost},
+			{Delivery: &eventspb.Delivery{Message: &eventspb.Message{Id: "b"}, Lease: &eventspb.Lease{Attempt: 1}}, Revoked: t.Context()},
+		}}
+		b.d.cfg.Rules = func(string) *Rule { return &Rule{App: "default", Function: "f", Retry: DefaultRetry()} }
+		b.invoke = func(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
+			if !call.Exclusive || len(call.Attributes) != 1 || call.Attributes.Get("fencing-token") != "7" {
+				t.Errorf("the call is %+v", call)
+			}
+			brief, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if b.d.AwaitExclusive(brief); brief.Err() == nil {
+				t.Error("a drain does not wait for the call")
+			}
+			revoke(events.ErrLeaseLost)
+			if synctest.Wait(); ctx.Err() == nil {
+				t.Error("the call goes on")
+			}
+			return nil, context.Canceled
+		}
+		if got := b.d.runBatch(t.Context(), work).outcomes; got[0].kind != leaseLost || got[1].kind != failed {
+			t.Errorf("the outcomes are %+v", got)
+		}
+	})
+}

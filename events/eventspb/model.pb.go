@@ -570,8 +570,12 @@ type Lease struct {
 	Attempt uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Identifies the delivery to an engine outside the cluster, if that holds the message.
 	Token string `protobuf:"bytes,200,opt,name=token,proto3" json:"token,omitempty"`
-	// The holder stops processing if it cannot renew the lease; see events.Policy.Exclusive.
-	Exclusive     bool `protobuf:"varint,180,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	// The holder stops processing if it cannot renew the lease; see events.Policy.Ordered.
+	Exclusive bool `protobuf:"varint,180,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	// The exclusive lease lasts as long as a job's; see events.Policy.Exclusive.
+	Job bool `protobuf:"varint,181,opt,name=job,proto3" json:"job,omitempty"`
+	// The fencing token of an exclusive lease. It is higher for each later grant, in any term.
+	Fence         uint64 `protobuf:"varint,182,opt,name=fence,proto3" json:"fence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -639,6 +643,20 @@ func (x *Lease) GetExclusive() bool {
 		return x.Exclusive
 	}
 	return false
+}
+
+func (x *Lease) GetJob() bool {
+	if x != nil {
+		return x.Job
+	}
+	return false
+}
+
+func (x *Lease) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
 }
 
 // Settle completes a lease. If the lease is no longer valid, the whole transaction is
@@ -2602,13 +2620,15 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\aReceipt\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +
-	"\tduplicate\x18\x03 \x01(\bR\tduplicate\"\x7f\n" +
+	"\tduplicate\x18\x03 \x01(\bR\tduplicate\"\xa9\x01\n" +
 	"\x05Lease\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x15\n" +
 	"\x05token\x18\xc8\x01 \x01(\tR\x05token\x12\x1d\n" +
-	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\"\xce\x01\n" +
+	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\x12\x11\n" +
+	"\x03job\x18\xb5\x01 \x01(\bR\x03job\x12\x15\n" +
+	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\xce\x01\n" +
 	"\x06Settle\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12\x19\n" +

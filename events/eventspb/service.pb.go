@@ -332,7 +332,9 @@ type LeaseRequest struct {
 	// The lease duration; 0 uses the queue's policy.
 	LeaseMs int64 `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// The maximum number of batches; 0 means no limit besides max.
-	Batches       int32 `protobuf:"varint,5,opt,name=batches,proto3" json:"batches,omitempty"`
+	Batches int32 `protobuf:"varint,5,opt,name=batches,proto3" json:"batches,omitempty"`
+	// A random number that identifies the request; see RenewRequest.abandoned.
+	Id            uint64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,11 +404,20 @@ func (x *LeaseRequest) GetBatches() int32 {
 	return 0
 }
 
+func (x *LeaseRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
 type LeaseResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Batches []*Batch               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
 	// The term of the leader that granted the leases.
-	Term          uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	Term uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	// Exclusive leases count from this long after the request arrived. It may be negative.
+	WaitedMs      int64 `protobuf:"varint,3,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -455,11 +466,22 @@ func (x *LeaseResponse) GetTerm() uint64 {
 	return 0
 }
 
+func (x *LeaseResponse) GetWaitedMs() int64 {
+	if x != nil {
+		return x.WaitedMs
+	}
+	return 0
+}
+
 type RenewRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Leases []*Lease               `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
 	// The new lease duration from now; 0 uses each queue's policy.
-	LeaseMs       int64 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	LeaseMs int64 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	// A LeaseRequest whose response the node will not read. The leader takes its leases back.
+	Abandoned uint64 `protobuf:"varint,3,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	// Respond only once the live nodes have reported their leases to this leader.
+	AfterReports  bool `protobuf:"varint,4,opt,name=after_reports,json=afterReports,proto3" json:"after_reports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -506,6 +528,20 @@ func (x *RenewRequest) GetLeaseMs() int64 {
 		return x.LeaseMs
 	}
 	return 0
+}
+
+func (x *RenewRequest) GetAbandoned() uint64 {
+	if x != nil {
+		return x.Abandoned
+	}
+	return 0
+}
+
+func (x *RenewRequest) GetAfterReports() bool {
+	if x != nil {
+		return x.AfterReports
+	}
+	return false
 }
 
 type RenewResponse struct {
@@ -1316,8 +1352,10 @@ func (x *HoldingRequest) GetTerm() uint64 {
 }
 
 type HoldingResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Held  []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
+	// How much longer calls may run under exclusive leases that the node no longer holds.
+	StoppingMs    int64 `protobuf:"varint,2,opt,name=stopping_ms,json=stoppingMs,proto3" json:"stopping_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1357,6 +1395,13 @@ func (x *HoldingResponse) GetHeld() []*Held {
 		return x.Held
 	}
 	return nil
+}
+
+func (x *HoldingResponse) GetStoppingMs() int64 {
+	if x != nil {
+		return x.StoppingMs
+	}
+	return 0
 }
 
 // Held is a lease that a node holds.
@@ -1600,19 +1645,23 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\x0e2\x1c.covey.events.v1.RefusalCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
 	"\tcondition\x18\x03 \x01(\x05R\tcondition\x12)\n" +
-	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\x84\x01\n" +
+	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\x94\x01\n" +
 	"\fLeaseRequest\x12\x10\n" +
 	"\x03max\x18\x01 \x01(\x05R\x03max\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x17\n" +
 	"\await_ms\x18\x03 \x01(\x03R\x06waitMs\x12\x19\n" +
 	"\blease_ms\x18\x04 \x01(\x03R\aleaseMs\x12\x18\n" +
-	"\abatches\x18\x05 \x01(\x05R\abatches\"U\n" +
+	"\abatches\x18\x05 \x01(\x05R\abatches\x12\x0e\n" +
+	"\x02id\x18\x06 \x01(\x04R\x02id\"r\n" +
 	"\rLeaseResponse\x120\n" +
 	"\abatches\x18\x01 \x03(\v2\x16.covey.events.v1.BatchR\abatches\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\"Y\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
+	"\twaited_ms\x18\x03 \x01(\x03R\bwaitedMs\"\x9c\x01\n" +
 	"\fRenewRequest\x12.\n" +
 	"\x06leases\x18\x01 \x03(\v2\x16.covey.events.v1.LeaseR\x06leases\x12\x19\n" +
-	"\blease_ms\x18\x02 \x01(\x03R\aleaseMs\"q\n" +
+	"\blease_ms\x18\x02 \x01(\x03R\aleaseMs\x12\x1c\n" +
+	"\tabandoned\x18\x03 \x01(\x04R\tabandoned\x12#\n" +
+	"\rafter_reports\x18\x04 \x01(\bR\fafterReports\"q\n" +
 	"\rRenewResponse\x12*\n" +
 	"\x04lost\x18\x01 \x03(\v2\x16.covey.events.v1.LeaseR\x04lost\x124\n" +
 	"\tcancelled\x18\x02 \x03(\v2\x16.covey.events.v1.LeaseR\tcancelled\"\x88\x01\n" +
@@ -1667,9 +1716,11 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x0eCancelResponse\x121\n" +
 	"\amessage\x18\x01 \x01(\v2\x17.covey.events.v1.StoredR\amessage\"$\n" +
 	"\x0eHoldingRequest\x12\x12\n" +
-	"\x04term\x18\x01 \x01(\x04R\x04term\"<\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\"]\n" +
 	"\x0fHoldingResponse\x12)\n" +
-	"\x04held\x18\x01 \x03(\v2\x15.covey.events.v1.HeldR\x04held\"W\n" +
+	"\x04held\x18\x01 \x03(\v2\x15.covey.events.v1.HeldR\x04held\x12\x1f\n" +
+	"\vstopping_ms\x18\x02 \x01(\x03R\n" +
+	"stoppingMs\"W\n" +
 	"\x04Held\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x12!\n" +
 	"\fremaining_ms\x18\x02 \x01(\x03R\vremainingMs\"$\n" +

@@ -63,14 +63,14 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	if compiled.err != nil {
 		return events.Policy{Unknown: true}
 	}
-	p.Serve, p.Accept, p.Lease = !t.GetDisabled(), compiled.accept, 0
+	p.Serve, p.Accept, p.Lease, p.Ordered = !t.GetDisabled(), compiled.accept, 0, true
 	p.Batch, p.Window, p.MaxInFlight = int(t.GetBatch()), millis(t.GetWindowMs()), int(t.GetMaxConcurrency())
 	p.Attempts = int(t.GetRetry().GetAttempts()) + spareAttempts
 	if p.MaxInFlight == 0 {
 		p.MaxInFlight = defaultInFlight(view, t)
 	}
 	if t.GetSchedule().GetNoOverlap() {
-		p.MaxInFlight = 1
+		p.MaxInFlight, p.Serial = 1, true
 	}
 	b.jobPolicy(view, t, &p)
 	return p

@@ -46,6 +46,9 @@ func (p *peer) call(ctx context.Context, call *plugins.Call) (*plugins.Result, e
 	}
 	answer, err := s.CallUntil(ctx, giveUp, frame.InvokeCall, (*callHead)(call), call.Body)
 	if err != nil {
+		if call.Exclusive {
+			p.link.awaitStop(s, err)
+		}
 		p.putLane(lane)
 		return nil, transportError(err)
 	}

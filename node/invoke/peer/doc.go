@@ -10,6 +10,7 @@
 //     calls fail immediately and the link keeps reconnecting.
 //   - Canceling a context cancels the remote call. Deadlines are sent as durations, so
 //     clocks need not agree.
+//   - An exclusive call returns only once it has stopped on the other node, even if the link breaks.
 //
 // It neither retries nor chooses nodes, and it relies on its caller to authenticate
 // connections.

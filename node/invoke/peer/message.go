@@ -18,6 +18,7 @@ const (
 	callProxied
 	callHasUpload
 	callHasQueue
+	callExclusive
 )
 
 var _ frame.Appender = (*callHead)(nil)
@@ -40,6 +41,9 @@ func (c *callHead) AppendTo(b []byte) []byte {
 	if c.Queue != "" {
 		flags |= callHasQueue
 	}
+	if c.Exclusive {
+		flags |= callExclusive
+	}
 	b = frame.AppendUint(b, flags)
 	if c.Upload != nil {
 		b = frame.AppendUint(frame.AppendUint(b, c.Upload.ID), uint64(c.Upload.Length+1))
@@ -54,7 +58,7 @@ func (c *callHead) AppendTo(b []byte) []byte {
 func (c *callHead) parse(head []byte) error {
 	d := frame.NewDecoder(head)
 	flags := d.Uint()
-	c.WantLogs, c.Force = flags&callWantsLogs != 0, flags&callForced != 0
+	c.WantLogs, c.Force, c.Exclusive = flags&callWantsLogs != 0, flags&callForced != 0, flags&callExclusive != 0
 	if c.Proxied = flags&callProxied != 0; flags&callHasUpload != 0 {
 		c.Upload = &plugins.Upload{ID: d.Uint(), Length: size(&d) - 1}
 	}

@@ -25,8 +25,9 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 		return
 	}
 	var session *frame.Session
+	caller := &tether{from: from, turn: make(chan struct{}, 1)}
 	session = frame.NewSession(conn, frame.SessionConfig{
-		Handler: func(in *frame.Incoming) { l.handle(session, from, in) },
+		Handler: func(in *frame.Incoming) { l.handle(caller, in) },
 		Control: func(h frame.Header, payload []byte) error {
 			if h.Type != frame.Hello {
 				return nil
@@ -44,6 +45,7 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 		Pool:        &l.pool,
 		Reserve:     l.reserver(from),
 	})
+	caller.session = session
 	if !l.enter(session, from) {
 		_ = session.Close()
 		_ = session.Run()
@@ -114,7 +116,7 @@ func (l *Link) leave(s *frame.Session) {
 const opPing = "ping"
 
 // handle serves one call from another node.
-func (l *Link) handle(session *frame.Session, from state.NodeID, in *frame.Incoming) {
+func (l *Link) handle(caller *tether, in *frame.Incoming) {
 	if in.Type() == frame.HostCallRequest {
 		// Ping is the only host call. Treat unknown ones the same way.
 		_ = in.Reply(frame.HostReply, nil, nil)
@@ -137,7 +139,7 @@ func (l *Link) handle(session *frame.Session, from state.NodeID, in *frame.Incom
 		cost := l.cfg.Budget.DescriptorCost()
 		if u := call.Upload; u != nil {
 			cost = max(cost, int64(window(u.Length == 0)+2*streamBuffer))
-			u.Source = &remoteUpload{ctx: in.Context(), session: session, id: u.ID, stream: stream{trailer: &u.Trailer}}
+			u.Source = &remoteUpload{ctx: in.Context(), session: caller.session, id: u.ID, stream: stream{trailer: &u.Trailer}}
 		}
 		release, err := l.cfg.Budget.Reserve(budget.Share{Kind: budget.App, Name: call.App}, cost)
 		if err != nil {
@@ -147,7 +149,13 @@ func (l *Link) handle(session *frame.Session, from state.NodeID, in *frame.Incom
 		defer release()
 	}
 	l.metrics.served.Inc()
-	reply, err := l.cfg.Handler(in.Context(), from, call)
+	var reply *plugins.Result
+	var err error
+	if call.Exclusive {
+		reply, err = l.runExclusive(in.Context(), caller, call)
+	} else {
+		reply, err = l.cfg.Handler(in.Context(), caller.from, call)
+	}
 	defer reply.Release()
 	switch {
 	case err != nil:

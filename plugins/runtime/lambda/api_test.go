@@ -20,6 +20,19 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
+func TestFencingTokenTravelsInTheClientContext(t *testing.T) {
+	t.Parallel()
+	p := startAPIDriver(t, nil)
+	call := newCall("ordered", []byte(`{}`))
+	call.AddAttribute("fencing-token", "17")
+	out := p.send(call)
+	if resp, _ := p.next(t); resp.Header.Get("Lambda-Runtime-Client-Context") != `{"custom":{"fencing-token":"17"}}` {
+		t.Errorf("the headers are %v", resp.Header)
+	}
+	p.respond(t, call.RequestID, strings.NewReader(`"done"`), nil, 202)
+	<-out
+}
+
 func TestEventCarriesLambdasHeaders(t *testing.T) {
 	t.Parallel()
 	p := startAPIDriver(t, func(s *covey.Setup) { s.App = "shop" })

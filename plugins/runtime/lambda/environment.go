@@ -26,6 +26,8 @@ const (
 	defaultRegion = arn.Region
 	// attributeClientContext carries the client context from the node's Lambda routes.
 	attributeClientContext = "lambda-client-context"
+	// attributeFence carries the fencing token of an ordered event.
+	attributeFence = "fencing-token"
 )
 
 // identity describes the function in Lambda's terms.
@@ -88,7 +90,11 @@ func (i *identity) appendHeaders(b []byte, c *call) []byte {
 		trace = newTrace()
 	}
 	b = append(append(b, "\r\nLambda-Runtime-Trace-Id: "...), trace...)
-	if t := headerJSON(c.Attributes[attributeClientContext]); t != "" {
+	client := c.Attributes[attributeClientContext]
+	if token := c.Attributes[attributeFence]; token != "" { // a Lambda function sees no attributes
+		client = `{"custom":{"` + attributeFence + `":"` + token + `"}}`
+	}
+	if t := headerJSON(client); t != "" {
 		b = append(append(b, "\r\nLambda-Runtime-Client-Context: "...), t...)
 	}
 	return append(b, "\r\n"...)
