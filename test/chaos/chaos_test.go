@@ -77,7 +77,7 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	defer l.finish()
 	ctx, stop := context.WithTimeout(t.Context(), length)
 	defer stop()
-	all := faults(t)
+	all := functions.watch(faults(t))
 	var workers sync.WaitGroup
 	for i := range maxFaults {
 		s := &nemesis{cluster: c, rand: rand.New(rand.NewPCG(seed, uint64(i)))}
@@ -94,7 +94,7 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	c.awaitHealthy()
 	h := c.settle(cl, functions, sent, schedules)
 	took := time.Since(calm).Round(time.Second)
-	h.Locks = locks
+	h.Locks, h.Freezes = locks, functions.frozenTimes()
 	c.judge(h)
 	for _, l := range ledgers {
 		l.audit(c)
@@ -123,7 +123,7 @@ func (c *cluster) deploy(cl *client.Client, socket string) {
 	c.t.Helper()
 	program := filepath.Join(c.bin, "subscriber")
 	spec := wire.FunctionSpec{
-		MemoryBytes: 64 << 20, TimeoutMS: 10_000, Concurrency: 16, Env: map[string]string{report.SocketVariable: socket},
+		MemoryBytes: 64 << 20, TimeoutMS: 25_000, Concurrency: 16, Env: map[string]string{report.SocketVariable: socket},
 	}
 	nodetest.Deploy(c.t, cl, listener, program, spec)
 	for _, s := range sources() {

@@ -1,12 +1,14 @@
 package chaos
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -38,6 +40,10 @@ type collector struct {
 
 	mu       sync.Mutex
 	arrivals []history.Arrival // guarded by mu
+	calls    int               // guarded by mu
+	freezes  []history.Freeze  // guarded by mu
+	// stall, guarded by mu, keeps new calls running until it is closed. It is usually nil.
+	stall chan struct{}
 }
 
 // places lists system directories that every sandbox exposes and the test does not
@@ -97,9 +103,7 @@ func (c *collector) answer(conn net.Conn, call *report.Call) {
 	if err != nil {
 		c.t.Errorf("%s got %s: %v", call.Function, call.Payload, err)
 	}
-	if rand.IntN(slow) == 0 {
-		time.Sleep(rand.N(slowest)) // sleeps to be slow
-	}
+	alive := c.delay(conn)
 	var answer report.Answer
 	switch {
 	case call.Function == "visit":
@@ -112,9 +116,14 @@ func (c *collector) answer(conn net.Conn, call *report.Call) {
 	// has died, the call does not count as done.
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err = json.NewEncoder(conn).Encode(answer)
+	now := time.Now()
+	if err = json.NewEncoder(conn).Encode(answer); err == nil {
+		alive = now
+	}
+	c.calls++
 	for _, a := range all {
-		a.Ended, a.Done = time.Now(), err == nil && answer == report.Answer{}
+		a.Fence, _ = strconv.ParseUint(call.Attributes["fencing-token"], 10, 64) // 0 without a key
+		a.Call, a.Ended, a.Done = c.calls, cmp.Or(alive, a.Began), err == nil && answer == report.Answer{}
 		c.arrivals = append(c.arrivals, a)
 	}
 }

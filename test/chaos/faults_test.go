@@ -78,7 +78,7 @@ func faults(t *testing.T) []fault {
 		{"kill", 5 * time.Second, kill},
 		{"blackout", 2 * time.Second, blackout},
 		{"pause", 15 * time.Second, halt},
-		{"cut", 15 * time.Second, part},
+		{"cut", 30 * time.Second, part},
 		{"mute", 10 * time.Second, mute},
 		{"full", 12 * time.Second, full},
 		{"transfer", 0, transfer},

@@ -37,7 +37,11 @@ type Arrival struct {
 	Message string
 	Attempt int
 	Node    string
-	// Began and Ended bracket the function's execution.
+	// Fence is the call's fencing token, or 0.
+	Fence uint64
+	// Call numbers the call, which may hold a batch.
+	Call int
+	// The function was certainly running from Began to Ended.
 	Began, Ended time.Time
 	// Done is set if the function succeeded.
 	Done bool
@@ -56,12 +60,19 @@ type Lock struct {
 	Began, Ended time.Time
 }
 
+// Freeze is a time during which a node's daemon was suspended while its functions ran on.
+type Freeze struct {
+	Node         string
+	Began, Ended time.Time
+}
+
 // History holds all observations of a run.
 type History struct {
 	Sent     []Sent
 	Arrivals []Arrival
 	Dead     []Letter
 	Locks    []Lock
+	Freezes  []Freeze
 }
 
 // place identifies an event at one subscriber.

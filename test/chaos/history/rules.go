@@ -20,6 +20,10 @@ const (
 	// Reordered means that an event arrived or finished before an older one with the
 	// same key.
 	Reordered Rule = "reordered"
+	// Overlapped means that two calls with the same key ran at the same time.
+	Overlapped Rule = "overlapped"
+	// Unfenced means that a call had a lower fencing token than an earlier one with the same key.
+	Unfenced Rule = "unfenced"
 	// Doubled means that a scheduled run produced two messages.
 	Doubled Rule = "doubled"
 	// Stalled means that a scheduled run was more than a minute late, counting only the
@@ -51,6 +55,7 @@ func (h *History) Check() []Problem {
 	c.arrivals()
 	c.lost()
 	c.order()
+	c.overlaps()
 	c.stalls()
 	c.locks()
 	return c.found
@@ -119,11 +124,13 @@ func (c *checker) lost() {
 	}
 }
 
+// line identifies a key at one subscriber.
+type line struct{ source, key, subscriber string }
+
 // order compares each accepted event with the previous accepted event for its key.
 // Events with an unknown outcome may arrive at any time, because their requests may
 // still be in transit.
 func (c *checker) order() {
-	type line struct{ source, key, subscriber string }
 	for _, order := range []struct {
 		what  string
 		index map[place]int
@@ -147,6 +154,36 @@ func (c *checker) order() {
 			}
 		}
 	}
+}
+
+// overlaps compares each call with the latest earlier one for its key. It exempts the calls of a
+// frozen daemon, which cannot stop them.
+func (c *checker) overlaps() {
+	latest := map[line]Arrival{}
+	for _, a := range slices.SortedStableFunc(slices.Values(c.Arrivals), func(a, b Arrival) int { return a.Began.Compare(b.Began) }) {
+		s := c.sent[a.ID]
+		if s == nil || s.Key == "" || !a.Ended.After(a.Began) || slices.ContainsFunc(c.Freezes, a.during) {
+			continue
+		}
+		l := line{s.Source, s.Key, a.Subscriber}
+		switch before := latest[l]; {
+		case before.Call == a.Call:
+		case before.Ended.After(a.Began):
+			c.report(Overlapped, fmt.Sprintf("%s ran %s on %s while %s of the same key ran on %s", a.Subscriber, a.ID, a.Node, before.ID, before.Node), before.ID, a.ID)
+		case a.Fence == 0 || a.Fence < before.Fence:
+			c.report(Unfenced, fmt.Sprintf("%s got %s with the token %d after %s with %d", a.Subscriber, a.ID, a.Fence, before.ID, before.Fence), before.ID, a.ID)
+		}
+		if a.Ended.After(latest[l].Ended) {
+			latest[l] = a
+		}
+	}
+}
+
+// thaw is how long a daemon may need after a freeze to notice that its leases have expired.
+const thaw = 3 * time.Second
+
+func (a *Arrival) during(f Freeze) bool {
+	return a.Node == f.Node && a.Ended.After(f.Began) && a.Began.Before(f.Ended.Add(thaw))
 }
 
 func (c *checker) stalls() {

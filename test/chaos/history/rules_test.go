@@ -48,12 +48,23 @@ func TestEachBrokenRuleIsFound(t *testing.T) {
 	locks := func(second int) []Lock {
 		return []Lock{{Revision: 2, Began: at(0), Ended: at(second)}, {Revision: 1, TTL: 5 * time.Second, Began: at(0), Ended: at(1)}}
 	}
+	calls := func(second int, fence uint64) []Arrival {
+		all := came("1", "2")
+		all[0].Call, all[0].Node, all[0].Fence, all[0].Ended = 1, "n1", 5, at(10)
+		all[1].Call, all[1].Node, all[1].Fence, all[1].Began, all[1].Ended = 2, "n2", fence, at(second), at(20)
+		return all
+	}
+	frozen := func(node string) []Freeze { return []Freeze{{Node: node, Began: at(1), Ended: at(2)}} }
 	for _, tc := range []struct {
 		name string
 		h    History
 		want []Rule
 	}{
 		{name: "nothing happened"},
+		{name: "one call after another", h: History{Sent: sent("1", "2"), Arrivals: calls(10, 6)}},
+		{name: "two calls at once", h: History{Sent: sent("1", "2"), Arrivals: calls(9, 6), Freezes: frozen("n3")}, want: []Rule{Overlapped}},
+		{name: "a frozen node's call goes on", h: History{Sent: sent("1", "2"), Arrivals: calls(9, 6), Freezes: frozen("n1")}},
+		{name: "the token goes back", h: History{Sent: sent("1", "2"), Arrivals: calls(10, 4)}, want: []Rule{Unfenced}},
 		{name: "all came", h: History{Sent: sent("1", "2"), Arrivals: came("1", "2")}},
 		{name: "one is lost", h: History{Sent: sent("1", "2"), Arrivals: came("2")}, want: []Rule{Lost}},
 		{name: "one of two subscribers has it", h: History{Sent: two, Arrivals: came("1")}, want: []Rule{Lost}},

@@ -22,7 +22,7 @@ func main() { covey.Serve(handle) }
 func handle(ctx context.Context, payload []byte) ([]byte, error) {
 	call := covey.FromContext(ctx)
 	var answer report.Answer
-	err := exchange(ctx, report.Call{
+	err := exchange(report.Call{
 		Function: call.Function, RequestID: call.RequestID, Attempt: call.Attempt, Node: call.Node,
 		Attributes: call.Attributes, Payload: payload,
 	}, &answer)
@@ -39,14 +39,13 @@ func handle(ctx context.Context, payload []byte) ([]byte, error) {
 }
 
 // exchange reports a call and waits for the reply, which confirms that the test has
-// recorded it.
-func exchange(ctx context.Context, call report.Call, answer *report.Answer) error {
+// recorded it. It ignores cancellation, so only a kill stops it.
+func exchange(call report.Call, answer *report.Answer) error {
 	conn, err := net.Dial("unix", os.Getenv(report.SocketVariable))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	if err := json.NewEncoder(conn).Encode(call); err != nil {
 		return err
 	}
