@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
@@ -130,6 +131,40 @@ func (c *Cluster) Dial(ctx context.Context, node state.NodeID, proto string) (ne
 		errs = append(errs, err)
 	}
 	return nil, fmt.Errorf("dial node %s: %w: %w", node, ErrUnreachable, errors.Join(errs...))
+}
+
+// relay routes around broken links until ctx is done. Gossip probes through third nodes, so it
+// knows a node to be alive as long as a relay could help.
+func (c *Cluster) relay(ctx context.Context) error {
+	err := c.mux.Relay(ctx, func() []raftgroup.Server {
+		return slices.DeleteFunc(slices.Clone(c.servers()), func(s raftgroup.Server) bool {
+			return state.NodeID(s.ID) == c.id.ID || !c.seenAlive(state.NodeID(s.ID))
+		})
+	})
+	if errors.Is(err, net.ErrClosed) {
+		return nil // Close was faster than Run
+	}
+	return err
+}
+
+// Detours returns the members that this node reaches only through other nodes.
+func (c *Cluster) Detours() (members []*state.Member) {
+	for _, id := range c.mux.Detours() {
+		if m := c.View().Member(state.NodeID(id)); m != nil {
+			members = append(members, m)
+		}
+	}
+	return members
+}
+
+// CutOffFrom reports whether a node is alive, but this one has failed to connect to it on every
+// route and still does. It may block for a second.
+func (c *Cluster) CutOffFrom(ctx context.Context, node state.NodeID) bool {
+	if !c.seenAlive(node) || !c.mux.FailedSince(raftgroup.NodeID(node), time.Time{}) {
+		return false
+	}
+	_, err := c.conns.ready(ctx, node)
+	return err != nil
 }
 
 // PortCheck is the result of contacting one port of another node.

@@ -38,6 +38,7 @@ type Cluster struct {
 	conns   *connections
 	reads   *readBatch
 	applied *query.Query[state.Index, struct{}]
+	sighted *query.Query[string, raftgroup.Sighting]
 	members *grpc.Server // Serves cluster members.
 	joiners *grpc.Server // Serves joining machines.
 
@@ -48,6 +49,7 @@ type Cluster struct {
 	peerAddress string // The advertised address.
 	epoch       atomic.Pointer[string]
 	feedLeader  atomic.Pointer[state.NodeID] // The leader according to the feed; observers only.
+	feedAwaited atomic.Pointer[func()]       // Tells the running feed that a request waits for it.
 	book        atomic.Pointer[addressBook]
 	clock       *wallClock
 	caKeysAt    atomic.Pointer[time.Time] // When the CA keys arrived.
@@ -223,6 +225,7 @@ func (c *Cluster) openRPC() (func() error, error) {
 	c.joiners = newRPCServer(c.admit, false)
 	clusterpb.RegisterControlServiceServer(c.members, &controlServer{c: c})
 	c.applied = query.New(c, "Applied", AppliedTimeout, c.answerApplied)
+	c.sighted = query.New(c, "Sighting", query.Timeout, c.answerSighting)
 	clusterpb.RegisterJoinServiceServer(c.joiners, &joinServer{c: c})
 	return func() error {
 		c.members.Stop()
@@ -267,7 +270,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	tasks.Go(func() error { return serve(c.joiners, join) })
 	for _, task := range []func(context.Context) error{
 		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.syncMember,
-		c.wipeCAKeys, c.renewLoop, c.watchClock, c.watchClones,
+		c.wipeCAKeys, c.renewLoop, c.watchClock, c.watchClones, c.relay,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -130,6 +131,14 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 	limit := maxMissedHeartbeats * c.cfg.Timings.Idle
 	watchdog := time.AfterFunc(limit, func() { cancel(fmt.Errorf("source %s stopped sending: %w", source, ErrUnreachable)) })
 	defer watchdog.Stop()
+	// While a request waits for a committed command, a silent source is probably frozen.
+	var awaited atomic.Bool
+	c.feedAwaited.Store(new(func() {
+		if !awaited.Swap(true) {
+			watchdog.Reset(2 * c.cfg.Timings.Raft.Heartbeat)
+		}
+	}))
+	defer c.feedAwaited.Store(nil)
 
 	position, _ := c.fsm.Position()
 	stream, err := clusterpb.NewControlServiceClient(conn).Follow(ctx, &clusterpb.FollowRequest{
@@ -150,6 +159,8 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 		if err := in.take(step); err != nil {
 			return err
 		}
+		watchdog.Reset(limit) // a request may have begun to wait for this very step
+		awaited.Store(false)
 		if step.GetLeader() != "" || step.GetSnapshot() != nil {
 			leaderless = 0
 		} else if leaderless++; leaderless >= maxMissedHeartbeats {

@@ -42,8 +42,21 @@ func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	cfg.Exit, cfg.Timings, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Disk
 	cfg.Logger, cfg.Registerer = c.cfg.Logger, c.cfg.Registerer
 	cfg.Voters = func() int { return c.View().Voters() }
+	cfg.Alive = func(id raftgroup.NodeID) bool { return c.Alive(state.NodeID(id)) }
+	cfg.Ask = func(ctx context.Context, id raftgroup.NodeID) (raftgroup.Sighting, error) {
+		return c.sighted.Ask(ctx, state.NodeID(id), name)
+	}
 	cfg.OnOpen = func(g *raftgroup.Group) { c.groups.Store(name, g) }
 	return cfg
+}
+
+// answerSighting tells another node which leader this one sees in a group.
+func (c *Cluster) answerSighting(_ context.Context, name string) (raftgroup.Sighting, error) {
+	g, ok := c.groups.Load(name)
+	if !ok {
+		return raftgroup.Sighting{}, ErrTryAnother
+	}
+	return g.(*raftgroup.Group).Sighting(), nil
 }
 
 // BootstrapsEvents reports whether this node should bootstrap the events group. It

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,16 +150,23 @@ func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, h
 		result, err := c.proposeHere(ctx, command)
 		return result, leaderHint(err), err
 	}
+	ctx, cancel := c.group.WhileLeads(ctx, raftgroup.NodeID(leader), false)
+	defer cancel()
 	conn, err := c.conns.ready(ctx, leader)
 	if err != nil {
-		return nil, "", err
+		return nil, successor(ctx), err
 	}
 	res, err := clusterpb.NewControlServiceClient(conn).Propose(ctx, &clusterpb.ProposeRequest{Command: command})
 	if err != nil {
 		err = fromStatus(err)
-		return nil, leaderHint(err), err
+		return nil, cmp.Or(leaderHint(err), successor(ctx)), err
 	}
 	return res.GetResult(), "", nil
+}
+
+// successor returns the new leader if that is why an attempt's context was canceled.
+func successor(attempt context.Context) state.NodeID {
+	return leaderHint(fromGroup(context.Cause(attempt)))
 }
 
 // leaderHint returns the leader named in err, if any.
@@ -247,6 +255,9 @@ func (c *Cluster) awaitPosition(ctx context.Context, index state.Index) error {
 		}
 		if err := c.fsm.Halted(); err != nil {
 			return fmt.Errorf("%w: %w", ErrTooNew, err)
+		}
+		if awaited := c.feedAwaited.Load(); awaited != nil {
+			(*awaited)()
 		}
 		select {
 		case <-changed:

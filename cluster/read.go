@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 )
@@ -84,13 +86,15 @@ func (c *Cluster) readIndexOnce(ctx context.Context, hint state.NodeID) (state.I
 	// another node.
 	rpc, cancel := context.WithTimeout(ctx, c.cfg.Timings.RPC)
 	defer cancel()
+	rpc, stop := c.group.WhileLeads(rpc, raftgroup.NodeID(leader), false)
+	defer stop()
 	res, err := clusterpb.NewControlServiceClient(conn).ReadIndex(rpc, &clusterpb.ReadIndexRequest{})
 	if err != nil {
 		err = fromStatus(err)
 		if status.Code(err) == codes.DeadlineExceeded && ctx.Err() == nil {
 			err = fmt.Errorf("%w: %w", ErrUnreachable, err)
 		}
-		return 0, leaderHint(err), err
+		return 0, cmp.Or(leaderHint(err), successor(rpc)), err
 	}
 	return state.Index(res.GetIndex()), "", nil
 }

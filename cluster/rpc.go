@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -148,6 +147,9 @@ type connections struct {
 	mu     sync.Mutex
 	closed bool
 	conns  map[state.NodeID]*connection
+	// replaced has the last connection to each node that took a detour. Its calls continue, and
+	// gRPC disconnects it once it is idle.
+	replaced map[state.NodeID]*connection
 }
 
 // connection is a gRPC connection that signals every failed dial. gRPC's own state does
@@ -155,6 +157,7 @@ type connections struct {
 type connection struct {
 	*grpc.ClientConn
 	next atomic.Pointer[attempt]
+	wire atomic.Pointer[net.Conn] // from the last successful dial
 }
 
 // attempt is a context that is canceled when a dial fails.
@@ -169,18 +172,27 @@ func newAttempt() *attempt {
 }
 
 func newConnections(dial func(context.Context, state.NodeID) (net.Conn, error)) *connections {
-	return &connections{dial: dial, conns: map[state.NodeID]*connection{}}
+	return &connections{dial: dial, conns: map[state.NodeID]*connection{}, replaced: map[state.NodeID]*connection{}}
 }
 
 // get returns the connection to a node. It connects on first use.
 func (c *connections) get(node state.NodeID) (*connection, error) {
+	var old *connection
+	defer func() { // after the unlock
+		if old != nil {
+			_ = old.Close()
+		}
+	}()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return nil, ErrClosed
 	}
 	if conn, ok := c.conns[node]; ok {
-		return conn, nil
+		if wire := conn.wire.Load(); wire == nil || !raftgroup.Superseded(*wire) {
+			return conn, nil
+		}
+		old, c.replaced[node] = c.replaced[node], conn
 	}
 	conn := &connection{}
 	conn.next.Store(newAttempt())
@@ -189,6 +201,8 @@ func (c *connections) get(node state.NodeID) (*connection, error) {
 		wire, err := c.dial(ctx, node)
 		if err != nil {
 			conn.next.Swap(newAttempt()).fail()
+		} else {
+			conn.wire.Store(&wire)
 		}
 		return wire, err
 	})...)
@@ -233,10 +247,12 @@ func (c *connections) ready(ctx context.Context, node state.NodeID) (*grpc.Clien
 func (c *connections) keep(test func(state.NodeID) bool) {
 	c.mu.Lock()
 	var gone []*connection
-	for node, conn := range c.conns {
-		if !test(node) {
-			gone = append(gone, conn)
-			delete(c.conns, node)
+	for _, conns := range []map[state.NodeID]*connection{c.conns, c.replaced} {
+		for node, conn := range conns {
+			if !test(node) {
+				gone = append(gone, conn)
+				delete(conns, node)
+			}
 		}
 	}
 	c.mu.Unlock()
@@ -248,14 +264,10 @@ func (c *connections) keep(test func(state.NodeID) bool) {
 // Close closes all connections; get fails from then on.
 func (c *connections) Close() error {
 	c.mu.Lock()
-	conns := c.conns
-	c.conns, c.closed = map[state.NodeID]*connection{}, true
+	c.closed = true
 	c.mu.Unlock()
-	var errs []error
-	for _, conn := range conns {
-		errs = append(errs, conn.Close())
-	}
-	return errors.Join(errs...)
+	c.keep(func(state.NodeID) bool { return false })
+	return nil
 }
 
 // dialBackoff returns the backoff that gRPC uses between dials.

@@ -271,8 +271,28 @@ func (f *Fleet) withRole(role clusterpb.Role) []*Node {
 // Isolate silently drops all of a node's peer port traffic. Gossip is unaffected.
 func (f *Fleet) Isolate(n *Node) { f.net.isolate(n.link, true) }
 
-// Heal undoes Isolate.
-func (f *Fleet) Heal(n *Node) { f.net.isolate(n.link, false) }
+// Freeze is like Isolate, but the node's connections stay open, as those of a stopped process do.
+func (f *Fleet) Freeze(n *Node) {
+	f.net.mu.Lock()
+	n.link.frozen = true
+	f.net.mu.Unlock()
+	f.Isolate(n)
+}
+
+// LimitMTU stalls each of a node's connections once it carries more than 1,200 bytes at a time.
+func (f *Fleet) LimitMTU(n *Node) {
+	f.net.mu.Lock()
+	defer f.net.mu.Unlock()
+	n.link.mtu = 1200
+}
+
+// Heal undoes Isolate, Freeze and LimitMTU.
+func (f *Fleet) Heal(n *Node) {
+	f.net.mu.Lock()
+	n.link.frozen, n.link.mtu = false, 0
+	f.net.mu.Unlock()
+	f.net.isolate(n.link, false)
+}
 
 // CutOneWay drops the connections that from dials to to. The reverse direction keeps
 // working.

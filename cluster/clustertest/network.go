@@ -30,6 +30,8 @@ type link struct {
 	// Guarded by net.mu.
 	address string
 	cut     bool
+	frozen  bool           // While it is cut, connections to it never time out.
+	mtu     int            // If set, a larger read or write blackholes its connection.
 	blocked map[*link]bool // Links that this node cannot dial.
 	conns   map[*faultConn]struct{}
 }
@@ -124,7 +126,7 @@ func (l *link) dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &faultConn{Conn: conn, from: l, to: to, dead: make(chan struct{})}
+	w := &faultConn{Conn: conn, from: l, to: to, dead: make(chan struct{}), closed: make(chan struct{})}
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()
 	if l.cutLocked(to) {
@@ -149,10 +151,11 @@ type faultConn struct {
 	net.Conn
 	from, to *link
 
-	once sync.Once
-	dead chan struct{}
-	mu   sync.Mutex
-	read time.Time // The read deadline, for reads that hang.
+	once   sync.Once
+	dead   chan struct{}
+	closed chan struct{}
+	mu     sync.Mutex
+	read   time.Time // The read deadline, for reads that hang.
 }
 
 // blackhole starts dropping traffic. A pending read is interrupted and then hangs.
@@ -161,6 +164,19 @@ func (w *faultConn) blackhole() {
 		close(w.dead)
 		_ = w.Conn.SetReadDeadline(time.Now())
 	})
+}
+
+// either reports whether test holds for one end of the connection.
+func (w *faultConn) either(test func(*link) bool) bool {
+	w.from.net.mu.Lock()
+	defer w.from.net.mu.Unlock()
+	return test(w.from) || w.to != nil && test(w.to)
+}
+
+func (w *faultConn) checkMTU(size int) {
+	if w.either(func(l *link) bool { return l.mtu > 0 && size > l.mtu }) {
+		w.blackhole()
+	}
 }
 
 func (w *faultConn) blackholed() bool {
@@ -175,14 +191,21 @@ func (w *faultConn) blackholed() bool {
 // Read implements net.Conn.
 func (w *faultConn) Read(p []byte) (int, error) {
 	n, err := w.Conn.Read(p)
+	w.checkMTU(n)
 	if w.blackholed() {
 		w.mu.Lock()
 		limit := 3 * time.Second // Simulates TCP_USER_TIMEOUT.
+		if w.either(func(l *link) bool { return l.frozen }) {
+			limit = time.Hour
+		}
 		if !w.read.IsZero() {
 			limit = min(limit, time.Until(w.read))
 		}
 		w.mu.Unlock()
-		<-time.After(limit)
+		select {
+		case <-time.After(limit):
+		case <-w.closed:
+		}
 		_ = w.Conn.Close()
 		return 0, net.ErrClosed
 	}
@@ -191,7 +214,7 @@ func (w *faultConn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn. A blackholed connection discards the data.
 func (w *faultConn) Write(p []byte) (int, error) {
-	if w.blackholed() {
+	if w.checkMTU(len(p)); w.blackholed() {
 		return len(p), nil
 	}
 	return w.Conn.Write(p)
@@ -222,6 +245,9 @@ func (w *faultConn) SetDeadline(t time.Time) error {
 // Close implements net.Conn.
 func (w *faultConn) Close() error {
 	w.from.net.mu.Lock()
+	if _, open := w.from.conns[w]; open {
+		close(w.closed)
+	}
 	delete(w.from.conns, w)
 	w.from.net.mu.Unlock()
 	return w.Conn.Close()

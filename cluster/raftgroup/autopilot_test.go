@@ -225,7 +225,7 @@ func TestSlowHandshakeOutlivesProbe(t *testing.T) {
 			if err != nil {
 				return
 			}
-			_, _ = io.ReadFull(c, make([]byte, 1))
+			_, _ = io.ReadFull(c, make([]byte, FullPacket))
 			_, _ = c.Write(health{lastIndex: 7}.encode())
 		}
 	}()

@@ -121,7 +121,8 @@ func DefaultLimits() Limits {
 
 // DiskConfig configures disk monitoring.
 type DiskConfig struct {
-	// StallMax is how long a write may hang before the process exits.
+	// StallMax is how long a leader's write may hang before the process exits, if other voters
+	// can take over. A write that takes a twentieth of it is slow.
 	StallMax time.Duration
 	// FullMax is how long the disk may stay full before the process exits.
 	FullMax time.Duration
@@ -189,6 +190,11 @@ type Config struct {
 	// Seeds, if set, returns more nodes to ask for a repair, in case the damage has also
 	// emptied Servers.
 	Seeds func() []Server
+	// Ask, if set, returns the result of Group.Sighting on another node. Without it, only a member
+	// that the leader reaches knows the leader.
+	Ask func(context.Context, NodeID) (Sighting, error)
+	// Alive is a hint whether a node is up. It must not block, and is required with Ask.
+	Alive func(NodeID) bool
 	// BeforeChange, if set, is called on the leader before a role change. An error
 	// postpones the change. It may block until its context is done.
 	BeforeChange func(context.Context, Change) error

@@ -49,6 +49,7 @@ const userTimeout = 4 * time.Second
 type peerConn struct {
 	*tls.Conn
 	peer    NodeID
+	detour  *detour // set if it was dialed through a relay
 	once    sync.Once
 	onClose func(*peerConn)
 }

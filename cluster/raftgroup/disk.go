@@ -10,10 +10,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/internal/boltfile"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 // diskWatch wraps the log store and monitors writes. It releases the reserve file when
-// the disk fills, and exits the process if a write hangs or the disk stays full.
+// the disk fills, signals slow writes, and exits the process if the disk stays full.
 //
 // Raft panics if it cannot store its term, so stable store writes wait for space.
 // Appends fail after one retry, which makes a leader step down.
@@ -27,6 +28,7 @@ type diskWatch struct {
 	full    prometheus.Counter  // may be nil
 	space   *diskSpace
 
+	slow    chan struct{} // capacity 1: a write has become slow
 	stop    chan struct{}
 	stopped sync.Once
 	exited  sync.Once
@@ -46,7 +48,7 @@ var _ LogStore = (*diskWatch)(nil)
 func newDiskWatch(inner LogStore, dir string, space *diskSpace, exit func(error)) *diskWatch {
 	return &diskWatch{
 		LogStore: inner, cfg: space.cfg, dir: dir, log: space.log, exit: exit, space: space,
-		stop: make(chan struct{}), inFlight: make(map[uint64]time.Time),
+		slow: make(chan struct{}, 1), stop: make(chan struct{}), inFlight: make(map[uint64]time.Time),
 	}
 }
 
@@ -113,15 +115,11 @@ func (w *diskWatch) try(write func() error) error {
 	id := w.next
 	w.inFlight[id] = start
 	w.mu.Unlock()
-	// All timers fire together when a suspended process resumes, so allow the write a
-	// short grace period.
-	hangs := time.AfterFunc(w.cfg.StallMax, func() {
-		time.AfterFunc(w.cfg.StallMax/20, func() { w.checkHanging(id) })
-	})
+	slow := time.AfterFunc(w.cfg.slowWrite(), func() { wake.Up(w.slow) })
 
 	err := write()
 
-	hangs.Stop()
+	slow.Stop()
 	w.mu.Lock()
 	delete(w.inFlight, id)
 	switch {
@@ -157,16 +155,6 @@ func (w *diskWatch) stalled() time.Duration {
 		longest = max(longest, time.Since(start))
 	}
 	return longest
-}
-
-// checkHanging exits the process if the given write is still running.
-func (w *diskWatch) checkHanging(id uint64) {
-	w.mu.Lock()
-	start, hangs := w.inFlight[id]
-	w.mu.Unlock()
-	if hangs {
-		w.fatal(fmt.Errorf("a write to the log in %s has been hanging for %v", w.dir, time.Since(start).Round(time.Millisecond)))
-	}
 }
 
 // checkFull exits the process if the disk has stayed full since a write failed.

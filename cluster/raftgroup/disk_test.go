@@ -52,46 +52,6 @@ func (w *watched) exited() bool {
 
 func entry(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 1, Data: []byte("x")} }
 
-func TestWatchExitsWhenWriteHangs(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := newWatched(t, nil)
-		release := w.store.hang()
-		done := make(chan error, 1)
-		go func() { done <- w.StoreLog(entry(1)) }()
-		time.Sleep(5 * time.Second) // virtual time
-		synctest.Wait()
-		if w.exited() {
-			t.Error("exited before the limit")
-		}
-		time.Sleep(time.Second)
-		synctest.Wait()
-		if !w.exited() {
-			t.Error("a hanging write did not end the process")
-		}
-		release()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-func TestWatchToleratesSlowWrites(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := newWatched(t, nil)
-		for i := range uint64(5) {
-			w.store.stall(4 * time.Second)
-			if err := w.StoreLog(entry(i + 1)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if w.exited() {
-			t.Error("exited although every write was under the limit")
-		}
-	})
-}
-
 func TestWatchExitsWhenDiskStaysFull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

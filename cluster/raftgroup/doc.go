@@ -16,10 +16,11 @@
 //
 // # Non-goals
 //
-// The package does not forward proposals to the leader, decide cluster membership, or
-// consult gossip. It calls Config.Exit only when the disk hangs, stays full or returns
-// damaged data. Heartbeats do not touch the disk, so a leader that cannot write would
-// otherwise stay leader. Damage is handled at the next start; see Repair.
+// The package does not forward proposals to the leader or decide cluster membership, and it
+// takes gossip only as a hint. It calls Config.Exit only when the disk stays full or returns
+// damaged data, or when it hangs on a leader whose voters could take over. Heartbeats do not
+// touch the disk, so that leader would otherwise stay. Damage is handled at the next start;
+// see Repair.
 //
 // See the transport type for how heartbeats are handled.
 package raftgroup

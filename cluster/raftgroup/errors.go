@@ -8,7 +8,7 @@ import (
 )
 
 var (
-	// ErrNoQuorum is the cause of a context that WhileLed canceled.
+	// ErrNoQuorum is wrapped by the cause of a context that WhileLed canceled.
 	ErrNoQuorum   = errdefs.New(errdefs.ErrNoQuorum, "there is no quorum, because a majority of the voters is unreachable; see `covey nodes`")
 	errOverloaded = errdefs.New(errdefs.ErrOverloaded, "too many proposals or reads are in flight")
 

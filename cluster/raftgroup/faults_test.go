@@ -14,12 +14,15 @@ type faultyStore struct {
 
 	mu    sync.Mutex
 	delay time.Duration // delay of the next write
+	every time.Duration // delay of all writes
 	gate  chan struct{} // writes wait until it is closed
 	full  bool          // writes fail with a full disk
 	fulls int           // number of such failures
 }
 
 func (f *faultyStore) stall(d time.Duration) { f.mu.Lock(); defer f.mu.Unlock(); f.delay = d }
+
+func (f *faultyStore) slowDown(d time.Duration) { f.mu.Lock(); defer f.mu.Unlock(); f.every = d }
 
 func (f *faultyStore) setFull(full bool) { f.mu.Lock(); defer f.mu.Unlock(); f.full = full }
 
@@ -41,7 +44,7 @@ func (f *faultyStore) hang() (release func()) {
 
 func (f *faultyStore) wait() error {
 	f.mu.Lock()
-	delay, gate := f.delay, f.gate
+	delay, gate := f.delay+f.every, f.gate
 	f.delay = 0
 	f.mu.Unlock()
 	if delay > 0 {

@@ -104,7 +104,7 @@ func FuzzHealth(f *testing.F) {
 	f.Fuzz(func(t *testing.T, contact int64, term, index uint64) {
 		want := health{lastContact: time.Duration(contact), lastTerm: term, lastIndex: index}
 		b := want.encode()
-		if got := decodeHealth(b); got != want || len(b) != healthSize {
+		if got := decodeHealth(b); got != want || len(b) != FullPacket {
 			t.Errorf("%+v became %+v", want, got)
 		}
 	})

@@ -46,7 +46,9 @@ type Group struct {
 
 	abstains    atomic.Bool // set while a repaired member catches up
 	mismatch    atomic.Pointer[Mismatch]
-	prober      atomic.Pointer[prober] // set while this node manages the members
+	prober      atomic.Pointer[prober]    // set while this node manages the members
+	slowAt      atomic.Pointer[time.Time] // when the disk was last found slow
+	hearsay     hearsay
 	stopQueries func()
 
 	leading   *leadership
@@ -90,7 +92,7 @@ func Open(cfg Config) (*Group, error) {
 	if err := g.openState(); err != nil {
 		return fail(err)
 	}
-	stream, err := newStream(cfg.Mux, raftProto(cfg.Name), cfg.Advertise, cfg.Timings.Dial)
+	stream, err := newStream(cfg.Mux, raftProto(cfg.Name), cfg.Advertise, cfg.Timings.Dial, g.suspect)
 	if err != nil {
 		return fail(err)
 	}
@@ -128,6 +130,7 @@ func newGroup(cfg Config) *Group {
 		closing:   make(chan struct{}),
 		ended:     make(chan struct{}),
 		leading:   newLeadership(),
+		hearsay:   hearsay{wanted: make(chan struct{}, 1), asking: map[NodeID]bool{}, answered: map[NodeID]time.Time{}},
 	}
 	g.addresses = &addresses{
 		self: cfg.ID, advertise: cfg.Advertise, servers: cfg.Servers, members: g.Members,
@@ -294,6 +297,8 @@ func (g *Group) Run(ctx context.Context) error {
 	work.Go(func() error { return g.leading.run(ctx, g.catchUp) })
 	work.Go(func() error { return g.snapshotLoop(ctx) })
 	work.Go(func() error { return g.stepDownLoop(ctx) })
+	work.Go(func() error { g.slowDiskLoop(ctx); return nil })
+	work.Go(func() error { g.hearsayLoop(ctx); return nil })
 	work.Go(func() error { return g.rejoinLoop(ctx) })
 	work.Go(func() error { return g.scrubLoop(ctx) })
 	work.Go(func() error { return g.compareLoop(ctx) })

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/wake"
@@ -137,33 +136,6 @@ func (l *leadership) lead(ctx context.Context, lost <-chan struct{}, ready func(
 // waits for this one to return. Work that returns early is not restarted in the same
 // term. Call LeaderWork before Run.
 func (g *Group) LeaderWork(work func(context.Context)) { g.leading.add(work) }
-
-// WhileLed returns a context for a request that needs the leader. It is canceled with
-// ErrNoQuorum as its cause once this node has known no leader for Timings.Leaderless. Every
-// request gets an eighth of that time, so retries during an outage fail quickly. An
-// observer never knows the leader, so there it is a plain timeout.
-func (g *Group) WhileLed(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	start, limit := time.Now(), g.cfg.Timings.Leaderless
-	timer := time.AfterFunc(limit/8, func() {
-		for g.leaderlessFor(start) < limit && backoff.Sleep(ctx, limit/32) {
-		}
-		cancel(ErrNoQuorum)
-	})
-	return ctx, func() { timer.Stop(); cancel(nil) }
-}
-
-// leaderlessFor returns how long this node has known no leader. If it cannot tell, it
-// counts from start.
-func (g *Group) leaderlessFor(start time.Time) time.Duration {
-	if id, _ := g.Leader(); id != "" {
-		return 0
-	}
-	if last := g.lastContact(); last >= 0 && g.RoleOf(g.cfg.ID) != Observer {
-		return last
-	}
-	return time.Since(start)
-}
 
 // Term returns the latest Raft term that this node has seen. Each term has at most one
 // leader.

@@ -99,6 +99,7 @@ type Mux struct {
 	cancel  context.CancelFunc
 	ctx     context.Context // canceled by Close
 	wg      sync.WaitGroup  // the accept loop and its handshakes
+	routes  routes
 
 	mu        sync.Mutex
 	closed    bool
@@ -123,6 +124,7 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 		ctx:       ctx,
 		cancel:    cancel,
 		listeners: make(map[string]*listener),
+		routes:    newRoutes(),
 	}
 	m.listeners[pingProto] = newListener(m, pingProto, MembersOnly)
 	m.wg.Go(m.acceptLoop)
@@ -292,22 +294,29 @@ func (m *Mux) serverConfig(l *listener, peer *NodeID) *tls.Config {
 	return cfg
 }
 
-// Dial connects to the peer port at addr using proto and verifies that the remote node
-// is want. An empty want accepts any node of the cluster. ctx covers the dial and the
-// handshake.
-func (m *Mux) Dial(ctx context.Context, addr, proto string, want NodeID) (PeerConn, error) {
+// dialDirect is Dial without relays.
+func (m *Mux) dialDirect(ctx context.Context, addr, proto string, want NodeID) (*peerConn, error) {
 	raw, err := m.cfg.Dial(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s for %s: %w", addr, proto, err)
 	}
 	tuneConn(raw)
+	conn, err := m.handshake(ctx, raw, proto, want)
+	if err != nil {
+		_ = raw.Close()
+		return nil, fmt.Errorf("handshake with %s for %s: %w", addr, proto, err)
+	}
+	return conn, nil
+}
+
+// handshake starts a session with node want on raw.
+func (m *Mux) handshake(ctx context.Context, raw net.Conn, proto string, want NodeID) (*peerConn, error) {
 	var peer NodeID
 	conn := tls.Client(raw, m.clientConfig(proto, want, &peer))
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout)
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = raw.Close()
-		return nil, fmt.Errorf("handshake with %s for %s: %w", addr, proto, err)
+		return nil, err
 	}
 	return newConn(conn, peer), nil
 }
@@ -315,9 +324,9 @@ func (m *Mux) Dial(ctx context.Context, addr, proto string, want NodeID) (PeerCo
 // pingProto is the protocol of Ping, which every Mux serves.
 const pingProto = "covey-ping"
 
-// Ping checks that node want is reachable at addr and accepts this node.
+// Ping checks that node want is directly reachable at addr and accepts this node.
 func (m *Mux) Ping(ctx context.Context, addr string, want NodeID) error {
-	c, err := m.Dial(ctx, addr, pingProto, want)
+	c, err := m.dialDirect(ctx, addr, pingProto, want)
 	if err != nil {
 		return err
 	}

@@ -57,6 +57,18 @@ func (p *prober) unreachableFor(id NodeID) time.Duration {
 	return 0
 }
 
+// suspect reports whether a connection predates a long silence of the member. With a wrong MTU,
+// heartbeats still pass while entries and probes do not. A new connection then fails or takes a
+// relay, so a leader that cannot replicate loses its lease.
+func (g *Group) suspect(id NodeID, dialed time.Time) bool {
+	p := g.prober.Load()
+	if p == nil {
+		return false
+	}
+	overdue := p.unreachableFor(id) - g.cfg.Timings.RPC/2
+	return overdue > 0 && time.Since(dialed) > overdue
+}
+
 // track starts tracking new members and forgets removed ones.
 func (p *prober) track(members []Member) {
 	p.mu.Lock()
@@ -120,6 +132,9 @@ func (p *prober) probe(ctx context.Context, id NodeID) (health, error) {
 		p.drop(id, c)
 		return health{}, err
 	}
+	if Superseded(c.conn) {
+		p.drop(id, c)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lastSeen[id] = time.Now()
@@ -141,10 +156,10 @@ func (c *probeConn) probe(ctx context.Context) (health, error) {
 	if err := c.conn.SetDeadline(deadline); err != nil {
 		return health{}, fmt.Errorf("probe health: %w", err)
 	}
-	if _, err := c.conn.Write([]byte{1}); err != nil {
+	if _, err := c.conn.Write(make([]byte, FullPacket)); err != nil {
 		return health{}, fmt.Errorf("probe health: %w", err)
 	}
-	var b [healthSize]byte
+	var b [FullPacket]byte
 	if _, err := io.ReadFull(c.conn, b[:]); err != nil {
 		return health{}, fmt.Errorf("probe health: %w", err)
 	}

@@ -27,6 +27,7 @@ type query struct {
 	Remove  bool   // asks the leader to remove the caller
 	Quorum  bool   // asks the leader for the health of the voters
 	Release NodeID // asks the leader to take a node's vote
+	Disk    bool   // asks a follower to prove that its disk is fast
 	HashAt  Index  // asks for the state hash
 }
 
@@ -121,6 +122,8 @@ func (g *Group) serveQuery(ctx context.Context, c net.Conn) {
 		a.Quorum, err = g.probeQuorum(ctx)
 	case q.Release != "":
 		a.Quorum, err = g.release(ctx, q.Release)
+	case q.Disk:
+		err = g.proveDisk()
 	case q.HashAt > 0:
 		a, err = g.hashAt(ctx, q.HashAt)
 	default:

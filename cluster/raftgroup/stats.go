@@ -91,6 +91,12 @@ func (g *Group) gauges() map[string]func() float64 {
 			}
 			return float64(g.space.free.Load())
 		},
+		"disk_slow": func() float64 {
+			if g.SlowDisk() {
+				return 1
+			}
+			return 0
+		},
 		"log_write_hanging_seconds": func() float64 {
 			if g.watch == nil {
 				return 0
@@ -100,26 +106,25 @@ func (g *Group) gauges() map[string]func() float64 {
 	}
 }
 
-// health is a member's response to a probe. The request is one byte and the response is
-// 24.
+// health is a member's response to a probe. Both are padded to FullPacket.
 type health struct {
 	lastContact time.Duration
 	lastTerm    uint64
 	lastIndex   uint64
 }
 
-// healthSize is the length of an encoded health.
-const healthSize = 24
+// FullPacket is a message size that exceeds an Ethernet frame, and so reveals a wrong MTU.
+const FullPacket = 2048
 
 // encode writes three little-endian words.
 func (h health) encode() []byte {
-	b := make([]byte, 0, healthSize)
+	b := make([]byte, 0, FullPacket)
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.lastContact))
 	b = binary.LittleEndian.AppendUint64(b, h.lastTerm)
-	return binary.LittleEndian.AppendUint64(b, h.lastIndex)
+	return binary.LittleEndian.AppendUint64(b, h.lastIndex)[:FullPacket]
 }
 
-// decodeHealth is the inverse of encode. b must hold healthSize bytes.
+// decodeHealth is the inverse of encode. b must hold FullPacket bytes.
 func decodeHealth(b []byte) health {
 	return health{
 		lastContact: time.Duration(binary.LittleEndian.Uint64(b)),
@@ -128,7 +133,7 @@ func decodeHealth(b []byte) health {
 	}
 }
 
-// health returns this member's health. It avoids the disk, so that a stall does not
+// health returns this member's health. It avoids the disk, so that a brief stall does not
 // look like a network failure.
 func (g *Group) health() health {
 	if g.abstains.Load() {
@@ -149,7 +154,7 @@ const maxProbers = 8
 
 // serveHealth responds to probes until the connection closes or goes idle.
 func (g *Group) serveHealth(c net.Conn) {
-	var ask [1]byte
+	var ask [FullPacket]byte
 	for {
 		// The leader probes every Health interval. After ten missed probes, assume that
 		// it is gone.
@@ -158,6 +163,9 @@ func (g *Group) serveHealth(c net.Conn) {
 		}
 		if _, err := io.ReadFull(c, ask[:]); err != nil {
 			return
+		}
+		if g.watch.stalled() >= g.cfg.Disk.StallMax {
+			return // counts as unreachable, so that a standby replaces this member
 		}
 		if _, err := c.Write(g.health().encode()); err != nil {
 			return

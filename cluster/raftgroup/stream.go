@@ -19,14 +19,16 @@ type stream struct {
 	proto     string
 	advertise string
 	dialMax   time.Duration
-	ctx       context.Context // canceled by Close to abort dials
-	cancel    context.CancelFunc
+	// suspect reports whether a connection that was dialed at the given time may be broken.
+	suspect func(NodeID, time.Time) bool
+	ctx     context.Context // canceled by Close to abort dials
+	cancel  context.CancelFunc
 }
 
 var _ raft.StreamLayer = (*stream)(nil)
 
 // newStream starts listening for proto.
-func newStream(m *Mux, proto, advertise string, dialMax time.Duration) (*stream, error) {
+func newStream(m *Mux, proto, advertise string, dialMax time.Duration, suspect func(NodeID, time.Time) bool) (*stream, error) {
 	l, err := m.Listen(proto, MembersOnly)
 	if err != nil {
 		return nil, err
@@ -34,7 +36,7 @@ func newStream(m *Mux, proto, advertise string, dialMax time.Duration) (*stream,
 	ctx, cancel := context.WithCancel(context.Background())
 	return &stream{
 		Listener: l, mux: m, proto: proto, advertise: advertise,
-		dialMax: dialMax, ctx: ctx, cancel: cancel,
+		dialMax: dialMax, suspect: suspect, ctx: ctx, cancel: cancel,
 	}, nil
 }
 
@@ -47,7 +49,26 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
 	id, addr := splitAddr(address)
-	return s.mux.Dial(ctx, addr, s.proto, id)
+	conn, err := s.mux.Dial(ctx, addr, s.proto, id)
+	if err != nil {
+		return nil, err
+	}
+	return &raftConn{PeerConn: conn, stream: s, dialed: time.Now()}, nil
+}
+
+// raftConn fails once it should be replaced, which makes Raft dial again.
+type raftConn struct {
+	PeerConn
+	stream *stream
+	dialed time.Time
+}
+
+// Write implements net.Conn.
+func (c *raftConn) Write(p []byte) (int, error) {
+	if Superseded(c.PeerConn) || c.stream.suspect(c.Peer(), c.dialed) {
+		return 0, fmt.Errorf("replace the connection to %s: %w", c.Peer(), net.ErrClosed)
+	}
+	return c.PeerConn.Write(p)
 }
 
 // Addr implements net.Listener. Raft advertises this address to peers.

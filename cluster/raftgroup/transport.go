@@ -25,7 +25,7 @@ import (
 // which the term check fails.
 //
 // A stalled follower records leader contact when its write completes, so it does not
-// campaign either. A disk that never recovers is handled by diskWatch.
+// campaign either. A disk that never recovers is handled by slowDiskLoop.
 type transport struct {
 	*raft.NetworkTransport
 

@@ -127,7 +127,7 @@ func TestTransportConfirmsOnlyCurrentLeader(t *testing.T) {
 func TestDialIntoPartitionIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := &Mux{cfg: MuxConfig{
+		m := &Mux{routes: newRoutes(), cfg: MuxConfig{
 			HandshakeTimeout: time.Hour,
 			Dial:             func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() },
 		}}

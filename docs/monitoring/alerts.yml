@@ -26,6 +26,14 @@ groups:
           summary: "The {{ $labels.group }} group keeps changing its leader."
           description: Run `covey doctor`, and look for a slow disk or a lossy network.
 
+      - alert: CoveyDiskSlow
+        expr: covey_group_disk_slow == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} delays the {{ $labels.group }} group."
+          description: Check the disk and what else uses it, or move the node to a faster one.
+
       - alert: CoveyStateMismatch
         expr: covey_group_state_mismatch == 1
         for: 5m

@@ -45,6 +45,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'covey_group_disk_slow{instance="a",group="events"}', values: 0 1x30}
+      - {series: 'covey_group_disk_slow{instance="b",group="events"}', values: 0x18 1 1 0x10}
+    alert_rule_test:
+      - alertname: CoveyDiskSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, group: events}
+            exp_annotations:
+              summary: The disk of a delays the events group.
+              description: Check the disk and what else uses it, or move the node to a faster one.
+
+  - interval: 1m
+    input_series:
       - {series: 'covey_group_state_mismatch{instance="a",group="control"}', values: 0 1x30}
       - {series: 'covey_group_state_mismatch{instance="b",group="control"}', values: 0x30}
     alert_rule_test:

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
@@ -370,28 +369,14 @@ func (d *clusterDialer) whileLed(ctx context.Context) (context.Context, context.
 	return d.group.WhileLed(ctx)
 }
 
-// guess implements dialer. A non-member picks a node that is likely to be a member.
-func (d *clusterDialer) guess() string {
-	if id, _ := d.group.Leader(); id != "" {
-		return string(id)
-	}
-	var likely, others []string
-	for _, s := range d.cfg.Group.Servers() {
-		switch {
-		case s.ID == d.cfg.Group.ID:
-		case s.Prefer:
-			likely = append(likely, string(s.ID))
-		default:
-			others = append(others, string(s.ID))
-		}
-	}
-	if len(likely) == 0 {
-		likely = others
-	}
-	if len(likely) == 0 {
-		return string(d.cfg.Group.ID)
-	}
-	return likely[rand.IntN(len(likely))]
+// whileLeads implements dialer.
+func (d *clusterDialer) whileLeads(ctx context.Context, node string, longPoll bool) (context.Context, context.CancelFunc) {
+	return d.group.WhileLeads(ctx, raftgroup.NodeID(node), longPoll)
+}
+
+// guess implements dialer.
+func (d *clusterDialer) guess(last string) string {
+	return string(d.group.FindLeader(raftgroup.NodeID(last)))
 }
 
 var _ events.Log = (*Broker)(nil)

@@ -40,6 +40,8 @@ type clusterOptions struct {
 	policy func(name string) events.Policy
 	// stableLeader prevents spurious elections on a busy machine.
 	stableLeader bool
+	// tune, if set, adjusts the nodes.
+	tune func(*cluster.Config)
 	// backup, if set, is restored on the first node.
 	backup io.Reader
 }
@@ -55,7 +57,11 @@ type member struct {
 func newTestCluster(t testing.TB, n int, p clusterOptions) *testCluster {
 	t.Helper()
 	testenv.Nodes(t, n)
-	f := &testCluster{Fleet: clustertest.New(t), t: t, clusterOptions: p, brokers: make(map[state.NodeID]*member)}
+	var options []clustertest.Option
+	if p.tune != nil {
+		options = append(options, clustertest.Tune(p.tune))
+	}
+	f := &testCluster{Fleet: clustertest.New(t, options...), t: t, clusterOptions: p, brokers: make(map[state.NodeID]*member)}
 	f.OnOpen(f.open)
 	// Cleanups run in reverse order, so the brokers close before the nodes.
 	t.Cleanup(func() {

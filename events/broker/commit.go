@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
@@ -127,7 +128,10 @@ func (c *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 			return nil
 		}
 		ctx, cancel := context.WithTimeout(c.ctx, proposeTimeout)
+		ctx, stop := c.finder.dialer.whileLeads(ctx, s.node, false)
 		res, cerr := client.Commit(ctx, &eventspb.CommitRequest{Txns: txns})
+		replaced := errors.Is(context.Cause(ctx), raftgroup.ErrNotLeader)
+		stop()
 		cancel()
 		if cerr == nil && len(res.GetResults()) == len(batch) {
 			s.found()
@@ -136,6 +140,8 @@ func (c *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 		}
 		if err = errorCodec().FromStatus(cerr); err == nil {
 			err = fmt.Errorf("the leader returned %d results for %d transactions", len(res.GetResults()), len(batch))
+		} else if replaced && responseLost(cerr) && !errors.Is(err, events.ErrUnavailable) {
+			err = errors.New("the leader stopped responding, and another node has taken over")
 		}
 	}
 	again := c.handleError(batch, err)

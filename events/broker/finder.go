@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,8 +22,10 @@ type dialer interface {
 	// dial returns a client once it is connected to the node. An error means that
 	// nothing was sent.
 	dial(ctx context.Context, node string) (eventspb.EventsClient, error)
-	// guess returns the last known leader, or a node that may know it, or "".
-	guess() string
+	// guess returns the node that probably leads, or "". last served the previous request, or is "".
+	guess(last string) string
+	// whileLeads returns a context for one attempt, which is canceled if another node becomes the leader.
+	whileLeads(ctx context.Context, node string, longPoll bool) (context.Context, context.CancelFunc)
 	// whileLed returns a context that is canceled if the group stays without a leader.
 	whileLed(ctx context.Context) (context.Context, context.CancelFunc)
 }
@@ -57,12 +60,7 @@ func (f *finder) search() *search {
 // next returns a client for the next node to try. An error means that nothing was sent.
 func (s *search) next(ctx context.Context) (eventspb.EventsClient, error) {
 	if s.node == "" {
-		if last := s.finder.last.Load(); last != nil {
-			s.node = *last
-		}
-	}
-	if s.node == "" {
-		s.node = s.finder.dialer.guess()
+		s.node = s.finder.dialer.guess(*cmp.Or(s.finder.last.Load(), new("")))
 	}
 	if s.node == "" {
 		return nil, notLeader("")
@@ -104,12 +102,16 @@ const callTimeout = 15 * time.Second
 func (f *finder) call(ctx context.Context, rpc func(context.Context, eventspb.EventsClient) error) error {
 	ctx, cancel := f.dialer.whileLed(ctx)
 	defer cancel()
-	return f.poll(ctx, rpc)
+	return f.retry(ctx, false, rpc)
 }
 
 // poll retries an RPC until the leader responds or ctx is done. The RPC may wait on the
 // leader, and must be safe to retry.
 func (f *finder) poll(ctx context.Context, rpc func(context.Context, eventspb.EventsClient) error) error {
+	return f.retry(ctx, true, rpc)
+}
+
+func (f *finder) retry(ctx context.Context, longPoll bool, rpc func(context.Context, eventspb.EventsClient) error) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)
@@ -118,7 +120,9 @@ func (f *finder) poll(ctx context.Context, rpc func(context.Context, eventspb.Ev
 	for s := f.search(); ; {
 		client, err := s.next(ctx)
 		if err == nil {
-			err = errorCodec().FromStatus(rpc(ctx, client))
+			attempt, cancel := f.dialer.whileLeads(ctx, s.node, longPoll)
+			err = errorCodec().FromStatus(rpc(attempt, client))
+			cancel()
 		}
 		if err == nil {
 			s.found()

@@ -87,7 +87,11 @@ func (d localDialer) dial(context.Context, string) (eventspb.EventsClient, error
 	return d.service, nil
 }
 
-func (d localDialer) guess() string { return soloNode }
+func (d localDialer) guess(string) string { return soloNode }
+
+func (d localDialer) whileLeads(ctx context.Context, _ string, _ bool) (context.Context, context.CancelFunc) {
+	return ctx, func() {}
+}
 
 func (d localDialer) whileLed(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() {}

@@ -76,6 +76,9 @@ func (in *Inspector) diagnose(ctx context.Context, _ struct{}) ([]wire.Finding, 
 	}
 	r.add("disk", fmt.Sprintf("%.1f GiB free in %s", float64(status.Raft.DiskFree)/(1<<30), in.cfg.DataDir), status.Raft.DiskFree < diskWarning,
 		disk, "free some space; `covey app list` shows what each app stores")
+	if in.slowDisk() {
+		r.add("disk speed", slowDisk, true, wire.ResultFailed, checkDisk)
+	}
 	in.checkBlobStore(r)
 	for _, c := range in.Ready(ctx) {
 		if !c.OK && c.Name != "draining" {
@@ -141,7 +144,7 @@ func (in *Inspector) checkPorts(ctx context.Context, r *report) {
 		}
 		if name := peers[i].Name; len(closed) > 0 {
 			r.add("ports", "cannot reach "+name+" at "+strings.Join(closed, ", "), true, wire.ResultFailed,
-				fmt.Sprintf("if %s is running, allow that traffic from %s in both firewalls, and check its --advertise", name, in.cfg.Name))
+				fmt.Sprintf("if %s is running, allow that traffic from %s in both firewalls, and check its --advertise and the MTU", name, in.cfg.Name))
 		}
 	}
 	if len(r.found) == before {

@@ -64,7 +64,7 @@ type Inspector struct {
 	started time.Time // by the cluster's clock
 	booted  time.Time // has a monotonic reading
 
-	status   *query.Query[struct{}, nodeStatus]
+	status   *query.Query[string, nodeStatus]
 	findings *query.Query[struct{}, []wire.Finding]
 	traffic  *query.Query[trafficRequest, traffic]
 	usage    *query.Query[string, []usage.Row]
@@ -81,7 +81,7 @@ type Inspector struct {
 func New(cfg Config) *Inspector {
 	c := cfg.Cluster
 	in := &Inspector{cfg: cfg, cluster: c, started: c.Clock().Now(), booted: time.Now()}
-	in.status = query.New(c, "Status", query.Timeout, func(context.Context, struct{}) (nodeStatus, error) { return in.ownStatus(), nil })
+	in.status = query.New(c, "Status", query.Timeout, in.answerStatus)
 	in.findings = query.New(c, "Diagnose", 3*query.Timeout, in.diagnose)
 	in.traffic = query.New(c, "Traffic", query.Timeout, always(in.ownTraffic))
 	in.usage = query.New(c, "Usage", query.Timeout, always(cfg.Journal.Rows))

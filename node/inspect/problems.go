@@ -44,15 +44,18 @@ func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire
 		}
 	}
 	slices.Sort(down)
+	restart, orRecover := "start the voters that are down", "; if they are gone for good, see `covey recover --help`"
+	if len(down) == 0 {
+		restart, orRecover = "no node is known to be down, so run `covey doctor` and look for a broken link or disk", ""
+	}
 	if !s.Quorum {
-		add(wire.Critical, "start the voters that are down; if they are gone for good, see `covey recover --help`",
-			"no quorum: deployed functions keep working, but deploys and other changes fail")
+		add(wire.Critical, restart+orRecover, "no quorum: deployed functions keep working, but deploys and other changes fail")
 	}
 	if err := in.cluster.Halted(); err != nil {
 		add(wire.Critical, "see its log", "this node no longer follows the cluster's state: "+err.Error())
 	}
 	if slices.ContainsFunc(s.Groups, func(g wire.GroupStatus) bool { return g.Leader == "" && g.Name == broker.GroupName }) {
-		add(wire.Critical, "start the voters that are down", "the events group has no leader: queues, streams, buckets and tables are unavailable")
+		add(wire.Critical, restart, "the events group has no leader: queues, streams, buckets and tables are unavailable")
 	}
 	if len(down) == 1 {
 		add(wire.Critical, "start it, or run `covey node delete "+down[0]+"`", down[0]+" is down")
@@ -74,7 +77,8 @@ func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire
 		add(wire.Warning, "if this lasts, run `covey doctor`", "only one voter: the other nodes are catching up or unreachable")
 	case s.Voters == 1 && nodes == 2:
 		add(wire.Warning, "run at least three nodes", "only one voter: losing its disk loses the cluster's state")
-	case nodes < s.ChosenVoters:
+	}
+	if nodes := view.MemberCount(); nodes < s.ChosenVoters {
 		add(wire.Warning, "add nodes, or run `covey node voters auto`", fmt.Sprintf("%d voters were chosen, but the cluster has only %d nodes", s.ChosenVoters, nodes))
 	}
 	for _, m := range view.Members() {

@@ -22,7 +22,7 @@ const clockWarning = 500 * time.Millisecond
 // Nodes returns every member by name, with live figures from the reachable ones.
 func (in *Inspector) Nodes(ctx context.Context) []wire.NodeStatus {
 	out := []wire.NodeStatus{}
-	for _, r := range in.status.All(ctx, struct{}{}) {
+	for _, r := range in.status.All(ctx, padding()) {
 		m, s := r.Member, memberStatus(r.Member)
 		s.Leader, s.Alive = m.ID == in.cluster.Leader(), in.cluster.Alive(m.ID)
 		if r.Err == nil {
@@ -66,6 +66,8 @@ type nodeStatus struct {
 	SandboxWarnings             []string
 	// Problems concern its replicas of the Raft groups, the S3 store, and what it has run out of.
 	Problems []wire.Alert
+	// Padding is a copy of the request.
+	Padding string
 	// BlobStore is nil unless the cluster has an S3 store.
 	BlobStore *wire.BlobStoreStatus
 }
@@ -139,13 +141,13 @@ func (in *Inspector) Status(ctx context.Context) wire.Status {
 	var connections, failing []wire.Alert
 	var asking sync.WaitGroup
 	asking.Go(func() { in.quorums(ctx, &s) })
-	asking.Go(func() { nodes = in.status.Live(ctx, struct{}{}) })
+	asking.Go(func() { nodes = in.status.Live(ctx, padding()) })
 	asking.Go(func() { connections = in.connectionProblems(ctx) })
 	asking.Go(func() { failing = in.failingVersions(ctx) })
 	_, err := in.cluster.Consistent(ctx)
 	asking.Wait()
 	s.Quorum, s.BlobStore = err == nil, in.sumBlobStore(nodes)
-	s.Problems = in.problems(&s, slices.Concat(nodeProblems(nodes), failing, connections))
+	s.Problems = in.problems(&s, slices.Concat(in.silentNodes(nodes), nodeProblems(nodes), failing, connections))
 	slices.SortStableFunc(s.Problems, func(a, b wire.Alert) int { return strings.Compare(a.Severity, b.Severity) }) // critical first
 	for _, p := range s.Problems {
 		s.Warnings = append(s.Warnings, p.String())
