@@ -17,9 +17,9 @@ import (
 var errNoConsole = rest.NotFound("this node has no console; see covey start --console")
 
 func (s *Server) newConsole() *console.Console {
-	return console.New(console.Config{API: s.router, Now: s.cfg.Clock.Now, Logger: s.cfg.Logger, Valid: func(token string) bool {
+	return console.New(console.Config{API: s.router, Now: s.cfg.Clock.Now, Logger: s.cfg.Logger, Check: func(token string) error {
 		_, err := auth.Authenticate(s.cfg.Tokens, "Bearer "+token, s.cfg.Clock.Now())
-		return err == nil
+		return err
 	}})
 }
 

@@ -48,7 +48,8 @@ func TestAuthenticateTellsCallersApart(t *testing.T) {
 		{"unknown", tokenFor(secret, nil, read), "Bearer " + auth.NewSecret(), auth.ErrBadToken},
 		{"endless", tokenFor(secret, nil, read), "Bearer " + strings.Repeat("x", 1<<16), auth.ErrBadToken},
 		{"one character off", tokenFor(secret, nil, read), "Bearer " + secret[:len(secret)-1], auth.ErrBadToken},
-		{"expired", tokenFor(secret, func(k *state.Token) { k.Expires = now }, read), "Bearer " + secret, auth.ErrBadToken},
+		{"expired", tokenFor(secret, func(k *state.Token) { k.Expires = now }, read), "Bearer " + secret, auth.ErrExpiredToken},
+		{"guess at an expired token", tokenFor(secret, func(k *state.Token) { k.Expires = now }, read), "Bearer " + secret[:len(secret)-1], auth.ErrBadToken},
 		{"about to expire", tokenFor(secret, func(k *state.Token) { k.Expires = now.Add(time.Millisecond) }, read), "Bearer " + secret, nil},
 		{"join token", tokenFor(secret, func(k *state.Token) { k.Kind = clusterpb.TokenKind_TOKEN_KIND_JOIN }, read), "Bearer " + secret, auth.ErrBadToken},
 	} {

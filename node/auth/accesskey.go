@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/base32"
 	"encoding/base64"
+	"fmt"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -46,7 +47,7 @@ func FindKey(keys Keys, id string, now time.Time) (*state.Token, error) {
 	case token == nil || token.Kind != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY:
 		return nil, ErrUnknownKey
 	case token.Expired(now):
-		return nil, ErrExpiredKey
+		return nil, fmt.Errorf("%w; create another with `covey token create --kind aws-key`", ErrExpiredKey)
 	}
 	return token, nil
 }

@@ -5,9 +5,12 @@ import "errors"
 var (
 	// ErrNoToken means that the request has no bearer token.
 	ErrNoToken = errors.New("a bearer token is required")
-	// ErrBadToken means that the token is unknown, revoked, expired or not an API
-	// token. The caller is deliberately not told which.
+	// ErrBadToken means that the token is unknown, revoked or not an API token. The caller
+	// is deliberately not told which.
 	ErrBadToken = errors.New("the token is not valid")
+	// ErrExpiredToken means that the token has expired. Only a caller that has sent the
+	// whole secret learns that.
+	ErrExpiredToken = errors.New("the token has expired")
 	// ErrUnknownKey means that the access key does not exist or was revoked.
 	ErrUnknownKey = errors.New("the access key is not valid")
 	// ErrExpiredKey means that the access key has expired.

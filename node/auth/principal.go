@@ -101,8 +101,8 @@ func (d *Directory) TokenByHash(hash [32]byte) *state.Token {
 // Token implements [Keys].
 func (d *Directory) Token(id state.TokenID) *state.Token { return d.view().Token(id) }
 
-// Authenticate returns the principal for an Authorization header, or [ErrNoToken] or
-// [ErrBadToken]. It does not allocate, except to record a use in a [Directory].
+// Authenticate returns the principal for an Authorization header, or [ErrNoToken], [ErrBadToken] or
+// [ErrExpiredToken]. A valid token causes no allocation, except to record its use in a [Directory].
 func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error) {
 	secret, ok := Bearer(header)
 	if !ok {
@@ -118,8 +118,12 @@ func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error
 	if token == nil || subtle.ConstantTimeCompare(token.Hash[:], hash[:]) != 1 {
 		return Principal{}, ErrBadToken
 	}
-	if token.Kind != clusterpb.TokenKind_TOKEN_KIND_API || token.Expired(now) {
+	if token.Kind != clusterpb.TokenKind_TOKEN_KIND_API {
 		return Principal{}, ErrBadToken
+	}
+	if token.Expired(now) {
+		return Principal{}, fmt.Errorf("%w: %s was valid until %s; create another with `covey token create`",
+			ErrExpiredToken, token.ID, token.Expires.UTC().Format(time.RFC3339))
 	}
 	noteUse(tokens, token, now)
 	return newPrincipal(token), nil

@@ -40,8 +40,8 @@ var files embed.FS
 // Config holds the dependencies of a Console. All are required.
 type Config struct {
 	API http.Handler
-	// Valid reports whether a token is currently accepted.
-	Valid  func(token string) bool
+	// Check returns why a token is not accepted, or nil.
+	Check  func(token string) error
 	Now    func() time.Time
 	Logger zerolog.Logger
 }

@@ -95,7 +95,7 @@ func setCookie(w http.ResponseWriter, r *http.Request, value string, seconds int
 func (c *Console) tokenOf(r *http.Request) string {
 	// A page on another port can add a cookie of the same name. Two mean that one is not ours.
 	if cookies := r.CookiesNamed(cookieName(r)); len(cookies) == 1 {
-		if token := c.sessions.token(cookies[0].Value, c.cfg.Now(), false); c.cfg.Valid(token) {
+		if token := c.sessions.token(cookies[0].Value, c.cfg.Now(), false); c.cfg.Check(token) == nil {
 			return token
 		}
 	}
@@ -109,13 +109,13 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 	if code != "" && r.Method == http.MethodGet {
 		token = c.links.token(code, c.cfg.Now(), true)
 	}
-	switch {
-	case c.cfg.Valid(token):
+	switch err := c.cfg.Check(token); {
+	case err == nil:
 		setCookie(w, r, c.sessions.issue(token, c.cfg.Now().Add(sessionLifetime)), int(sessionLifetime.Seconds()))
 		http.Redirect(w, r, Prefix, http.StatusSeeOther)
 		return
 	case r.Method == http.MethodPost:
-		p.status, p.Data = http.StatusUnauthorized, "This token is not valid."
+		p.status, p.Data = http.StatusUnauthorized, sentence(err.Error())
 	case code != "":
 		p.status, p.Data = http.StatusUnauthorized, "This link has expired or was used before."
 	}

@@ -288,7 +288,7 @@ func lambdaAuthFailure(err error, o rest.Failure) (rest.Failure, string) {
 	switch {
 	case errors.Is(err, auth.ErrNoToken):
 		kind, o.Detail = sigv4.MissingToken, "Missing Authentication Token"
-	case errors.Is(err, auth.ErrExpiredKey):
+	case errors.Is(err, auth.ErrExpiredKey), errors.Is(err, auth.ErrExpiredToken):
 		kind, o.Detail = sigv4.ExpiredToken, "The security token included in the request is expired"
 	case errors.Is(err, auth.ErrLostKey):
 		o.Detail = "The security token included in the request is invalid: " + auth.ErrLostKey.Error() + "; create another one."

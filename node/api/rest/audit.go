@@ -23,7 +23,7 @@ func AuditDenial(t *audit.Trail, a audit.Action, err error) bool {
 	if code == wire.CodeDenied {
 		reason = auth.ErrDenied.Error()
 	}
-	for _, known := range []error{auth.ErrNoToken, auth.ErrBadToken, auth.ErrUnknownKey, auth.ErrExpiredKey, auth.ErrLostKey} {
+	for _, known := range []error{auth.ErrNoToken, auth.ErrBadToken, auth.ErrExpiredToken, auth.ErrUnknownKey, auth.ErrExpiredKey, auth.ErrLostKey} {
 		if errors.Is(err, known) {
 			reason = known.Error()
 		}

@@ -84,6 +84,7 @@ func FailureOf(err error) Failure {
 		{budget.ErrExhausted, http.StatusServiceUnavailable, wire.CodeOverloaded, safe},
 		{auth.ErrNoToken, http.StatusUnauthorized, wire.CodeUnauthenticated, no},
 		{auth.ErrBadToken, http.StatusUnauthorized, wire.CodeUnauthenticated, no},
+		{auth.ErrExpiredToken, http.StatusUnauthorized, wire.CodeUnauthenticated, no},
 		{auth.ErrUnknownKey, http.StatusForbidden, wire.CodeUnauthenticated, no},
 		{auth.ErrExpiredKey, http.StatusForbidden, wire.CodeUnauthenticated, no},
 		{auth.ErrLostKey, http.StatusForbidden, wire.CodeUnauthenticated, no},

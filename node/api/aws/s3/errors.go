@@ -89,6 +89,7 @@ func errorMappings() []struct {
 		{auth.ErrDenied, http.StatusForbidden, "AccessDenied"},
 		{auth.ErrNoToken, http.StatusForbidden, "AccessDenied"},
 		{auth.ErrBadToken, http.StatusForbidden, "InvalidToken"},
+		{auth.ErrExpiredToken, http.StatusBadRequest, "ExpiredToken"},
 		{auth.ErrUnknownKey, http.StatusForbidden, "InvalidAccessKeyId"},
 		{auth.ErrExpiredKey, http.StatusBadRequest, "ExpiredToken"},
 		{auth.ErrLostKey, http.StatusForbidden, "InvalidAccessKeyId"},
