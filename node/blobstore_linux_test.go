@@ -64,6 +64,17 @@ func TestIntegrationRestoredCopyCollectsOnlyItsOwnBlobs(t *testing.T) {
 		t.Fatalf("an interrupted backup: %v", err)
 	}
 
+	// A schedule in the same bucket replaces its own backups.
+	var scheduled wire.BackupFile
+	for range 2 {
+		_, err = original.Client().PutBackupSchedule(ctx, wire.BackupSchedule{Destination: url, EverySeconds: 3600, Keep: 1})
+		must(err)
+		scheduled = awaitBackups(t, original.Client(), 1, scheduled.Started)[0]
+	}
+	if n := count("covey-"); n != 1 {
+		t.Errorf("the schedule keeps %d objects, want only %s", n, scheduled.Location)
+	}
+
 	restored := nodetest.Start(t, 1)
 	n := restored.Nodes[0]
 	n.Stop()

@@ -79,6 +79,7 @@ type Node struct {
 	blobs     *clusterstore.Store
 	quotas    *quota.Quotas
 	scanner   *advisory.Scanner
+	backups   *backup.Scheduler
 	events    *broker.Broker
 	triggers  *trigger.Bindings
 	dispatch  *dispatch.Dispatcher
@@ -479,8 +480,12 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Listener, cfg.Console = n.listener, n.console
 	cfg.Control, cfg.Code, cfg.Invoker = n.cluster, uploads{n.quotas, n.blobs}, n.path
 	cfg.Inspector, cfg.Members, cfg.Instances, cfg.SoleCopies = n.inspector, n.cluster, n.instances, n.blobs.SoleCopies
-	backups := &backup.Writer{Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Vault: n.keys.vault, Dir: n.cfg.DataDir}
-	cfg.Backup = backups.Backup
+	backups := &backup.Writer{
+		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Vault: n.keys.vault, Dir: n.cfg.DataDir,
+		Describe: backup.DescribeByDigest,
+	}
+	n.backups = backup.NewScheduler(backups, n.log)
+	cfg.Backup, cfg.Backups = backups.Backup, n.backups
 	cfg.AccessKeys, cfg.Async, cfg.Secrets, cfg.RotateKey = n.keys.access, n.async, n.keys.secrets, n.keys.vault.Rotate
 	cfg.Events, cfg.Publisher, cfg.Notifier, cfg.Connector = n.connected, n.services.publisher, n.notifier, n.connected.Manager
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
@@ -509,7 +514,7 @@ func (n *Node) openAPI(context.Context) error {
 		return err
 	}
 	n.api = s
-	return nil
+	return errors.Join(n.registry.Register(n.backups.Metrics()), n.registry.Register(n.inspector.TokenMetrics()))
 }
 
 // openRuntimes detects the available runtimes before the cluster advertises them.

@@ -92,6 +92,7 @@ func (n *Node) Run(ctx context.Context) error {
 	front := newLayer(fail)
 	front.run("dispatch", n.whenReady(n.dispatch.Run))
 	front.run("connections", n.whenReady(n.connected.Manager.Run))
+	front.run("backups", n.whenReady(n.backups.Run))
 	front.run("api", n.whenReady(n.api.Run))
 	n.log.Info().Str("api", n.listener.Addr().String()).Str("sandbox", n.sandbox.Level().String()).Msg("node is up")
 

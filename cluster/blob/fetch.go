@@ -224,6 +224,15 @@ func (s *Store) Stream(ctx context.Context, d Digest, offset int64) (io.ReadClos
 	return r, nil
 }
 
+// StreamAll is like [Store.Stream] from the start, and also returns the blob's size.
+func (s *Store) StreamAll(ctx context.Context, d Digest) (io.ReadCloser, int64, error) {
+	r, err := s.Stream(ctx, d, 0)
+	if err != nil {
+		return nil, 0, err
+	}
+	return r, r.(*stream).size, nil
+}
+
 // stream reads a blob from any intact replica.
 type stream struct {
 	local  *replica // nil while reading from other nodes

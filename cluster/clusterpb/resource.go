@@ -6,3 +6,9 @@ func (x *Grant) GetName() string { return x.GetTo() }
 
 // GetApp returns "", because sealed values belong to the cluster.
 func (*Sealed) GetApp() string { return "" }
+
+// GetApp returns "", because backups belong to the cluster.
+func (*Backups) GetApp() string { return "" }
+
+// GetName returns "", because there is only one row.
+func (*Backups) GetName() string { return "" }

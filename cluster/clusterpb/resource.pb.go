@@ -36,6 +36,7 @@ type Resource struct {
 	//	*Resource_Secret
 	//	*Resource_Grant
 	//	*Resource_Sealed
+	//	*Resource_Backups
 	Kind          isResource_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -141,6 +142,15 @@ func (x *Resource) GetSealed() *Sealed {
 	return nil
 }
 
+func (x *Resource) GetBackups() *Backups {
+	if x != nil {
+		if x, ok := x.Kind.(*Resource_Backups); ok {
+			return x.Backups
+		}
+	}
+	return nil
+}
+
 type isResource_Kind interface {
 	isResource_Kind()
 }
@@ -173,6 +183,10 @@ type Resource_Sealed struct {
 	Sealed *Sealed `protobuf:"bytes,7,opt,name=sealed,proto3,oneof"`
 }
 
+type Resource_Backups struct {
+	Backups *Backups `protobuf:"bytes,8,opt,name=backups,proto3,oneof"`
+}
+
 func (*Resource_Trigger) isResource_Kind() {}
 
 func (*Resource_Source) isResource_Kind() {}
@@ -186,6 +200,8 @@ func (*Resource_Secret) isResource_Kind() {}
 func (*Resource_Grant) isResource_Kind() {}
 
 func (*Resource_Sealed) isResource_Kind() {}
+
+func (*Resource_Backups) isResource_Kind() {}
 
 // Sealed is a named value that is encrypted with the key-encryption key.
 type Sealed struct {
@@ -244,7 +260,7 @@ var File_cluster_clusterpb_resource_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/resource.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x8a\x03\n" +
+	" cluster/clusterpb/resource.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/backup.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xc1\x03\n" +
 	"\bResource\x125\n" +
 	"\atrigger\x18\x01 \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x122\n" +
 	"\x06source\x18\x02 \x01(\v2\x18.covey.cluster.v1.SourceH\x00R\x06source\x12>\n" +
@@ -254,7 +270,8 @@ const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\x06domain\x18\x04 \x01(\v2\x18.covey.cluster.v1.DomainH\x00R\x06domain\x122\n" +
 	"\x06secret\x18\x05 \x01(\v2\x18.covey.cluster.v1.SecretH\x00R\x06secret\x12/\n" +
 	"\x05grant\x18\x06 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\x05grant\x122\n" +
-	"\x06sealed\x18\a \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealedB\x06\n" +
+	"\x06sealed\x18\a \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealed\x125\n" +
+	"\abackups\x18\b \x01(\v2\x19.covey.cluster.v1.BackupsH\x00R\abackupsB\x06\n" +
 	"\x04kind\"2\n" +
 	"\x06Sealed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -282,6 +299,7 @@ var file_cluster_clusterpb_resource_proto_goTypes = []any{
 	(*Domain)(nil),     // 5: covey.cluster.v1.Domain
 	(*Secret)(nil),     // 6: covey.cluster.v1.Secret
 	(*Grant)(nil),      // 7: covey.cluster.v1.Grant
+	(*Backups)(nil),    // 8: covey.cluster.v1.Backups
 }
 var file_cluster_clusterpb_resource_proto_depIdxs = []int32{
 	2, // 0: covey.cluster.v1.Resource.trigger:type_name -> covey.cluster.v1.Trigger
@@ -291,11 +309,12 @@ var file_cluster_clusterpb_resource_proto_depIdxs = []int32{
 	6, // 4: covey.cluster.v1.Resource.secret:type_name -> covey.cluster.v1.Secret
 	7, // 5: covey.cluster.v1.Resource.grant:type_name -> covey.cluster.v1.Grant
 	1, // 6: covey.cluster.v1.Resource.sealed:type_name -> covey.cluster.v1.Sealed
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	8, // 7: covey.cluster.v1.Resource.backups:type_name -> covey.cluster.v1.Backups
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_resource_proto_init() }
@@ -303,6 +322,7 @@ func file_cluster_clusterpb_resource_proto_init() {
 	if File_cluster_clusterpb_resource_proto != nil {
 		return
 	}
+	file_cluster_clusterpb_backup_proto_init()
 	file_cluster_clusterpb_events_proto_init()
 	file_cluster_clusterpb_model_proto_init()
 	file_cluster_clusterpb_resource_proto_msgTypes[0].OneofWrappers = []any{
@@ -313,6 +333,7 @@ func file_cluster_clusterpb_resource_proto_init() {
 		(*Resource_Secret)(nil),
 		(*Resource_Grant)(nil),
 		(*Resource_Sealed)(nil),
+		(*Resource_Backups)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -23,6 +23,7 @@ func tables() []anyTable {
 		connectionTable(),
 		secretTable(),
 		sealedTable(),
+		backupsTable(),
 	}
 }
 

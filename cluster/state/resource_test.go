@@ -134,8 +134,8 @@ func TestEveryResourceOfAnAppIsAudited(t *testing.T) {
 func TestAFullDiskRefusesEveryResourceButAllowsItsDeletion(t *testing.T) {
 	eachKind(t, func(t *testing.T, s *sample) {
 		put := Put(s.row)
-		if acme := KindOf(s.row) == "domain" || KindOf(s.row) == "sealed"; IsSystemWrite(put) != acme {
-			t.Errorf("the cluster's own put is a system write: %v", !acme)
+		if own := slices.Contains([]string{"domain", "sealed", "backups"}, KindOf(s.row)); IsSystemWrite(put) != own {
+			t.Errorf("the cluster's own put is a system write: %v", !own)
 		}
 		if put.Actor = (&clusterpb.Actor{Id: "user"}); IsSystemWrite(put) {
 			t.Error("a user's put may use the disk's reserve")

@@ -93,3 +93,30 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.domain }} expires within a week."
           description: Run `covey domain list`, and fix the ACME order or upload a new certificate.
+
+      - alert: CoveyBackupFailing
+        expr: max by (job) (covey_backup_failing) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The scheduled backup fails or skips data.
+          description: Run `covey backup schedule show`, which gives the cause and the remedy.
+
+      # Without a schedule, this expects a `covey backup` at least every two days.
+      - alert: CoveyBackupOld
+        expr: >-
+          max by (job) (covey_backup_overdue) == 1
+          or (min by (job) (covey_backup_age_seconds) > 2 * 86400 and max by (job) (covey_backup_scheduled) == 0)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The last good backup is too old.
+          description: Run `covey backup schedule show`, and `covey backup FILE` to back up now.
+
+      - alert: CoveyTokenExpiring
+        expr: min by (job, token) (covey_token_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The token or access key {{ $labels.token }} is in use and expires within two weeks."
+          description: Replace it with `covey token create`, then run `covey token delete`.

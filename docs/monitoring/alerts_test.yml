@@ -151,3 +151,46 @@ tests:
             exp_annotations:
               summary: The certificate of a.example expires within a week.
               description: Run `covey domain list`, and fix the ACME order or upload a new certificate.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_backup_failing{job="failing"}', values: 1x30}
+      - {series: 'covey_backup_failing{job="retried"}', values: 0x15 1x15}
+      - {series: 'covey_backup_overdue{job="overdue"}', values: 1x30}
+      - {series: 'covey_backup_overdue{job="weekly"}', values: 0x30}
+      - {series: 'covey_backup_scheduled{job="weekly"}', values: 1x30}
+      - {series: 'covey_backup_age_seconds{job="weekly"}', values: 500000x30}
+      - {series: 'covey_backup_scheduled{job="forgotten"}', values: 0x30}
+      - {series: 'covey_backup_age_seconds{job="forgotten"}', values: 500000x30}
+      - {series: 'covey_backup_scheduled{job="manual"}', values: 0x30}
+      - {series: 'covey_backup_age_seconds{job="manual"}', values: 90000x30}
+    alert_rule_test:
+      - alertname: CoveyBackupFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: failing}
+            exp_annotations:
+              summary: The scheduled backup fails or skips data.
+              description: Run `covey backup schedule show`, which gives the cause and the remedy.
+      - alertname: CoveyBackupOld
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: overdue}
+            exp_annotations: &old
+              summary: The last good backup is too old.
+              description: Run `covey backup schedule show`, and `covey backup FILE` to back up now.
+          - exp_labels: {severity: critical, job: forgotten}
+            exp_annotations: *old
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_token_expiry_timestamp_seconds{job="covey",token="a"}', values: 1000000x30}
+      - {series: 'covey_token_expiry_timestamp_seconds{job="covey",token="temporary"}', values: _x15 1800x15}
+    alert_rule_test:
+      - alertname: CoveyTokenExpiring
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: covey, token: a}
+            exp_annotations:
+              summary: The token or access key a is in use and expires within two weeks.
+              description: Replace it with `covey token create`, then run `covey token delete`.

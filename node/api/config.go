@@ -61,6 +61,8 @@ type Config struct {
 	SoleCopies func(ctx context.Context, node string) (int, error)
 	Backup     func(ctx context.Context, w io.Writer, recipients []string) error
 	RotateKey  func(context.Context) (resealed int, err error)
+	// Backups is required by the endpoints of the backup schedule.
+	Backups management.BackupScheduler
 	// Console is the console's listener, or nil.
 	Console net.Listener
 	// Scanner is required to deploy.
@@ -127,7 +129,10 @@ type Config struct {
 	// Logger receives state changes and internal errors, but never payloads.
 	Logger zerolog.Logger
 	// Registry receives this package's metrics and backs /metrics. Required.
-	Registry *prometheus.Registry
+	Registry interface {
+		prometheus.Registerer
+		prometheus.Gatherer
+	}
 	// Clock decides when tokens expire. It defaults to the system clock.
 	Clock clock.Clock
 }

@@ -275,6 +275,7 @@ func newServer(t testing.TB, n *fakeNode, change ...func(*Config)) *Server {
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Inspector, cfg.Members, cfg.Instances = n, n, n, n, n, n
 	cfg.Backup, cfg.RotateKey = n.Backup, n.RotateKey
 	cfg.SoleCopies = func(context.Context, string) (int, error) { return 0, nil }
+	cfg.Backups = noBackups{}
 	cfg.Storage, cfg.Scanner = unlimited{}, noPackages{}
 	cfg.Secrets = &secrets.Store{View: n.View, Vault: clearVault{}}
 	cfg.AccessKeys, cfg.Async = n, &n.calls
@@ -348,3 +349,10 @@ func (n *fakeNode) PutLayer(ctx context.Context, app string, _ blob.Digest, r io
 }
 
 func (*fakeNode) Owned(context.Context, string, []string) (map[string]uint64, error) { return nil, nil }
+
+type noBackups struct{}
+
+func (noBackups) Describe(*state.View) wire.Backups              { return wire.Backups{Files: []wire.BackupFile{}} }
+func (noBackups) Set(context.Context, wire.BackupSchedule) error { return nil }
+func (noBackups) Delete(context.Context) error                   { return nil }
+func (noBackups) Saved(context.Context, wire.SavedBackup) error  { return nil }

@@ -1860,6 +1860,64 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Takes a backup of state and code at one index
       tags: [cluster]
+  /v1/backup/saved:
+    put:
+      operationId: recordBackup
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/SavedBackup'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Makes a backup that the caller has stored the last good one in the status
+      tags: [backups]
+  /v1/backup/schedule:
+    delete:
+      description: Its backups stay.
+      operationId: deleteBackupSchedule
+      responses:
+        "204": {description: Done.}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Ends the schedule
+      tags: [backups]
+    get:
+      operationId: backupSchedule
+      parameters: [{$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Backups'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes the backup schedule and the backups that it keeps
+      tags: [backups]
+    put:
+      operationId: putBackupSchedule
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/BackupSchedule'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Backups'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Tests the destination, replaces the schedule and starts a backup
+      tags: [backups]
   /v1/ca:
     get:
       description: Its SHA-256 is the last 64 characters of an API token.
@@ -2920,6 +2978,60 @@ components:
         streams: {items: {$ref: '#/components/schemas/StreamStatus'}, type: array}
       required: [queues, streams]
       type: object
+    BackupFile:
+      description: BackupFile describes one backup.
+      properties:
+        age_seconds: {type: integer}
+        bytes: {type: integer}
+        location: {description: '`location` is a path or an s3:// URL.', type: string}
+        node: {description: '`node` is the name of the node that wrote a scheduled backup.', type: string}
+        skipped: {description: '`skipped` counts the blobs that it lacks.', type: integer}
+        started:
+          description: '`started` is when the backup began. It holds every write that was acknowledged by then.'
+          format: date-time
+          type: string
+      required: [location, started, age_seconds, bytes]
+      type: object
+    BackupSchedule:
+      description: BackupSchedule says where and how often the cluster backs itself up.
+      properties:
+        destination:
+          description: '`destination` is an absolute directory on the node, or s3://BUCKET/PREFIX?endpoint=URL.'
+          type: string
+        every_seconds: {description: '`every_seconds` is the time between the starts of two backups.', type: integer}
+        keep:
+          description: '`keep` is the number of complete backups that retention keeps, from 1 to 500.'
+          type: integer
+        node:
+          description: '`node` is the name or ID of the node that writes. By default, the leader writes to an S3 store, and a directory stays on its node or, if it is new, is on the responding node.'
+          type: string
+        recipients:
+          description: '`recipients` are the age public keys that can recover the sealing key.'
+          items: {type: string}
+          type: array
+      required: [destination, every_seconds, keep]
+      type: object
+    Backups:
+      description: Backups describes the backup schedule and its results.
+      properties:
+        files:
+          description: '`files` lists the backups that the schedule keeps, oldest first.'
+          items: {$ref: '#/components/schemas/BackupFile'}
+          type: array
+        next:
+          description: '`running` is the backup in progress, if any. Otherwise `next` is when one starts.'
+          format: date-time
+          type: string
+        problems:
+          description: '`problems` are those that the status shows about backups.'
+          items: {$ref: '#/components/schemas/Alert'}
+          type: array
+        running:
+          $ref: '#/components/schemas/BackupFile'
+          description: '`running` is the backup in progress, if any. Otherwise `next` is when one starts.'
+        schedule: {$ref: '#/components/schemas/BackupSchedule', description: '`schedule` is absent if there is none.'}
+      required: [files]
+      type: object
     BlobStoreStatus:
       description: BlobStoreStatus describes the cluster's S3 store. The figures are sums over the nodes.
       properties:
@@ -3902,6 +4014,11 @@ components:
         resealed: {description: '`resealed` counts the values that were sealed with the new key.', type: integer}
       required: [resealed]
       type: object
+    SavedBackup:
+      description: SavedBackup reports that a client has stored a backup that skipped nothing.
+      properties: {bytes: {type: integer}, location: {type: string}, started: {format: date-time, type: string}}
+      required: [location, started, bytes]
+      type: object
     Scan:
       description: Scan is the result of matching a version's packages against the advisories. A version is free of known vulnerabilities only if `vulnerabilities`, `unchecked` and `old` are all empty.
       properties:
@@ -4090,6 +4207,9 @@ components:
           items: {$ref: '#/components/schemas/GroupStatus'}
           type: array
         index: {minimum: 0, type: integer}
+        last_backup:
+          $ref: '#/components/schemas/BackupFile'
+          description: '`last_backup` is the newest backup that skipped nothing, scheduled or not. It is absent if there is none.'
         leader: {description: '`leader` is the leader''s ID, or empty if there is no leader.', type: string}
         name: {description: '`node` and `name` identify the responding node.', type: string}
         node: {description: '`node` and `name` identify the responding node.', type: string}

@@ -133,6 +133,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		&management.Cluster{
 			Control: cfg.Control, Health: cfg.Inspector, Members: cfg.Members, SoleCopies: cfg.SoleCopies, Backup: cfg.Backup, Logger: cfg.Logger,
 		},
+		&management.Backups{Control: cfg.Control, Scheduler: cfg.Backups},
 		&management.Tokens{
 			Members: cfg.Members, AccessKeys: cfg.AccessKeys, CA: cfg.CA, Uses: &cfg.Tokens.Uses, Clock: cfg.Clock,
 		},

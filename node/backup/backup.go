@@ -1,17 +1,24 @@
-// Package backup writes a copy of a running cluster's data, restores one as a new cluster, and
-// recovers a cluster that has lost its quorum for good.
+// Package backup writes a copy of a running cluster's data, on request or on a schedule. It also
+// verifies a copy, restores one as a new cluster, and recovers a cluster that has lost its quorum for good.
 package backup
 
 import (
 	"archive/tar"
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"hash"
+	"hash/crc32"
 	"io"
+	"iter"
 	"maps"
 	"net/http"
 	"os"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/blob"
@@ -34,8 +41,38 @@ const (
 	// created.
 	entryEvents = "events"
 	entryBlobs  = "blobs/"
-	entryEnd    = "end"
+	// entrySkipped starts the name of an empty entry that stands for an unreadable blob. If the
+	// blob became unreadable halfway, it follows the blob's own entry, which is padded with zeros.
+	entrySkipped = "skipped/"
+	// entrySummary holds the Summary, as JSON.
+	entrySummary = "summary.json"
+	// entryEnd holds the CRC-32 of all earlier bytes, including its own header.
+	entryEnd = "end"
 )
+
+const (
+	// maxNames limits the skipped data that a backup lists by name, and maxName the bytes of one name.
+	maxNames, maxName = 1000, 1200
+	// describeTimeout bounds looking up those names.
+	describeTimeout = time.Minute
+	// readAhead is how many blobs a backup opens at once. Opening a blob on another node takes a
+	// round trip and 1 MiB, and giving up on one takes several retries.
+	readAhead = 16
+	// scratchPattern names the copies of the Raft groups.
+	scratchPattern = "backup-*.tmp"
+)
+
+// Summary is the part of a backup that describes it.
+type Summary struct {
+	Cluster string    `json:"cluster_id"`
+	Started time.Time `json:"started"`
+	// Blobs counts the blobs in the backup, and Skipped those that were unreadable.
+	Blobs   int `json:"blobs"`
+	Skipped int `json:"skipped"`
+	// Names says what the skipped blobs belong to. It has at most 1,000 entries, and More is set if there are others.
+	Names []string `json:"skipped_names,omitempty"`
+	More  bool     `json:"more_skipped,omitempty"`
+}
 
 // Writer writes backups. All its fields are required. It is safe for concurrent use.
 type Writer struct {
@@ -43,13 +80,17 @@ type Writer struct {
 	Events  *broker.Broker
 	Blobs   *clusterstore.Store
 	Vault   *keys.Vault
+	// Describe names the objects, versions and messages that some blobs belong to.
+	Describe func(ctx context.Context, digests []blob.Digest) ([]string, error)
 	// Dir holds the copies of both Raft groups until they are written.
 	Dir string
 }
 
 // Backup writes a consistent copy of the state and the blobs that it references. With age
 // recipients, it includes the sealing key, encrypted to them. It blocks until all is written.
+// A blob that no reachable node has is not an error: the backup's [Summary] lists it.
 func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (err error) {
+	summary := Summary{Cluster: string(b.Cluster.ClusterID()), Started: b.Cluster.Clock().Now().UTC()}
 	var key []byte
 	before := b.Cluster.View().SealingKey().GetRevision()
 	if len(recipients) > 0 {
@@ -57,7 +98,7 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 			return err
 		}
 	}
-	scratch, err := os.CreateTemp(b.Dir, "backup-*")
+	scratch, err := os.CreateTemp(b.Dir, scratchPattern)
 	if err != nil {
 		return fmt.Errorf("back up: %w", err)
 	}
@@ -69,50 +110,152 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 	if key != nil && view.SealingKey().GetRevision() != before {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, "the sealing key was rotated during the backup; try again")
 	}
-	named := map[string]bool{}
-	var pinned []blob.Digest
+	pinned := map[blob.Digest]bool{}
 	defer func() {
-		for _, d := range pinned {
+		for d := range pinned {
 			b.Blobs.Unpin(d)
 		}
 	}()
 	include := func(digest string) {
-		if d, err := blob.ParseDigest(digest); err == nil && !named[digest] { // open reports a bad one
+		if d, err := blob.ParseDigest(digest); err == nil && !pinned[d] {
 			b.Blobs.Pin(d)
-			pinned = append(pinned, d)
+			pinned[d] = true
 		}
-		named[digest] = true
 	}
 	for digest := range view.Digests() {
 		include(digest)
 	}
-	out := tar.NewWriter(w)
+	sum := crc32.NewIEEE()
+	out := tar.NewWriter(io.MultiWriter(w, sum))
 	if err := addFile(out, entryState, scratch); err != nil {
 		return err
 	}
 	if key != nil {
-		err := out.WriteHeader(&tar.Header{Name: entryKey, Mode: 0o600, Size: int64(len(key))})
-		if _, failed := out.Write(key); err != nil || failed != nil {
-			return fmt.Errorf("write backup: %w", errors.Join(err, failed))
+		if err := addBytes(out, entryKey, key); err != nil {
+			return err
 		}
 	}
 	if err := b.writeEvents(ctx, out, include); err != nil {
 		return err
 	}
-	for _, digest := range slices.Sorted(maps.Keys(named)) {
-		code, err := b.Blobs.OpenCode(ctx, digest)
-		if err != nil {
-			return fmt.Errorf("back up blob %s: %w", digest, err)
-		}
-		err = addFile(out, entryBlobs+digest, code)
-		if err := errors.Join(err, code.Close()); err != nil {
-			return err
-		}
+	digests := slices.SortedFunc(maps.Keys(pinned), func(a, b blob.Digest) int { return bytes.Compare(a[:], b[:]) })
+	ahead := readAhead
+	if b.Blobs.Status() != nil {
+		ahead = 1 // opening a blob in an S3 store takes room in the cache
 	}
-	if err := out.WriteHeader(&tar.Header{Name: entryEnd, Mode: 0o600}); err != nil {
+	skipped, err := writeBlobs(ctx, out, slices.Chunk(digests, ahead), b.Blobs.StreamAll)
+	if err != nil {
+		return err
+	}
+	summary.Blobs, summary.Skipped = len(digests)-len(skipped), len(skipped)
+	summary.Names, summary.More = b.names(ctx, skipped)
+	return writeEnd(out, sum, summary)
+}
+
+// writeEnd completes a backup. sum must have seen all that out has written.
+func writeEnd(out *tar.Writer, sum hash.Hash, summary Summary) error {
+	text, _ := json.Marshal(summary) // it holds only strings, numbers and a time
+	if err := addBytes(out, entrySummary, text); err != nil {
+		return err
+	}
+	err := out.WriteHeader(&tar.Header{Name: entryEnd, Mode: 0o600, Size: crc32.Size})
+	if err == nil {
+		_, err = out.Write(sum.Sum(nil))
+	}
+	if err != nil {
 		return fmt.Errorf("write backup: %w", err)
 	}
 	return out.Close()
+}
+
+// names describes the first of the skipped blobs, or else lists their digests.
+func (b *Writer) names(ctx context.Context, skipped []blob.Digest) (names []string, more bool) {
+	if len(skipped) == 0 {
+		return nil, false
+	}
+	more, skipped = len(skipped) > maxNames, skipped[:min(len(skipped), maxNames)]
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	defer cancel()
+	names, err := b.Describe(ctx, skipped)
+	if err != nil || len(names) == 0 {
+		names, _ = DescribeByDigest(ctx, skipped)
+	}
+	more, names = more || len(names) > maxNames, names[:min(len(names), maxNames)]
+	for i, name := range names {
+		names[i] = name[:min(len(name), maxName)]
+	}
+	return names, more
+}
+
+// DescribeByDigest is a Writer.Describe that never fails.
+func DescribeByDigest(_ context.Context, digests []blob.Digest) (names []string, _ error) {
+	for _, d := range digests {
+		names = append(names, d.String())
+	}
+	return names, nil
+}
+
+// opener is [blob.Store.StreamAll], which leaves no copy on this node.
+type opener func(context.Context, blob.Digest) (io.ReadCloser, int64, error)
+
+// writeBlobs opens the blobs of each batch concurrently and writes them in order. It returns
+// those that it skipped.
+func writeBlobs(ctx context.Context, out *tar.Writer, batches iter.Seq[[]blob.Digest], open opener) (skipped []blob.Digest, err error) {
+	// Drop the values of ctx: a request's memory reservation is not safe for concurrent use.
+	reading, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	for batch := range batches {
+		blobs := make([]openBlob, len(batch))
+		var opening sync.WaitGroup
+		for i, d := range batch {
+			opening.Go(func() { blobs[i].body, blobs[i].size, blobs[i].err = open(reading, d) })
+		}
+		opening.Wait()
+		for i, d := range batch {
+			if err == nil {
+				err = blobs[i].write(out, d)
+				if _, lost := errors.AsType[*blob.LostError](err); lost && ctx.Err() == nil {
+					skipped, err = append(skipped, d), addBytes(out, entrySkipped+d.String(), nil)
+				}
+			}
+			if blobs[i].err == nil {
+				_ = blobs[i].body.Close() // it was only read
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return skipped, nil
+}
+
+type openBlob struct {
+	body io.ReadCloser
+	size int64
+	err  error
+}
+
+// write leaves out ready for the next entry, even if the blob turns out to be lost.
+func (o openBlob) write(out *tar.Writer, d blob.Digest) error {
+	if o.err != nil {
+		return fmt.Errorf("back up blob %s: %w", d, o.err)
+	}
+	if err := out.WriteHeader(&tar.Header{Name: entryBlobs + d.String(), Mode: 0o600, Size: o.size}); err != nil {
+		return fmt.Errorf("write backup: %w", err)
+	}
+	n, err := io.Copy(out, o.body)
+	if _, lost := errors.AsType[*blob.LostError](err); lost {
+		for zeros := make([]byte, 32<<10); n < o.size; n += int64(len(zeros)) {
+			if _, err := out.Write(zeros[:min(int64(len(zeros)), o.size-n)]); err != nil {
+				return fmt.Errorf("write backup: %w", err)
+			}
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("back up blob %s: %w", d, err)
+	}
+	return nil
 }
 
 // writeEvents writes the event store and reports the blobs that it references.
@@ -120,7 +263,7 @@ func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, include func(
 	if b.Cluster.View().EventsBootstrapNode() == "" {
 		return nil
 	}
-	scratch, err := os.CreateTemp(b.Dir, "backup-*")
+	scratch, err := os.CreateTemp(b.Dir, scratchPattern)
 	if err != nil {
 		return fmt.Errorf("back up events: %w", err)
 	}
@@ -153,6 +296,17 @@ func addFile(out *tar.Writer, name string, f *os.File) error {
 	}
 	if _, err := io.Copy(out, io.NewSectionReader(f, 0, info.Size())); err != nil {
 		return fmt.Errorf("back up %s: %w", name, err)
+	}
+	return nil
+}
+
+func addBytes(out *tar.Writer, name string, data []byte) error {
+	err := out.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(data))})
+	if err == nil {
+		_, err = out.Write(data)
+	}
+	if err != nil {
+		return fmt.Errorf("write backup: %w", err)
 	}
 	return nil
 }

@@ -1,13 +1,11 @@
 package backup
 
 import (
-	"archive/tar"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -22,15 +20,14 @@ import (
 	"github.com/covey-dev/covey/node/keys"
 )
 
-// ErrIncomplete means that a backup is truncated and must not be used.
-var ErrIncomplete = errors.New("backup is incomplete")
-
 // Restored describes the result of a restore.
 type Restored struct {
 	// AdminToken is the new cluster's admin token.
 	AdminToken string
 	// Lost describes the sealed values that were not restored for lack of the key.
 	Lost []string
+	// Summary lists the blobs that the backup had skipped.
+	Summary Summary
 }
 
 // RestoreOptions say what to do with a backup's sealing key. If it has one, one of them must be set.
@@ -49,11 +46,6 @@ func Restore(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config,
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
 	}
-	in := tar.NewReader(r)
-	head, err := in.Next()
-	if err != nil || head.Name != entryState {
-		return nil, fmt.Errorf("restore: this is not a backup: %w", errors.Join(ErrIncomplete, err))
-	}
 	// Store the blobs before the state, so that an interrupted restore leaves no
 	// cluster behind.
 	scratch, err := os.CreateTemp(cfg.DataDir, "restore-*")
@@ -61,13 +53,16 @@ func Restore(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config,
 		return nil, fmt.Errorf("restore: %w", err)
 	}
 	defer func() { _ = errors.Join(scratch.Close(), os.Remove(scratch.Name())) }()
-	if _, err := io.Copy(scratch, in); err != nil {
-		return nil, fmt.Errorf("restore state: %w", err)
-	}
 	var ring pki.Keyring
+	var contents *Contents
 	cfg.NewID = state.ClusterID(uuid.NewString())
 	cfg.BlobStore, err = clusterstore.Restore(ctx, blobs, cfg.NewID, func(store *blob.Store) (err error) {
-		ring, err = restoreRest(ctx, cfg.DataDir, store, in, opts)
+		contents, err = read(r, sink{
+			state: scratch, dir: cfg.DataDir,
+			key:    func(r io.Reader) (err error) { ring, err = opts.keyring(r); return err },
+			events: func(r io.Reader) error { return broker.Restore(cluster.GroupDir(cfg.DataDir, broker.GroupName), r) },
+			blob:   func(r io.Reader) (blob.Digest, error) { d, _, err := store.Put(ctx, r); return d, err },
+		})
 		return err
 	})
 	if err != nil {
@@ -80,44 +75,7 @@ func Restore(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config,
 	if err != nil {
 		return nil, err
 	}
-	return &Restored{AdminToken: result.AdminToken, Lost: result.Lost}, nil
-}
-
-// restoreRest restores the event store and the blobs, and requires the end marker. It
-// returns the sealing keys, or nil.
-func restoreRest(ctx context.Context, dataDir string, store *blob.Store, in *tar.Reader, opts RestoreOptions) (ring pki.Keyring, _ error) {
-	for {
-		head, err := in.Next()
-		if err != nil {
-			return nil, fmt.Errorf("restore code: %w", errors.Join(ErrIncomplete, err))
-		}
-		if head.Name == entryEnd {
-			return ring, nil
-		}
-		if head.Name == entryKey {
-			if ring, err = opts.keyring(in); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		if head.Name == entryEvents {
-			if err := broker.Restore(cluster.GroupDir(dataDir, broker.GroupName), in); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		want, ok := strings.CutPrefix(head.Name, entryBlobs)
-		if !ok {
-			return nil, fmt.Errorf("restore code: unknown entry %q: %w", head.Name, ErrIncomplete)
-		}
-		got, _, err := store.Put(ctx, in)
-		if err != nil {
-			return nil, fmt.Errorf("restore code %s: %w", want, err)
-		}
-		if d, err := blob.ParseDigest(want); err != nil || d != got {
-			return nil, fmt.Errorf("restore code %s: %w", want, blob.ErrMismatch)
-		}
-	}
+	return &Restored{AdminToken: result.AdminToken, Lost: result.Lost, Summary: contents.Summary}, nil
 }
 
 func (o RestoreOptions) keyring(encrypted io.Reader) (pki.Keyring, error) {

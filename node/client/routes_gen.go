@@ -103,6 +103,28 @@ func (c *Client) PutNetworkRules(ctx context.Context, in wire.NetworkRules) erro
 	return c.fetch(ctx, "PUT", "/v1/network", in, nil, true)
 }
 
+// BackupSchedule describes the backup schedule and the backups that it keeps.
+func (c *Client) BackupSchedule(ctx context.Context) (*wire.Backups, error) {
+	var out wire.Backups
+	return &out, c.fetch(ctx, "GET", "/v1/backup/schedule", nil, &out, true)
+}
+
+// PutBackupSchedule tests the destination, replaces the schedule and starts a backup.
+func (c *Client) PutBackupSchedule(ctx context.Context, in wire.BackupSchedule) (*wire.Backups, error) {
+	var out wire.Backups
+	return &out, c.fetch(ctx, "PUT", "/v1/backup/schedule", in, &out, true)
+}
+
+// DeleteBackupSchedule ends the schedule. Its backups stay.
+func (c *Client) DeleteBackupSchedule(ctx context.Context) error {
+	return c.fetch(ctx, "DELETE", "/v1/backup/schedule", nil, nil, true)
+}
+
+// RecordBackup makes a backup that the caller has stored the last good one in the status.
+func (c *Client) RecordBackup(ctx context.Context, in wire.SavedBackup) error {
+	return c.fetch(ctx, "PUT", "/v1/backup/saved", in, nil, true)
+}
+
 // Status describes the cluster as the responding node sees it.
 func (c *Client) Status(ctx context.Context) (*wire.Status, error) {
 	var out wire.Status

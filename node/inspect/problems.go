@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -69,6 +70,8 @@ func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire
 		}
 	}
 	all = append(all, alerts(wire.Warning, "see `covey domain list`", in.cfg.Certificates.Warnings(in.cfg.ACME)...)...)
+	all = append(all, tokenProblems(view.Tokens(), in.cluster.Clock().Now())...)
+	all = append(all, backup.Problems(view, in.cluster.Clock().Now())...)
 	if off := in.cluster.ClockOffset(); off.Abs() > clockWarning {
 		add(wire.Warning, "enable NTP", fmt.Sprintf("this node's clock differs from the others' by %v", off.Round(time.Millisecond)))
 	}

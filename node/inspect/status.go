@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -118,6 +119,7 @@ func (in *Inspector) Status(ctx context.Context) wire.Status {
 		ClusterID: string(in.cluster.ClusterID()), Node: string(in.cluster.ID()), Name: in.cfg.Name,
 		Leader: string(in.cluster.Leader()), Index: uint64(view.Index()), FeatureLevel: view.FeatureLevel(),
 		Apps: len(view.Apps()), Functions: len(view.Functions("")), Build: in.cfg.Build, Started: in.started, ChosenVoters: view.Voters(),
+		LastBackup: backup.LastGood(view, in.cluster.Clock().Now()),
 	}
 	for _, m := range view.Members() {
 		switch m.Role {

@@ -58,14 +58,22 @@ func (v *Vault) rotateHere(ctx context.Context, _ struct{}) (rotation, error) {
 
 // Export returns the key-encryption keys, encrypted to the recipients by a voter.
 func (v *Vault) Export(ctx context.Context, recipients []string) ([]byte, error) {
-	if _, err := parseRecipients(recipients); err != nil {
-		return nil, rest.BadRequest("a recipient must be a public key from age-keygen, which starts with age1")
+	if err := CheckRecipients(recipients); err != nil {
+		return nil, err
 	}
 	encrypted, err := askKeyHolder(ctx, v, v.export, recipients)
 	if err != nil {
 		return nil, fmt.Errorf("ask a voter for the sealing key: %w: %w", errdefs.ErrNoQuorum, err)
 	}
 	return encrypted, nil
+}
+
+// CheckRecipients refuses what Export would. Its error does not quote a recipient, which may be a private key.
+func CheckRecipients(recipients []string) error {
+	if _, err := parseRecipients(recipients); err != nil {
+		return rest.BadRequest("a recipient must be a public key from age-keygen, which starts with age1")
+	}
+	return nil
 }
 
 func parseRecipients(recipients []string) ([]age.Recipient, error) {

@@ -65,8 +65,8 @@ func TestCommandsInProseExist(t *testing.T) {
 			var out strings.Builder
 			env := cli.Env{Stdout: &out, Stderr: &out, LookupEnv: func(string) (string, bool) { return "", false }}
 			code := cli.Run(t.Context(), env, append(strings.Fields(m[1]), "--help"))
-			// An unknown subcommand gets the help of its parent.
-			if code != cli.ExitOK || strings.Contains(out.String(), "[command]") {
+			// An unknown subcommand gets the help of its parent. Only backup has subcommands and also runs by itself.
+			if code != cli.ExitOK || strings.Contains(out.String(), "[command]") && strings.TrimSuffix(m[1], " FILE") != "backup" {
 				t.Errorf("%s: exit code %d: %.200s", m[0], code, &out)
 			}
 		}
@@ -76,7 +76,7 @@ func TestCommandsInProseExist(t *testing.T) {
 func TestIntegrationCommandsInDocsWork(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
-	for _, program := range []string{"ip", "curl", "openssl", "pdftotext", "/usr/bin/node"} {
+	for _, program := range []string{"ip", "curl", "openssl", "age-keygen", "pdftotext", "/usr/bin/node"} {
 		testenv.Program(t, program)
 	}
 	testenv.Program(t, "/usr/bin/python3", "-c", "import grpc, grpc_tools")

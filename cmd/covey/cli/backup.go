@@ -2,11 +2,13 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // backupCommand is `covey backup`.
@@ -27,72 +30,172 @@ func backupCommand(sess *session) *cobra.Command {
 		Long: `Write a consistent backup of the cluster's state and code to FILE, or to standard output
 if FILE is -. FILE may also be s3://BUCKET/KEY?endpoint=URL, with AWS's usual credentials.
 The file appears only when it is complete. It holds all code and objects, even if the cluster
-keeps them in an S3 store.
+keeps them in an S3 store. If some of that data is unreadable, the backup holds everything else,
+and the command lists what it skipped and exits with 1.
 
 Secrets, variables and access keys stay sealed. To be able to restore them, give a --recipient:
 the backup then carries the sealing key, encrypted to it. The rest is not encrypted.`,
 		Example: "  age-keygen -o backup.key   # prints the recipient\n  covey backup covey.backup --recipient age1...\n  covey backup - | ssh vault 'cat > covey.backup'\n  covey backup 's3://backups/monday?endpoint=https://s3.example.com'",
 		Args:    exactly(1, "FILE"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			write := func(w io.Writer) error {
-				warning, err := c.Backup(cmd.Context(), w, recipients...)
-				if err != nil {
-					return fmt.Errorf("back up: %w", err)
-				} else if warning != "" {
-					fmt.Fprintf(sess.env.Stderr, "warning: %s; add --recipient\n", warning)
-				}
-				return nil
-			}
-			if args[0] == "-" {
-				return write(sess.env.Stdout)
-			}
-			if strings.HasPrefix(args[0], s3store.Scheme) {
-				return uploadBackup(cmd.Context(), sess, args[0], write)
-			}
-			if err := fsync.Replace(args[0], write); err != nil {
+			var summary backup.Summary
+			var saved wire.SavedBackup
+			var err error
+			saved.Location, err = saveBackup(cmd.Context(), sess, args[0], func(w io.Writer) (err error) {
+				summary, saved.Bytes, err = backup.Summarize(w, func(w io.Writer) error {
+					warning, err := c.Backup(cmd.Context(), w, recipients...)
+					if err != nil {
+						return fmt.Errorf("back up: %w", err)
+					} else if warning != "" {
+						fmt.Fprintf(sess.env.Stderr, "warning: %s; add --recipient\n", warning)
+					}
+					return nil
+				})
 				return err
-			}
-			info, err := os.Stat(args[0])
+			})
 			if err != nil {
 				return err
+			} else if args[0] != "-" {
+				sess.say("wrote %s (%d bytes)", args[0], saved.Bytes)
 			}
-			sess.say("wrote %s (%d bytes)", args[0], info.Size())
+			if saved.Started = summary.Started; summary.Skipped > 0 {
+				listSkipped(sess, summary)
+				return errors.New("the backup has everything else and can be restored; if nodes are down, start them and back up again")
+			} else if !saved.Started.IsZero() {
+				if err := c.RecordBackup(cmd.Context(), saved); err != nil {
+					fmt.Fprintf(sess.env.Stderr, "warning: the backup is good, but `covey status` will not show it: %v\n", err)
+				}
+			}
 			return nil
 		}),
 	}
-	cmd.Flags().StringArrayVar(&recipients, "recipient", nil, "age public key that can recover the sealing key (repeatable)")
+	recipientFlag(cmd, &recipients)
+	cmd.AddCommand(verifyCommand(sess), backupScheduleCommand(sess))
 	return cmd
 }
 
-// openS3 returns a client for the object at url.
-func openS3(url string) (*s3store.Store, s3store.Location, error) {
-	at, err := s3store.Parse(url)
-	if err != nil {
-		return nil, at, &usageError{err}
-	} else if at.Path == "" {
-		return nil, at, usagef("%s names no object; use %[1]s/NAME", at)
-	}
-	s, err := s3store.New(at)
-	return s, at, err
+func recipientFlag(cmd *cobra.Command, recipients *[]string) {
+	cmd.Flags().StringArrayVar(recipients, "recipient", nil, "age public key that can recover the sealing key (repeatable)")
 }
 
-// uploadBackup streams a backup to an S3 store.
-func uploadBackup(ctx context.Context, sess *session, url string, write func(io.Writer) error) error {
-	s, at, err := openS3(url)
+// saveBackup stores what write produces, and returns where.
+func saveBackup(ctx context.Context, sess *session, target string, write func(io.Writer) error) (location string, _ error) {
+	switch {
+	case target == "-":
+		return "standard output", write(sess.env.Stdout)
+	case strings.HasPrefix(target, s3store.Scheme):
+		s, err := openS3(target)
+		if err != nil {
+			return "", err
+		}
+		defer s.Close()
+		return target, backup.Upload(ctx, s, "", write)
+	}
+	location, _ = filepath.Abs(target) // it is only shown
+	return location, fsync.Replace(target, write)
+}
+
+// listSkipped prints what a backup lacks.
+func listSkipped(sess *session, s backup.Summary) {
+	fmt.Fprintf(sess.env.Stderr, "the backup skipped %d of %d blobs, which no reachable node had:\n", s.Skipped, s.Skipped+s.Blobs)
+	for _, name := range s.Names {
+		fmt.Fprintf(sess.env.Stderr, "  %s\n", strings.Trim(strconv.QuoteToGraphic(name), `"`))
+	}
+	if s.More {
+		fmt.Fprintln(sess.env.Stderr, "  and more")
+	}
+}
+
+// verifyCommand is `covey backup verify`.
+func verifyCommand(sess *session) *cobra.Command {
+	var identity string
+	cmd := &cobra.Command{
+		Use:   "verify FILE",
+		Short: "Check a backup, without a cluster",
+		Long: `Read a whole backup and check its state, its event store, the digest of every blob, that no
+referenced blob is missing, and its end marker. FILE may also be - or s3://BUCKET/KEY?endpoint=URL.
+The event store is copied to $TMPDIR for the check.
+
+The exit code is 1 if the backup is damaged or has skipped data. One that has skipped data still restores.`,
+		Example: "  covey backup verify covey.backup\n  covey backup verify covey.backup --identity backup.key -o json",
+		Args:    exactly(1, "FILE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var contents *backup.Contents
+			if err := readBackup(cmd.Context(), sess, args[0], identity, func(in io.Reader, identity []byte) (err error) {
+				if contents, err = backup.Verify(in, "", identity); err != nil {
+					return fmt.Errorf("verify %s: %w", args[0], err)
+				}
+				return nil
+			}); err != nil {
+				return err
+			}
+			t := newTable("cluster", contents.Cluster)
+			t.row("taken", contents.Started)
+			t.row("functions", contents.Functions)
+			t.row("blobs", fmt.Sprintf("%d intact, %d skipped", contents.Blobs, contents.Skipped))
+			switch {
+			case !contents.HasKey:
+				t.row("sealing key", fmt.Sprintf("none; a restore loses %d sealed values", len(contents.Sealed)))
+			case identity == "":
+				t.row("sealing key", "included; add --identity to test your key")
+			default:
+				t.row("sealing key", "included, and the identity decrypts it")
+			}
+			if err := sess.printTable(t, contents); err != nil || contents.Skipped == 0 {
+				return err
+			}
+			listSkipped(sess, contents.Summary)
+			return errors.New("the rest of the backup is intact and can be restored")
+		},
+	}
+	identityFlag(cmd, &identity)
+	return cmd
+}
+
+func identityFlag(cmd *cobra.Command, identity *string) {
+	cmd.Flags().StringVar(identity, "identity", "", "file from age-keygen that decrypts the backup's sealing key")
+}
+
+// readBackup passes a file, an object or standard input to use, with the content of the identity file, if any.
+func readBackup(ctx context.Context, sess *session, source, identityFile string, use func(in io.Reader, identity []byte) error) (err error) {
+	var identity []byte
+	if identityFile != "" {
+		if identity, err = os.ReadFile(identityFile); err != nil {
+			return usagef("read identity: %w", err)
+		}
+	}
+	var in io.ReadCloser
+	switch {
+	case source == "-":
+		return use(sess.env.Stdin, identity)
+	case strings.HasPrefix(source, s3store.Scheme):
+		s, err := openS3(source)
+		if err != nil {
+			return err
+		}
+		defer s.Close()
+		if in, _, err = s.Get(ctx, ""); err != nil {
+			return fmt.Errorf("read backup: %w", err)
+		}
+	default:
+		if in, err = os.Open(source); err != nil {
+			return usagef("read backup: %w", err)
+		}
+	}
+	defer in.Close()
+	defer context.AfterFunc(ctx, func() { _ = in.Close() })() // lets Ctrl-C end a long read
+	return use(in, identity)
+}
+
+// openS3 returns a client for the object at url.
+func openS3(url string) (*s3store.Store, error) {
+	at, err := s3store.Parse(url)
 	if err != nil {
-		return err
+		return nil, &usageError{err}
+	} else if at.Path == "" {
+		return nil, usagef("%s names no object; use %[1]s/NAME", at)
 	}
-	defer s.Close()
-	r, w := io.Pipe()
-	var writer sync.WaitGroup
-	writer.Go(func() { w.CloseWithError(write(w)) })
-	n, err := s.Upload(ctx, "", r)
-	r.CloseWithError(err)
-	writer.Wait()
-	if err == nil {
-		sess.say("wrote %s (%d bytes)", at, n)
-	}
-	return err
+	return s3store.New(at)
 }
 
 // restoreCommand is `covey restore`. It writes directly to a data directory, because
@@ -106,6 +209,7 @@ func restoreCommand(sess *session) *cobra.Command {
 		Short: "Create a new cluster from a backup",
 		Long: `Initialize an empty data directory as the first node of a new cluster, with the
 functions, tokens and data from a backup. Usage is restored up to the last full hour.
+Logs and the history of calls are not restored.
 If FILE is -, read standard input. FILE may also be s3://BUCKET/KEY?endpoint=URL.
 Code and objects go to this node's disk or, with --blob-store, to a new prefix in that store.
 
@@ -119,35 +223,18 @@ Afterwards, run "covey start" and join the other machines.`,
 			if err != nil {
 				return err
 			}
-			if identity != "" {
-				if opts.Identity, err = os.ReadFile(identity); err != nil {
-					return usagef("read identity: %w", err)
+			var restored *backup.Restored
+			if err := readBackup(cmd.Context(), sess, args[0], identity, func(in io.Reader, identity []byte) (err error) {
+				opts.Identity = identity
+				if restored, err = node.Restore(cmd.Context(), cfg, in, opts); err != nil {
+					return fmt.Errorf("restore: %w", err)
 				}
+				return nil
+			}); err != nil {
+				return err
 			}
-			in := sess.env.Stdin
-			if strings.HasPrefix(args[0], s3store.Scheme) {
-				s, _, err := openS3(args[0])
-				if err != nil {
-					return err
-				}
-				defer s.Close()
-				body, _, err := s.Get(cmd.Context(), "")
-				if err != nil {
-					return fmt.Errorf("read backup: %w", err)
-				}
-				defer body.Close()
-				in = body
-			} else if args[0] != "-" {
-				f, err := os.Open(args[0])
-				if err != nil {
-					return usagef("read backup: %w", err)
-				}
-				defer f.Close()
-				in = f
-			}
-			restored, err := node.Restore(cmd.Context(), cfg, in, opts)
-			if err != nil {
-				return fmt.Errorf("restore: %w", err)
+			if restored.Summary.Skipped > 0 {
+				listSkipped(sess, restored.Summary)
 			}
 			for _, lost := range restored.Lost {
 				fmt.Fprintf(sess.env.Stderr, "warning: %s was not restored, for lack of the sealing key\n", lost)
@@ -159,7 +246,7 @@ Afterwards, run "covey start" and join the other machines.`,
 	d.identityFlags(cmd.Flags())
 	d.logFlags(cmd.Flags())
 	d.blobFlags(cmd.Flags())
-	cmd.Flags().StringVar(&identity, "identity", "", "file from age-keygen that decrypts the backup's sealing key")
+	identityFlag(cmd, &identity)
 	cmd.Flags().BoolVar(&opts.WithoutKey, "without-key", false, "restore without the identity, and lose secrets, variables and access keys")
 	cmd.MarkFlagsMutuallyExclusive("identity", "without-key")
 	return cmd

@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -114,7 +115,7 @@ needs neither.
 	add("cluster", tokenCommands{sess}.command(), backupCommand(sess), restoreCommand(sess), recoverCommand(sess))
 	root.AddCommand(versionCommand(sess))
 	walk(root, func(cmd *cobra.Command) {
-		if cmd.HasSubCommands() {
+		if isGroup(cmd) {
 			// cobra checks arguments only if a command is runnable.
 			cmd.Args, cmd.RunE = unknownCommand, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 		}
@@ -127,6 +128,11 @@ func group(name, short string, commands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: name, Short: short}
 	cmd.AddCommand(commands...)
 	return cmd
+}
+
+// isGroup reports whether cmd only holds subcommands. `covey backup FILE` has some, but also runs by itself.
+func isGroup(cmd *cobra.Command) bool {
+	return cmd.HasSubCommands() && !strings.HasSuffix(cmd.Use, " FILE")
 }
 
 // walk visits cmd and every command below it, except hidden ones.

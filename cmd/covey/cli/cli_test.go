@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"archive/tar"
 	"context"
 	"encoding/json"
 	"errors"
@@ -197,7 +198,16 @@ func fakeCluster() http.Handler {
 	mux.HandleFunc("GET /v1/apps/default/functions/hello/logs", func(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, 200, wire.LogLine{Time: when, App: "default", Function: "hello", Version: 2, RequestID: r.URL.Query().Get("request"), Stream: "stderr", Level: "info", Text: "a line"})
 	})
-	mux.HandleFunc("GET /v1/backup", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "all of it") })
+	mux.HandleFunc("GET /v1/backup", func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("recipient") != "skip" {
+			_, _ = io.WriteString(w, "all of it")
+			return
+		}
+		const summary = `{"blobs":5,"skipped":3,"skipped_names":["files/a"],"more_skipped":true}`
+		out := tar.NewWriter(w)
+		_ = out.WriteHeader(&tar.Header{Name: "summary.json", Size: int64(len(summary))})
+		_, _ = io.WriteString(out, summary)
+	})
 	mux.HandleFunc("POST /v1/code", func(w http.ResponseWriter, r *http.Request) {
 		n, _ := io.Copy(io.Discard, r.Body)
 		writeJSON(w, 201, wire.Upload{Digest: "sha256:abc", Size: n})

@@ -85,6 +85,7 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 			t.row("migration", "done")
 		}
 	}
+	t.row("last good backup", describeBackup(s.LastBackup))
 	t.row("state", fmt.Sprintf("index %d, feature level %d", s.Index, s.FeatureLevel))
 	t.row("build", s.Build)
 	for _, p := range s.Problems {

@@ -82,7 +82,7 @@ func subcommand(parent *cobra.Command, name string) *cobra.Command {
 
 // flagError adds a suggestion to an error about an unknown flag.
 func flagError(cmd *cobra.Command, err error) error {
-	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
+	if args := cmd.Flags().Args(); isGroup(cmd) && len(args) > 0 {
 		return unknownCommand(cmd, args) // The flag belongs to the command that was meant.
 	}
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)

@@ -111,7 +111,7 @@ func TestGeneratedReference(t *testing.T) {
 				fmt.Fprintf(&b, "- [%s](#%s): %s\n", sub.Name(), strings.ReplaceAll(sub.CommandPath(), " ", "-"), sub.Short)
 			}
 		}
-		if cmd.HasSubCommands() && cmd.HasParent() {
+		if isGroup(cmd) && cmd.HasParent() {
 			return
 		}
 		flags := cmd.LocalFlags()

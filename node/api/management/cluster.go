@@ -97,8 +97,10 @@ func (s *Cluster) listNodes(c *rest.Request) error {
 
 // node resolves the id or unique name in the path to a member.
 func (s *Cluster) node(c *rest.Request) (state.NodeID, error) {
-	text := c.R.PathValue("node")
-	view := s.Control.View()
+	return findNode(s.Control.View(), c.R.PathValue("node"))
+}
+
+func findNode(view *state.View, text string) (state.NodeID, error) {
 	if m := view.Member(state.NodeID(text)); m != nil {
 		return m.ID, nil
 	}

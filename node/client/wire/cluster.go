@@ -89,6 +89,8 @@ type Status struct {
 	Started      time.Time `json:"started"`
 	// BlobStore is nil if blobs are on the nodes' disks.
 	BlobStore *BlobStoreStatus `json:"blob_store,omitempty"`
+	// LastBackup is the newest backup that skipped nothing, scheduled or not. It is nil if there is none.
+	LastBackup *BackupFile `json:"last_backup,omitempty"`
 	// Problems lists what is wrong, the most urgent first. Warnings has the same as lines of text.
 	Problems []Alert  `json:"problems,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`

@@ -1,0 +1,113 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// backupScheduleCommand is `covey backup schedule`.
+func backupScheduleCommand(sess *session) *cobra.Command {
+	show := &cobra.Command{
+		Use: "show", Short: "Show the schedule, its backups and its problems",
+		Example: "  covey backup schedule show\n  covey backup schedule show -o json", Args: none,
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			backups, err := c.BackupSchedule(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("read the backup schedule: %w", err)
+			}
+			return showBackups(sess, backups)
+		}),
+	}
+	remove := &cobra.Command{
+		Use: "delete", Short: "End the schedule, and keep its backups",
+		Example: "  covey backup schedule delete", Args: none,
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if err := c.DeleteBackupSchedule(cmd.Context()); err != nil {
+				return fmt.Errorf("delete the backup schedule: %w", err)
+			}
+			sess.say("deleted the backup schedule; its backups stay until you delete them")
+			return nil
+		}),
+	}
+	return group("schedule", "Back up regularly", createBackupScheduleCommand(sess), show, remove)
+}
+
+func createBackupScheduleCommand(sess *session) *cobra.Command {
+	var in wire.BackupSchedule
+	var every time.Duration
+	cmd := &cobra.Command{
+		Use: "create DESTINATION", Short: "Back up now and then regularly, to a directory or an S3 store",
+		Long: `Test DESTINATION, replace the cluster's backup schedule, and start a backup. The cluster reads
+each backup back and verifies it, and only then deletes the oldest beyond --keep. It deletes only
+files that this schedule wrote.
+
+A directory is an absolute path on one node: --node, or else the node that first receives it.
+The leader writes to s3://BUCKET/PREFIX?endpoint=URL, so every node needs AWS's usual credentials
+in its own environment, unless you choose a --node.
+
+To be able to restore secrets, variables and access keys, give a --recipient.`,
+		Example: "  covey backup schedule create /mnt/backups --node node-1 --recipient age1...\n" +
+			"  covey backup schedule create 's3://backups/covey?endpoint=https://s3.example.com' --every 6h --keep 28",
+		Args: exactly(1, "DESTINATION"),
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			in.Destination, in.EverySeconds = args[0], int64(every/time.Second)
+			backups, err := c.PutBackupSchedule(cmd.Context(), in)
+			if err != nil {
+				return fmt.Errorf("create the backup schedule: %w", err)
+			}
+			sess.say("a backup starts now; `covey backup schedule show` has the result")
+			return showBackups(sess, backups)
+		}),
+	}
+	cmd.Flags().DurationVar(&every, "every", 24*time.Hour, "time between two backups")
+	cmd.Flags().IntVar(&in.Keep, "keep", 7, "number of complete backups to keep")
+	cmd.Flags().StringVar(&in.Node, "node", "", "node that writes the backups")
+	recipientFlag(cmd, &in.Recipients)
+	return cmd
+}
+
+func showBackups(sess *session, b *wire.Backups) error {
+	s := b.Schedule
+	if s == nil {
+		return sess.printTable(newTable("schedule", "none; see `covey backup schedule create --help`"), b)
+	}
+	t := newTable("destination", s.Destination)
+	t.row("written by", cmp.Or(s.Node, "the leader"))
+	t.row("every", (time.Duration(s.EverySeconds) * time.Second).String())
+	t.row("keep", s.Keep)
+	t.row("recipients", strings.Join(s.Recipients, " "))
+	if b.Running != nil {
+		t.row("running", fmt.Sprintf("on %s since %s", b.Running.Node, cell(b.Running.Started)))
+	} else {
+		t.row("next", b.Next)
+	}
+	for _, f := range b.Files {
+		t.row("backup", describeBackup(&f))
+	}
+	for _, p := range b.Problems {
+		t.row(p.Severity, p.String())
+	}
+	return sess.printTable(t, b)
+}
+
+// describeBackup accepts nil.
+func describeBackup(f *wire.BackupFile) string {
+	if f == nil {
+		return "none; see `covey backup --help`"
+	}
+	text := fmt.Sprintf("%v ago, %s, %s", time.Duration(f.AgeSeconds)*time.Second, size(f.Bytes), f.Location)
+	if f.Node != "" {
+		text += " (" + f.Node + ")"
+	}
+	if f.Skipped > 0 {
+		text += fmt.Sprintf(", skipped %d blobs", f.Skipped)
+	}
+	return text
+}

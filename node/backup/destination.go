@@ -1,0 +1,143 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/covey-dev/covey/cluster/blob/s3store"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/fsync"
+)
+
+// destination is where a schedule keeps its backups.
+type destination interface {
+	// put stores what write produces. The name appears only once the backup is complete.
+	put(ctx context.Context, name string, write func(io.Writer) error) error
+	get(ctx context.Context, name string) (io.ReadCloser, error)
+	// remove deletes a backup, and what an interrupted put has left. Neither needs to exist.
+	remove(ctx context.Context, name string) error
+	close()
+}
+
+// openDestination does not touch the destination.
+func (b *Writer) openDestination(text string) (destination, error) {
+	if !strings.HasPrefix(text, s3store.Scheme) {
+		return directory{path: text, dataDir: b.Dir, lowOnSpace: b.Blobs.LowOnSpace}, nil
+	}
+	at, err := s3store.Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	s, err := s3store.New(at)
+	return bucket{s}, err
+}
+
+// locate returns the path or URL of a backup, in the form that `covey restore` takes.
+func locate(destination, name string) string {
+	if !strings.HasPrefix(destination, s3store.Scheme) {
+		return filepath.Join(destination, name)
+	}
+	prefix, options, _ := strings.Cut(destination, "?")
+	return strings.TrimSuffix(strings.TrimSuffix(prefix, "/")+"/"+name+"?"+options, "?")
+}
+
+// Upload streams what write produces to an object, which appears only if write succeeds.
+func Upload(ctx context.Context, s *s3store.Store, name string, write func(io.Writer) error) error {
+	r, w := io.Pipe()
+	var writer sync.WaitGroup
+	writer.Go(func() { w.CloseWithError(write(w)) })
+	_, err := s.Upload(ctx, name, r)
+	r.CloseWithError(err)
+	writer.Wait()
+	return err
+}
+
+type bucket struct{ store *s3store.Store }
+
+func (b bucket) put(ctx context.Context, name string, write func(io.Writer) error) error {
+	return Upload(ctx, b.store, name, write)
+}
+
+func (b bucket) get(ctx context.Context, name string) (io.ReadCloser, error) {
+	body, _, err := b.store.Get(ctx, name)
+	return body, err
+}
+
+func (b bucket) remove(ctx context.Context, name string) error { return b.store.Delete(ctx, name) }
+
+func (b bucket) close() { b.store.Close() }
+
+const (
+	// partial ends the name of a file until it is complete.
+	partial = ".partial"
+	// syncEvery is the number of bytes between syncs. One large sync would stall a Raft log on the same disk.
+	syncEvery = 4 << 20
+	// makeRoom is the remedy for a full destination.
+	makeRoom = "free some space there, or lower --keep with `covey backup schedule create`"
+)
+
+// directory never creates its path, which may be on a file system that is not mounted.
+type directory struct {
+	path, dataDir string
+	// lowOnSpace reports on the disk of dataDir.
+	lowOnSpace func() bool
+}
+
+func (d directory) put(_ context.Context, name string, write func(io.Writer) error) error {
+	path := filepath.Join(d.path, name)
+	f, err := os.OpenFile(path+partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return errdefs.WithRemedy(err, "make sure that the directory exists on that node, is writable and has room")
+	}
+	shared, unsynced := sameDisk(d.path, d.dataDir), 0
+	err = write(io.MultiWriter(f, &meter{add: func(n int) error {
+		if unsynced += n; unsynced < syncEvery {
+			return nil
+		}
+		if unsynced = 0; shared && d.lowOnSpace() {
+			return fmt.Errorf("%s shares the data directory's disk, and the node needs the rest of it: %w", d.path, syscall.ENOSPC)
+		}
+		return f.Sync()
+	}}))
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = fsync.Rename(f.Name(), path)
+	}
+	if err != nil {
+		_ = os.Remove(f.Name()) // retention tries again
+	}
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return errdefs.WithRemedy(err, makeRoom)
+	}
+	return err
+}
+
+func (d directory) get(_ context.Context, name string) (io.ReadCloser, error) {
+	return os.Open(filepath.Join(d.path, name))
+}
+
+func (d directory) remove(_ context.Context, name string) error {
+	for _, name := range []string{name + partial, name} {
+		if err := os.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return fsync.SyncDir(d.path) // fails if the directory is gone, and then its files may come back
+}
+
+func (directory) close() {}
+
+func sameDisk(a, b string) bool {
+	var first, second syscall.Stat_t
+	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
+}
