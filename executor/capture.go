@@ -48,7 +48,11 @@ type instanceLog struct {
 
 // instance returns the log of a new instance.
 func (s *logStore) instance(key Key, id string) *instanceLog {
-	return &instanceLog{into: s.function(key.App, key.Function), key: key, instance: id}
+	into := s.function(key.App, key.Function)
+	if s.created(key) != into.created { // a late start of a deleted function
+		into = s.newLog(key.App, key.Function, 0)
+	}
+	return &instanceLog{into: into, key: key, instance: id}
 }
 
 // begin marks the start of a call. Pending output belongs to earlier calls.

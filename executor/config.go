@@ -60,6 +60,10 @@ type Config struct {
 	// Meter receives the usage of every call that reached an instance. It runs on the
 	// call's goroutine and must not block. Optional.
 	Meter func(plugins.Usage)
+	// Created tells apart the functions that have had one name. It returns when the key's function
+	// was created, or 0 if it does not exist or the version belongs to an earlier one. Version 0
+	// matches any. It must not block. If it is nil, all functions exist.
+	Created func(Key) int64
 	// OnLog receives each line that an instance adds to its log, with the traceparent of the
 	// line's call, if any. It must not block. Optional.
 	OnLog func(key Key, line LogLine, trace string)

@@ -261,11 +261,41 @@ func (e *Executor) addPool(spec *Spec) (*pool, error) {
 	if p := old[spec.Key]; p != nil {
 		return p, nil
 	}
+	e.forgetEarlierLocked(spec.Key)
 	next := maps.Clone(old)
 	p := newPool(e, spec)
 	next[spec.Key] = p
 	e.pools.Store(&next)
 	return p, nil
+}
+
+// forgetEarlierLocked deletes the series of a deleted function whose instances are still stopping,
+// before a new function with its name gets its first pool.
+func (e *Executor) forgetEarlierLocked(key Key) {
+	created := e.logs.created(Key{App: key.App, Function: key.Function})
+	earlier := false
+	for _, p := range *e.pools.Load() {
+		if p.key.sameFunction(key) {
+			if earlier = true; p.created == created {
+				return
+			}
+		}
+	}
+	if earlier {
+		e.m.forget(key)
+	}
+}
+
+// ForgetDeleted drops the logs and the concurrency limiters of deleted functions. Call it only once
+// Config.Created reflects every deploy from before this node's start, or it deletes live logs.
+func (e *Executor) ForgetDeleted() error {
+	ls := &e.functionLimiters
+	ls.mu.Lock()
+	maps.DeleteFunc(ls.all, func(fn function, g *functionLimiter) bool {
+		return g.running.Load()+g.waiting.Load() == 0 && e.logs.created(Key{App: fn.app, Function: fn.name}) == 0
+	})
+	ls.mu.Unlock()
+	return e.logs.sweep()
 }
 
 // dropPools removes closed pools.

@@ -86,7 +86,9 @@ func (e *Executor) Logs(ctx context.Context, q LogQuery) iter.Seq2[LogLine, erro
 				p.flushLogs()
 			}
 		}
-		e.logs.function(q.App, q.Function).read(ctx, &q, yield)
+		for e.logs.function(q.App, q.Function).read(ctx, &q, yield) {
+			q.Tail = 0 // all lines of the next function with this name are new
+		}
 	}
 }
 
@@ -115,8 +117,8 @@ type position struct {
 }
 
 // read yields the lines that match q. With q.Follow, it continues until ctx is done or
-// yield returns false.
-func (l *functionLog) read(ctx context.Context, q *LogQuery, yield func(LogLine, error) bool) {
+// yield returns false, or until the log ends, which it reports.
+func (l *functionLog) read(ctx context.Context, q *LogQuery, yield func(LogLine, error) bool) (ended bool) {
 	var at position
 	pass := func(line LogLine) bool { return ctx.Err() == nil && yield(line, nil) }
 	end, changed, err := l.end(q.Follow)
@@ -125,7 +127,7 @@ func (l *functionLog) read(ctx context.Context, q *LogQuery, yield func(LogLine,
 		if at, _, err = l.scan(at, end, q, last.add); err == nil {
 			for _, line := range last.lines() {
 				if !pass(line) {
-					return
+					return false
 				}
 			}
 		}
@@ -138,21 +140,29 @@ func (l *functionLog) read(ctx context.Context, q *LogQuery, yield func(LogLine,
 		}
 		select {
 		case <-ctx.Done():
-			return
+			return false
 		case <-changed:
 		}
 		end, changed, err = l.end(true)
 	}
-	if err != nil {
+	if errors.Is(err, errLogEnded) {
+		return q.Follow
+	} else if err != nil {
 		yield(LogLine{}, fmt.Errorf("read log: %w", err))
 	}
+	return false
 }
+
+var errLogEnded = errors.New("the log has ended")
 
 // end returns the current end of the log. If follow is set, it also returns a channel
 // that the next append closes.
 func (l *functionLog) end(follow bool) (position, <-chan struct{}, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.ended {
+		return position{}, nil, errLogEnded
+	}
 	if follow && l.changed == nil {
 		l.changed = make(chan struct{})
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -372,5 +373,41 @@ func TestOutputIsReadAlthoughItsReaderIsLate(t *testing.T) {
 	l.close(&readers)
 	if got := query(t, s, hello); !slices.Equal(got, []string{"first", "last words"}) {
 		t.Errorf("the log has %q", got)
+	}
+}
+
+func TestALogBelongsToOneFunction(t *testing.T) {
+	t.Parallel()
+	var created atomic.Int64 // also the only version
+	s := testStore(t, func(cfg *Config) {
+		cfg.Created = func(key Key) int64 {
+			if now := created.Load(); key.Version == 0 || int64(key.Version) == now {
+				return now
+			}
+			return 0
+		}
+	})
+	start := func(version uint64) *instanceLog {
+		return s.instance(Key{App: "default", Function: "hello", Version: version}, "i")
+	}
+	created.Store(1)
+	old := start(1)
+	old.platform("old")
+	// A follower is told when to move on to the next function.
+	if !old.into.read(t.Context(), &LogQuery{Follow: true}, func(LogLine, error) bool {
+		created.Store(2)
+		start(2).platform("new")
+		return true
+	}) {
+		t.Error("the old log has not ended")
+	}
+	if err := s.sweep(); err != nil {
+		t.Fatal(err)
+	}
+	old.platform("still running")
+	start(1).platform("started late")
+	dirs, _ := filepath.Glob(filepath.Join(s.dir, "*", "*"))
+	if got := query(t, s, hello); !slices.Equal(got, []string{"new"}) || len(dirs) != 1 {
+		t.Errorf("the log is %q, and the directories are %v", got, dirs)
 	}
 }

@@ -34,13 +34,15 @@ const (
 	logRate, logBurst, lineOverhead = 512 << 10, 4 << 20, 128
 )
 
-// logStore stores function logs, with one directory per app and function.
+// logStore stores function logs in APP/FUNCTION.CREATED, so that a function never sees the log of
+// an earlier one with its name.
 type logStore struct {
 	dir     string
 	segment int64 // segment size in bytes
 	clock   clock.Clock
 	log     zerolog.Logger
 	onLog   func(Key, LogLine, string) // Config.OnLog
+	created func(Key) int64            // Config.Created
 	dropped atomic.Uint64              // lines over the rate limit, or that could not be written
 	buffers sync.Pool                  // of *[readSize]byte
 
@@ -54,24 +56,82 @@ func openLogStore(cfg Config) (*logStore, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create log directory: %w", err)
 	}
+	created := cfg.Created
+	if created == nil {
+		created = func(Key) int64 { return 1 }
+	}
 	return &logStore{
-		dir: dir, segment: cfg.LogBytes / logSegments, clock: cfg.Clock, log: cfg.Logger, onLog: cfg.OnLog,
+		dir: dir, segment: cfg.LogBytes / logSegments, clock: cfg.Clock, log: cfg.Logger, onLog: cfg.OnLog, created: created,
 		functions: map[[2]string]*functionLog{},
 		buffers:   sync.Pool{New: func() any { return new([readSize]byte) }},
 	}, nil
 }
 
-// function returns a function's log, which may not exist on disk yet.
+// function returns the log of the function that now has a name. It may not exist on disk yet.
 func (s *logStore) function(app, name string) *functionLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	key := [2]string{app, name}
+	key, created := [2]string{app, name}, s.created(Key{App: app, Function: name})
 	l := s.functions[key]
-	if l == nil {
-		l = &functionLog{s: s, dir: filepath.Join(s.dir, dirName(app), dirName(name)), limiter: rate.NewLimiter(logRate, logBurst)}
-		s.functions[key] = l
+	if l != nil && l.created == created {
+		return l
+	} else if l != nil {
+		l.stop()
 	}
-	return l
+	s.functions[key] = s.newLog(app, name, created)
+	return s.functions[key]
+}
+
+func (s *logStore) newLog(app, name string, created int64) *functionLog {
+	return &functionLog{s: s, dir: s.dirOf(app, name, created), created: created, limiter: rate.NewLimiter(logRate, logBurst)}
+}
+
+func (s *logStore) dirOf(app, name string, created int64) string {
+	return filepath.Join(s.dir, dirName(app), dirName(name)+"."+strconv.FormatInt(created, 10))
+}
+
+// stop discards all further lines, and wakes the followers.
+func (l *functionLog) stop() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended = true
+	_ = l.closeLocked() // the file is about to be deleted
+	if l.changed != nil {
+		close(l.changed)
+		l.changed = nil
+	}
+}
+
+// sweep deletes the logs of deleted functions. It looks at the disk, because this node may
+// have been down during the deletion.
+func (s *logStore) sweep() error {
+	s.mu.Lock()
+	for key, l := range s.functions {
+		if l.created == 0 || l.created != s.created(Key{App: key[0], Function: key[1]}) {
+			l.stop()
+			delete(s.functions, key)
+		}
+	}
+	s.mu.Unlock()
+	apps, err := os.ReadDir(s.dir)
+	for _, appDir := range apps {
+		app, _ := url.PathUnescape(strings.TrimPrefix(appDir.Name(), "_"))
+		functions, failed := os.ReadDir(filepath.Join(s.dir, appDir.Name()))
+		kept := 0
+		for _, f := range functions {
+			path := filepath.Join(s.dir, appDir.Name(), f.Name())
+			name, _ := url.PathUnescape(strings.TrimPrefix(strings.TrimSuffix(f.Name(), filepath.Ext(f.Name())), "_"))
+			if path == s.dirOf(app, name, s.created(Key{App: app, Function: name})) {
+				kept++
+			} else {
+				failed = errors.Join(failed, os.RemoveAll(path))
+			}
+		}
+		if err = errors.Join(err, failed); kept == 0 {
+			_ = os.Remove(filepath.Join(s.dir, appDir.Name())) // fails if a new log has just appeared
+		}
+	}
+	return err
 }
 
 // dirName escapes name into a safe, unique path element.
@@ -117,6 +177,8 @@ func (s *logStore) close() error {
 type functionLog struct {
 	s   *logStore
 	dir string
+	// created identifies the function. If it is 0, there is none, and the log stays empty.
+	created int64
 
 	limiter    *rate.Limiter
 	unreported atomic.Int64 // dropped lines that the log does not mention yet
@@ -127,6 +189,7 @@ type functionLog struct {
 	size    int64         // guarded by mu; readable size of the newest file
 	written time.Time     // guarded by mu; time of the last append
 	changed chan struct{} // guarded by mu; closed by the next append; nil without followers
+	ended   bool          // guarded by mu; the function was deleted, or has been created
 	failing bool          // guarded by mu; the last append failed, and was logged
 }
 
@@ -168,6 +231,9 @@ func (l *functionLog) append(lines []LogLine) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.created == 0 || l.ended {
+		return
+	}
 	if err := l.writeLocked(buf.Bytes()); err != nil {
 		l.s.dropped.Add(uint64(len(lines)))
 		if !l.failing {
@@ -212,7 +278,8 @@ func (l *functionLog) writeLocked(b []byte) error {
 // openLocked opens the newest segment for writing. It creates a new one if there is
 // none or if a crash left a partial line.
 func (l *functionLog) openLocked() error {
-	if err := os.MkdirAll(l.dir, 0o700); err != nil {
+	// The second attempt is for a sweep that removes the app's empty directory in between.
+	if err := os.MkdirAll(l.dir, 0o700); err != nil && os.MkdirAll(l.dir, 0o700) != nil {
 		return fmt.Errorf("create log directory: %w", err)
 	}
 	numbers, err := l.numbers()

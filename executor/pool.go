@@ -22,6 +22,8 @@ var errPoolGone = errors.New("pool was dropped")
 // Invariants under mu: calls are queued only while no free slot fits the oldest, and the
 // queue never exceeds Spec.Queue plus the slots of starting instances.
 type pool struct {
+	created int64 // from Config.Created
+
 	e    *Executor
 	key  Key
 	m    *poolMetrics
@@ -75,7 +77,8 @@ type pool struct {
 
 // newPool returns an empty pool.
 func newPool(e *Executor, spec *Spec) *pool {
-	p := &pool{e: e, key: spec.Key, m: e.m.pool(spec.Key), all: map[*instance]struct{}{}}
+	created := e.logs.created(spec.Key)
+	p := &pool{e: e, key: spec.Key, created: created, m: e.m.pool(spec.Key), all: map[*instance]struct{}{}}
 	p.spec.Store(spec)
 	p.expect(0, 0)
 	return p

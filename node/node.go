@@ -51,6 +51,7 @@ import (
 	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/node/telemetry/history"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
+	"github.com/covey-dev/covey/node/telemetry/sweep"
 	"github.com/covey-dev/covey/node/telemetry/usage"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/scheduler"
@@ -64,7 +65,7 @@ const linkProto = "covey-invoke"
 type Node struct {
 	cfg      Config
 	log      zerolog.Logger
-	registry *prometheus.Registry
+	registry *sweep.Registry
 	listener net.Listener
 	budget   *budget.Budget
 	// AdminToken is set if Start created the cluster. It is also stored in
@@ -154,7 +155,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With().Str("component", "node").Logger(),
-		registry: cfg.Registry, records: invoke.NewRecords(inspect.RecordsKept), meter: usage.NewMeter(),
+		registry: &sweep.Registry{Registry: cfg.Registry}, records: invoke.NewRecords(inspect.RecordsKept), meter: usage.NewMeter(),
 		changed: make(chan struct{}, 1), ready: make(chan struct{}),
 	}
 	for _, open := range []func(context.Context) error{
@@ -202,10 +203,10 @@ func (n *Node) Logs(ctx context.Context, q executor.LogQuery) iter.Seq2[executor
 }
 
 func (n *Node) openMetrics(context.Context) error {
-	if n.registry != nil {
+	if n.cfg.Registry != nil {
 		return nil
 	}
-	n.registry = prometheus.NewRegistry()
+	n.registry.Registry = prometheus.NewRegistry()
 	return errors.Join(
 		n.registry.Register(collectors.NewGoCollector()),
 		n.registry.Register(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})),
@@ -386,6 +387,7 @@ func (n *Node) openExecutor(context.Context) error {
 	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, scheduler.ShouldStart, n.announceWarm, n.metered
 	cfg.Share, cfg.Budget, cfg.Attach = n.lease.Share, n.budget, n.services.interceptor.Attach
 	cfg.Unseal = n.keys.instances.Unseal
+	cfg.Created = func(key executor.Key) int64 { return sweep.Created(n.cluster.View(), versionKey(key)) }
 	if n.otlp != nil {
 		cfg.OnLog = n.otlp.Log
 	}

@@ -79,6 +79,7 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("usage", n.journal.Run)
 	work.run("history", n.history.Run)
 	work.run("access", n.access.Run)
+	work.run("sweep", func(ctx context.Context) error { return n.registry.Run(ctx, n.cluster, n.exec.ForgetDeleted, n.log) })
 	work.run("fleet", n.watchFleet)
 	work.run("code", n.instances.Prefetch)
 	work.run("access keys", n.keys.access.Run)

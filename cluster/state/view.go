@@ -122,6 +122,15 @@ func (v *View) Version(key VersionKey) *Version {
 	return f.Version(key.Number)
 }
 
+// FunctionCreated returns when a function was created, in Unix milliseconds but at least 1, or 0 if
+// it does not exist. That tells it from a deleted function with the same name.
+func (v *View) FunctionCreated(key FunctionKey) int64 {
+	if f := v.Function(key.App, key.Name); f != nil {
+		return max(millis(f.Created), 1)
+	}
+	return 0
+}
+
 // SameFunctions reports whether no function, version or alias changed between two views
 // of one store.
 func (v *View) SameFunctions(other *View) bool { return other != nil && v.functions == other.functions }

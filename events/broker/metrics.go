@@ -58,6 +58,28 @@ func (c *counters) retried(queue string) { c.retries.WithLabelValues(c.label(que
 
 func (c *counters) deadLettered(queue string) { c.dead.WithLabelValues(c.label(queue)).Inc() }
 
+// Describe implements prometheus.Collector.
+func (c *counters) Describe(ch chan<- *prometheus.Desc) {
+	c.deliveries.Describe(ch)
+	c.retries.Describe(ch)
+	c.dead.Describe(ch)
+}
+
+// Collect implements prometheus.Collector.
+func (c *counters) Collect(ch chan<- prometheus.Metric) {
+	c.deliveries.Collect(ch)
+	c.retries.Collect(ch)
+	c.dead.Collect(ch)
+}
+
+// DeletePartialMatch deletes the series of the queue in labels, which frees a label for another queue.
+func (c *counters) DeletePartialMatch(labels prometheus.Labels) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.named, labels["queue"])
+	return c.deliveries.DeletePartialMatch(labels) + c.retries.DeletePartialMatch(labels) + c.dead.DeletePartialMatch(labels)
+}
+
 // depthCollector reports queue depths at scrape time, on the leader only.
 type depthCollector struct {
 	broker           *Broker
@@ -113,7 +135,7 @@ func total(q *eventspb.QueueInfo) uint64 { return q.GetReady() + q.GetDelayed() 
 
 // collectors returns the broker's metrics, excluding those of the Raft group.
 func (b *Broker) collectors() []prometheus.Collector {
-	return []prometheus.Collector{b.counters.deliveries, b.counters.retries, b.counters.dead, b.gauges}
+	return []prometheus.Collector{b.counters, b.gauges}
 }
 
 // registerMetrics registers with the group's registerer, if there is one.

@@ -123,6 +123,10 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 	for _, q := range found.GetQueues() {
 		kind, app, name, err := events.Split(q.GetQueue())
 		gone := err == nil && kind == events.KindTrigger && view.Trigger(state.AppName(app), name) == nil
+		// A deleted function's queues stay while they hold messages, so that its dead letters can be read.
+		if (kind == events.KindAsync || kind == events.KindSend) && q.GetReady()+q.GetDelayed()+q.GetLeased()+q.GetDead() == 0 {
+			gone = view.Function(state.AppName(app), state.FunctionName(name)) == nil && (kind == events.KindAsync || view.Connection(state.AppName(app), name) == nil)
+		}
 		if key, ok := parseSourceKey(q.GetQueue()); gone || ok && view.Source(key) == nil {
 			drop := &eventspb.Txn{Drops: []*eventspb.Drop{{Queue: q.GetQueue()}}}
 			txns = append(txns, ifUnchanged(drop, q.GetQueue(), q.GetNewest()))
@@ -194,7 +198,7 @@ func (s *Syncer) Run(ctx context.Context) {
 	failing := false
 	for {
 		view := s.View()
-		if !view.SameTriggers(done) || time.Since(at) > resyncInterval {
+		if !view.SameTriggers(done) || !view.SameFunctions(done) || time.Since(at) > resyncInterval {
 			err := s.Sync(ctx)
 			if err == nil {
 				done, at = view, time.Now()

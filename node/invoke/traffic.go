@@ -81,13 +81,25 @@ type Traffic struct {
 	versions map[state.VersionKey]*counters // guarded by mu
 	// gone keeps the counts of deleted versions, because their function's metrics must
 	// not decrease.
-	gone   map[state.FunctionKey]*Counts // guarded by mu
-	limit  int                           // guarded by mu; the size of versions that triggers a sweep for deleted ones
-	sample uint64                        // guarded by mu; grows with each Sample
+	gone   map[incarnation]*Counts // guarded by mu
+	limit  int                     // guarded by mu; the size of versions that triggers a sweep for deleted ones
+	sample uint64                  // guarded by mu; grows with each Sample
+}
+
+// incarnation tells a function from a deleted one with its name.
+type incarnation struct {
+	state.FunctionKey
+	created int64
+}
+
+func incarnationOf(view *state.View, key state.FunctionKey) incarnation {
+	return incarnation{key, view.FunctionCreated(key)}
 }
 
 // counters is the atomic form of Counts.
 type counters struct {
+	function incarnation
+
 	calls, errors, cold, forwarded, resent, ran atomic.Uint64
 
 	times liveHistogram
@@ -98,7 +110,7 @@ type counters struct {
 
 func newTraffic(view func() *state.View) *Traffic {
 	return &Traffic{
-		view: view, metrics: trafficMetrics(), versions: map[state.VersionKey]*counters{}, gone: map[state.FunctionKey]*Counts{}, limit: 64,
+		view: view, metrics: trafficMetrics(), versions: map[state.VersionKey]*counters{}, gone: map[incarnation]*Counts{}, limit: 64,
 		ejected: prometheus.NewDesc("covey_invoke_ejected", "1 while this node sends a peer, or itself, only probes because the function fails only there.", []string{"function", "peer"}, nil),
 	}
 }
@@ -114,7 +126,7 @@ func (t *Traffic) of(key state.VersionKey) *counters {
 			t.forgetLocked()
 			t.limit = max(64, 2*len(t.versions))
 		}
-		c = &counters{}
+		c = &counters{function: incarnationOf(t.view(), key.FunctionKey())}
 		t.versions[key] = c
 	}
 	return c
@@ -129,15 +141,15 @@ func (t *Traffic) forgetLocked() {
 			continue
 		}
 		counts := c.read()
-		sum := t.gone[key.FunctionKey()]
+		sum := t.gone[c.function]
 		if sum == nil {
 			sum = &Counts{}
-			t.gone[key.FunctionKey()] = sum
+			t.gone[c.function] = sum
 		}
 		sum.Add(&counts)
 		delete(t.versions, key)
 	}
-	maps.DeleteFunc(t.gone, func(key state.FunctionKey, _ *Counts) bool { return view.Function(key.App, key.Name) == nil })
+	maps.DeleteFunc(t.gone, func(f incarnation, _ *Counts) bool { return f.created == 0 || f != incarnationOf(view, f.FunctionKey) })
 }
 
 func (c *counters) read() Counts {
@@ -270,7 +282,7 @@ func (t *Traffic) byFunction() map[state.FunctionKey]*Counts {
 	sums := make(map[state.FunctionKey]*Counts, len(t.gone))
 	for key, c := range t.gone {
 		sum := *c
-		sums[key] = &sum
+		sums[key.FunctionKey] = &sum
 	}
 	for key, c := range t.versions {
 		sum := sums[key.FunctionKey()]

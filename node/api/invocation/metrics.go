@@ -1,7 +1,6 @@
 package invocation
 
 import (
-	"errors"
 	"maps"
 	"strconv"
 	"sync"
@@ -30,6 +29,7 @@ type handleKey struct {
 
 // handle holds the series of one function and status.
 type handle struct {
+	label   string
 	total   prometheus.Counter
 	seconds prometheus.Observer
 }
@@ -48,11 +48,29 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	}
 	empty := map[handleKey]*handle{}
 	m.handles.Store(&empty)
-	var errs []error
-	for _, c := range []prometheus.Collector{m.invocations, m.seconds} {
-		errs = append(errs, reg.Register(c))
-	}
-	return m, errors.Join(errs...)
+	return m, reg.Register(m)
+}
+
+// Describe implements [prometheus.Collector].
+func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
+	m.invocations.Describe(out)
+	m.seconds.Describe(out)
+}
+
+// Collect implements [prometheus.Collector].
+func (m *Metrics) Collect(out chan<- prometheus.Metric) {
+	m.invocations.Collect(out)
+	m.seconds.Collect(out)
+}
+
+// DeletePartialMatch deletes the series of the function in labels, and their handles.
+func (m *Metrics) DeletePartialMatch(labels prometheus.Labels) int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	fewer := maps.Clone(*m.handles.Load())
+	maps.DeleteFunc(fewer, func(_ handleKey, h *handle) bool { return h.label == labels["function_name"] })
+	m.handles.Store(&fewer)
+	return m.invocations.DeletePartialMatch(labels) + m.seconds.DeletePartialMatch(labels)
 }
 
 // invoked counts a finished call. Callers pass only the names of deployed functions,
@@ -74,12 +92,13 @@ func (m *Metrics) newHandle(key handleKey) *handle {
 	if key.name == "" {
 		label = "unknown"
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	h := &handle{
+		label:   label,
 		total:   m.invocations.WithLabelValues(label, strconv.Itoa(key.status)),
 		seconds: m.seconds.WithLabelValues(label),
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	larger := maps.Clone(*m.handles.Load())
 	larger[key] = h
 	m.handles.Store(&larger)
