@@ -124,10 +124,10 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 	ctx, cancel := context.WithTimeout(ctx, wait+leaseSlack)
 	defer cancel()
 	var works []*events.Work
-	err := c.finder.poll(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+	err := c.finder.poll(ctx, func(attempt context.Context, leader eventspb.EventsClient) error {
 		req, sent := proto.CloneOf(req), time.Now()
 		req.Id = rand.Uint64()
-		res, err := leader.Lease(ctx, req)
+		res, err := leader.Lease(attempt, req)
 		if err == nil {
 			works = c.held.accept(res, sent, req.GetQueue() == "")
 		} else if errors.Is(ctx.Err(), context.Canceled) && req.GetQueue() == "" {
