@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -38,8 +39,8 @@ func (c *Cluster) joinAddresses() []string {
 	return addresses
 }
 
-// SetDraining excludes a member from placement or includes it again. A draining voter
-// is demoted once another member can replace it.
+// SetDraining excludes a member from placement or includes it again, which also cancels its
+// deletion. A draining voter is demoted once another member can replace it.
 func (c *Cluster) SetDraining(ctx context.Context, node state.NodeID, draining bool) error {
 	err := c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_SetDraining{
 		SetDraining: &clusterpb.SetDraining{Id: string(node), Draining: draining},
@@ -50,29 +51,31 @@ func (c *Cluster) SetDraining(ctx context.Context, node state.NodeID, draining b
 	return nil
 }
 
-// RemoveMember removes a node permanently. First it moves the node's leadership and vote in
-// every Raft group to other nodes, and fails with ErrWouldLoseQuorum if too few of them are
-// healthy. Then the ID is retired, and all nodes reject it. The node's Run returns ErrRemoved.
+// RemoveMember removes a node permanently, without regard to its calls and blobs. First it calls
+// [Cluster.Release]. Then the ID is retired, and all nodes reject it. The node's Run returns ErrRemoved.
 func (c *Cluster) RemoveMember(ctx context.Context, node state.NodeID) error {
-	err := c.release(ctx, node)
+	err := c.Release(ctx, node, false)
 	if err == nil {
 		err = c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_RemoveMember{
 			RemoveMember: &clusterpb.RemoveMember{Id: string(node)},
 		}})
 	}
-	if err != nil {
+	if err != nil && (node != c.id.ID || !errors.Is(err, ErrRemoved)) {
 		return fmt.Errorf("remove node %s: %w", node, err)
 	}
 	return nil
 }
 
-// release makes all groups independent of a node.
-func (c *Cluster) release(ctx context.Context, node state.NodeID) error {
+// Release moves a node's leadership and vote in every Raft group to other nodes. It fails with
+// ErrWouldLoseQuorum if too few of them are healthy. With dryRun, it only checks that.
+func (c *Cluster) Release(ctx context.Context, node state.NodeID, dryRun bool) error {
 	for name, g := range c.groups.Range {
-		left, err := g.(*raftgroup.Group).Release(ctx, raftgroup.NodeID(node))
-		if err != nil {
+		switch left, err := g.(*raftgroup.Group).Release(ctx, raftgroup.NodeID(node), dryRun); {
+		case err != nil:
 			return fmt.Errorf("%w: %w", ErrNoLeader, err)
-		} else if left.Spare() < 0 {
+		case left.Voters == 0:
+			return fmt.Errorf("no healthy node that is in service can take over the %s group: %w", name, ErrWouldLoseQuorum)
+		case left.Spare() < 0:
 			return fmt.Errorf("%d of %d other voters of the %s group are healthy: %w", left.Healthy, left.Voters, name, ErrWouldLoseQuorum)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
@@ -57,6 +58,9 @@ type RecoverReport struct {
 	Removed []state.NodeID
 	// Salvaged lists the damaged replicas that were rebuilt, on a cluster's only node.
 	Salvaged []*raftgroup.Salvaged
+	// View is the recovered state, or nil after a salvage. A dry run does not replay the log,
+	// so it has what this node had applied.
+	View *state.View `json:"-"`
 }
 
 // Recover makes this node the only voter of a cluster that has permanently lost its
@@ -130,11 +134,26 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 			}})
 		}
 	}
-	if dryRun {
+	if report.View = machine.View(); dryRun {
+		report.View = appliedView(dir, filepath.Join(scratch, copyDir), cfg.Logger)
 		return report, nil
 	}
 	// The new epoch tells observers that their log indexes are no longer valid.
 	return report, errors.Join(dir.setPending(removals), dir.setEpoch(uuid.NewString()), os.RemoveAll(dir.file(copyDir)))
+}
+
+// appliedView reads the local copy of the state by way of a scratch directory. It returns nil if
+// that copy is unusable, which a recovery does not need.
+func appliedView(dir *dataDir, scratch string, log zerolog.Logger) *state.View {
+	if os.CopyFS(scratch, os.DirFS(dir.file(copyDir))) != nil {
+		return nil
+	}
+	local, err := newFSM(scratch, log)
+	if err != nil {
+		return nil
+	}
+	defer local.Close()
+	return local.View()
 }
 
 // salvage rebuilds a damaged control group from the local copy of the state and what is left

@@ -140,6 +140,9 @@ func (c *Cluster) openFSM() (func() error, error) {
 	if existing := m.View().ClusterID(); existing != "" && existing != c.id.Cluster {
 		return nil, errors.Join(fmt.Errorf("state of cluster %s: %w", existing, ErrForeign), m.Close())
 	}
+	if m.View().Removed(c.id.ID) {
+		return nil, errors.Join(fmt.Errorf("node %s: %w", c.id.ID, ErrRemoved), m.Close())
+	}
 	if err := c.creds.LostCAKey(); err != nil && m.View().MemberCount() == 1 {
 		return nil, errors.Join(err, m.Close()) // no other node can send it again
 	}

@@ -163,8 +163,14 @@ func (c *Cluster) Peers() []Peer {
 // Alive reports whether gossip considers a node to be up. This node always is. It does not
 // block. The result is only a hint, which may lag by several seconds.
 func (c *Cluster) Alive(node state.NodeID) bool {
+	alive, _ := c.AliveSince(node)
+	return alive
+}
+
+// AliveSince is like Alive, and also returns when this node saw that change, or zero.
+func (c *Cluster) AliveSince(node state.NodeID) (bool, time.Time) {
 	p, _ := c.gossip.Peer(node)
-	return node == c.id.ID || p.Alive
+	return node == c.id.ID || p.Alive, p.Since
 }
 
 // mergeGossip updates p with information from gossip.

@@ -81,6 +81,9 @@ const (
 	AttrCaller = "caller"
 )
 
+// ReasonLost is the reason of a dead letter whose payload no node has.
+const ReasonLost = "its payload is lost; see `covey lost list`"
+
 // KeyOrdered is the default message key in an ordered queue.
 const KeyOrdered = "-"
 

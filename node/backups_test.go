@@ -116,7 +116,7 @@ func TestScheduledBackupsThroughFailuresAndARestore(t *testing.T) {
 	n.Stop()
 	n.Config.DataDir = t.TempDir()
 	restored, err := node.Restore(ctx, n.Config, bytes.NewReader(data), backup.RestoreOptions{})
-	if s.must(err); restored.Summary.Skipped != 1 || len(restored.Summary.Names) != 1 {
+	if s.must(err); restored.Summary.Skipped != 1 || len(restored.Summary.Names) != 1 || !strings.Contains(restored.Summary.Names[0], " in bucket/") {
 		t.Errorf("the restore reports %+v", restored.Summary)
 	}
 	c.Token = restored.AdminToken

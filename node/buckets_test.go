@@ -7,16 +7,12 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -82,48 +78,4 @@ func TestObjectsOutliveTheNodeThatTookThem(t *testing.T) {
 	}
 	c.Nodes[2].Stop()
 	testenv.Poll(t, func() error { return read(c.Nodes[0]) })
-}
-
-func TestNodeWithTheOnlyCopyOfABlobIsNotDeleted(t *testing.T) {
-	t.Parallel()
-	c := nodetest.Start(t, 3)
-	cl := c.Client(c.Nodes[0])
-	defer cl.Close()
-	version := deploy(t, c, "f", "echo", wire.FunctionSpec{})
-	var dirs []string
-	for _, n := range c.Nodes {
-		dirs = append(dirs, n.Config.DataDir)
-	}
-	nodetest.AwaitCode(t, version, dirs...)
-	// With its only copy on a stopped node, the other nodes cannot repair the blob.
-	c.Nodes[2].Stop()
-	hex := strings.TrimPrefix(version.Spec.Artifacts[0].Digest, blob.DigestPrefix)
-	for _, n := range c.Nodes[:2] {
-		n.Stop()
-	}
-	for _, n := range c.Nodes[:2] {
-		if err := os.Remove(filepath.Join(n.Config.DataDir, "blobs", "objects", hex[:2], hex)); err != nil {
-			t.Fatal(err)
-		}
-		n.Start()
-	}
-	testenv.Eventually(t, "have the deletion refused", func() error {
-		err := cl.RemoveNode(t.Context(), "node-3", false)
-		if err == nil {
-			t.Fatal("deleted the node with the only copy")
-		} else if errors.Is(err, client.ErrConflict) && strings.Contains(err.Error(), "a copy of 1 blobs") {
-			return nil
-		}
-		return err // the groups are still electing their leaders
-	})
-	c.Nodes[2].Start()
-	for _, n := range c.Nodes[:2] {
-		testenv.Poll(t, func() error { return n.Blobs().Repair(t.Context()) })
-	}
-	c.Nodes[2].Stop()
-	testenv.Poll(t, func() error { return cl.RemoveNode(t.Context(), "node-3", false) })
-	testenv.Poll(t, func() error {
-		_, err := cl.Invoke(t.Context(), &client.Call{Function: "f"})
-		return err
-	})
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/node/keys"
 )
 
@@ -13,3 +14,6 @@ func (n *Node) Vault() *keys.Vault { return n.keys.vault }
 
 // Blobs returns the node's blob store.
 func (n *Node) Blobs() *blob.Store { return n.blobs.Store }
+
+// Events returns the node's broker.
+func (n *Node) Events() *broker.Broker { return n.events }

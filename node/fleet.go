@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/scheduler"
 )
 
-// watchFleet updates the scheduler, executor and blob store after each change to the
+// watchFleet updates the scheduler, executor and dispatcher after each change to the
 // state or the peers.
 func (n *Node) watchFleet(ctx context.Context) error {
 	select {
@@ -60,7 +60,7 @@ func (n *Node) applyFleet(view *state.View) {
 	}
 	n.exec.Reconcile(n.specs(view))
 	n.path.DrainConnections()
-	n.blobs.Wake()
+	n.dispatch.Pause(n.retirer.Follow(view))
 }
 
 // specs returns the versions that may run here. A draining node has none, so its
@@ -81,7 +81,10 @@ func (n *Node) specs(view *state.View) []executor.Spec {
 }
 
 // onPeers is called by the cluster after any peer changed.
-func (n *Node) onPeers([]cluster.Peer) { wake.Up(n.changed) }
+func (n *Node) onPeers([]cluster.Peer) {
+	wake.Up(n.changed)
+	n.blobs.Wake()
+}
 
 // onWarm is called by the cluster, once it runs, when another node's set of warm
 // versions changes.

@@ -47,7 +47,9 @@ import (
 	"github.com/covey-dev/covey/node/inspect"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/invoke/peer"
+	"github.com/covey-dev/covey/node/lost"
 	"github.com/covey-dev/covey/node/quota"
+	"github.com/covey-dev/covey/node/retire"
 	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/node/telemetry/history"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
@@ -101,6 +103,8 @@ type Node struct {
 	keys        keyring
 	inspector   *inspect.Inspector
 	instances   *deploy.Instances
+	retirer     *retire.Retirer
+	lost        *lost.Data
 	guard       *auth.Guard
 	access      *access.Log
 	meter       *usage.Meter
@@ -163,7 +167,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.openPlanner, n.openOTLP, n.openAudit, n.openGuard, n.openKeys, n.openHistory,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls,
-		n.openInspector, n.openAPI,
+		n.openInspector, n.openRetirer, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
@@ -429,7 +433,8 @@ func (n *Node) openLink(context.Context) error {
 	}
 	n.path, err = invoke.NewPath(invoke.Config{
 		Self: n.cluster.ID(), View: n.cluster.View, Consistent: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
-		Draining: n.draining.Load, Records: n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp,
+		Draining: func() bool { return n.draining.Load() || n.retirer.Closed() },
+		Records:  n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp,
 		Logs: func(key state.FunctionKey, requestID string) []byte { return inspect.LogTail(n.exec, key, requestID) },
 	})
 	if err != nil {
@@ -477,17 +482,33 @@ func (n *Node) openInspector(context.Context) error {
 	return nil
 }
 
+func (n *Node) openRetirer(context.Context) error {
+	n.lost = &lost.Data{Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Record: n.scanner.Record}
+	n.retirer = retire.New(retire.Config{
+		Cluster: n.cluster, Blobs: n.blobs, Describe: n.lost.Describe, Running: n.inspector.Running,
+		Entered: func() int { return max(n.path.Entered(), min(n.dispatch.Held(), 1)) },
+		Notice: func() time.Duration {
+			if n.api.Watched() {
+				return n.cfg.ShutdownDelay
+			}
+			return 0
+		},
+	})
+	return n.registry.Register(n.inspector)
+}
+
 func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
 	cfg.Listener, cfg.Console = n.listener, n.console
 	cfg.Control, cfg.Code, cfg.Invoker = n.cluster, uploads{n.quotas, n.blobs}, n.path
-	cfg.Inspector, cfg.Members, cfg.Instances, cfg.SoleCopies = n.inspector, n.cluster, n.instances, n.blobs.SoleCopies
 	backups := &backup.Writer{
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Vault: n.keys.vault, Dir: n.cfg.DataDir,
-		Describe: backup.DescribeByDigest,
+		Describe: n.lost.Describe,
 	}
 	n.backups = backup.NewScheduler(backups, n.log)
 	cfg.Backup, cfg.Backups = backups.Backup, n.backups
+	cfg.Inspector, cfg.Members, cfg.Instances = n.inspector, n.cluster, n.instances
+	cfg.Retirer, cfg.Lost = n.retirer, n.lost
 	cfg.AccessKeys, cfg.Async, cfg.Secrets, cfg.RotateKey = n.keys.access, n.async, n.keys.secrets, n.keys.vault.Rotate
 	cfg.Events, cfg.Publisher, cfg.Notifier, cfg.Connector = n.connected, n.services.publisher, n.notifier, n.connected.Manager
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout

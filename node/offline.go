@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 
-	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/node/backup"
 )
 
@@ -16,6 +15,6 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, opts backup.RestoreOp
 }
 
 // Recover makes the stopped node in cfg.DataDir the only voter; see [backup.Recover].
-func Recover(ctx context.Context, cfg Config, dryRun bool) (*cluster.RecoverReport, error) {
-	return backup.Recover(ctx, cfg.forCluster(), dryRun)
+func Recover(ctx context.Context, cfg Config, dryRun bool) (*backup.Recovered, error) {
+	return backup.Recover(ctx, cfg.forCluster(), cfg.forBlobs(), dryRun)
 }

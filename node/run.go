@@ -123,6 +123,7 @@ func (n *Node) lead(ctx context.Context) {
 	wg.Go(func() { n.scanner.Watch(ctx, n.cluster, n.services.publisher) })
 	wg.Go(func() { n.connected.Manager.Lead(ctx) })
 	wg.Go(func() { budgets.Watch(ctx) })
+	wg.Go(func() { n.inspector.Measure(ctx, n.bookkeeping()) })
 	n.planner.Run(ctx)
 }
 

@@ -143,6 +143,11 @@ func (u uploads) Put(ctx context.Context, app string, r io.Reader) (digest strin
 	return d.String(), size, err
 }
 
+// Missing implements management.Code.
+func (u uploads) Missing(ctx context.Context, digests []string) []string {
+	return u.blobs.Missing(ctx, digests)
+}
+
 // Open implements management.Code.
 func (u uploads) Open(ctx context.Context, digest string) (io.ReadSeekCloser, error) {
 	return u.blobs.OpenCode(ctx, digest)

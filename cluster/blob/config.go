@@ -17,7 +17,7 @@ const ChunkMax = 4 << 20
 const (
 	// ownerCount is the number of replicas that repair maintains.
 	ownerCount = 3
-	// durableCount is the number of replicas that Put waits for, enough to survive one
+	// durableCount is the number of replicas that Put waits for at least, enough to survive one
 	// immediate failure.
 	durableCount = 2
 )
@@ -41,6 +41,20 @@ type Transport interface {
 	// Put sends one chunk and returns the offset that node expects next. That is the
 	// blob's size once the blob is durable there.
 	Put(ctx context.Context, node string, c Chunk) (next int64, err error)
+	// List and Fetch call [Store.ServeList] and [Store.ServeFetch] on node.
+	List(ctx context.Context, node string, shard int) (Inventory, error)
+	Fetch(ctx context.Context, node string, digests []Digest) (Fetched, error)
+}
+
+// Member is what a store knows about a node.
+type Member struct {
+	// Alive means that the node is believed to be up, and Since is when that last changed. A
+	// wrong belief costs time but not data.
+	Alive bool
+	Since time.Time
+	// Leaving means that the node is being deleted. It gets no new replicas.
+	Leaving bool
+	Zone    string
 }
 
 // Config configures a Store. DefaultConfig sets all but the required fields.
@@ -55,14 +69,18 @@ type Config struct {
 	// Transport reaches the other nodes. Required.
 	Transport Transport
 
-	// Owners returns all members in preference order for d; the first three own it. It
-	// must not block. See Rank. Required.
+	// Owners returns all members in preference order for d; the first three that are not
+	// leaving own it. It must not block. See Rank. Required.
 	Owners func(d Digest) []string
 
-	// Alive reports whether a node is believed to be up. It determines which nodes are
-	// tried first and starts the ReplaceAfter timer. A wrong result costs time but not
-	// data. Required.
-	Alive func(node string) bool
+	// Member describes a node, and must not block. Required.
+	Member func(node string) Member
+	// Voters returns the number of Raft's voters. Put waits for as many replicas as their
+	// majority has, but for two or three. It must not block.
+	Voters func() int
+	// Sync blocks until Owners includes every node that has joined. A blob counts as lost only
+	// after it has succeeded.
+	Sync func(context.Context) error
 	// Supervise runs the replication step of Put. It may cancel the step and explain its
 	// error. The default just runs it.
 	Supervise func(ctx context.Context, replicate func(context.Context) error) error
@@ -120,10 +138,11 @@ type Config struct {
 	Watermark int64
 
 	// ReplaceAfter is how long an owner must be unreachable before it is replaced. A
-	// low value causes copying on every reboot. Default 10m.
+	// low value causes copying on every reboot. Default 30s.
 	ReplaceAfter time.Duration
 
-	// RepairEvery is the interval between repairs. Default 1m.
+	// RepairEvery is the interval between counts while nothing needs repair. It grows with the
+	// time that a count takes. Default 10s.
 	RepairEvery time.Duration
 
 	// GCAfter is how long an unreferenced blob is kept. It must exceed the time between
@@ -141,13 +160,15 @@ type Config struct {
 func DefaultConfig() Config {
 	return Config{
 		Supervise:    func(ctx context.Context, replicate func(context.Context) error) error { return replicate(ctx) },
+		Voters:       func() int { return 1 },
+		Sync:         func(context.Context) error { return nil },
 		Logger:       zerolog.Nop(),
 		ChunkSize:    1 << 20,
 		ChunkTimeout: 20 * time.Second,
 		SizeMax:      4 << 30,
 		FreeMin:      64 << 20,
-		ReplaceAfter: 10 * time.Minute,
-		RepairEvery:  time.Minute,
+		ReplaceAfter: 30 * time.Second,
+		RepairEvery:  10 * time.Second,
 		GCAfter:      24 * time.Hour,
 		ScrubEvery:   24 * time.Hour,
 		ScrubRate:    16 << 20,
@@ -161,7 +182,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.Self != "", "Self: empty")
 	errs.Check(c.Transport != nil, "Transport: missing")
 	errs.Check(c.Owners != nil, "Owners: missing")
-	errs.Check(c.Alive != nil, "Alive: missing")
+	errs.Check(c.Member != nil, "Member: missing")
 	errs.Check(c.Referenced != nil, "Referenced: missing")
 	errs.Check(c.Remote == nil || c.UsesRemote != nil && c.Keep != nil && c.CacheMax > 0, "Remote: needs UsesRemote, Keep and CacheMax")
 	errs.Check(c.ChunkSize > 0 && c.ChunkSize <= ChunkMax, "ChunkSize: %d is not in 1..%d", c.ChunkSize, ChunkMax)

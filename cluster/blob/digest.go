@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -94,3 +95,16 @@ func Rank(d Digest, nodes []string) []string {
 	}
 	return order
 }
+
+// Spread reorders a ring so that it visits every zone before it returns to one.
+func Spread(ring []string, zone func(node string) string) []string {
+	turn, seen := make(map[string]int, len(ring)), map[string]int{}
+	for _, node := range ring {
+		turn[node] = seen[zone(node)]
+		seen[zone(node)]++
+	}
+	slices.SortStableFunc(ring, func(a, b string) int { return turn[a] - turn[b] })
+	return ring
+}
+
+func compare(a, b Digest) int { return bytes.Compare(a[:], b[:]) }

@@ -3,8 +3,8 @@
 //
 // It guarantees that:
 //
-//   - Put returns only after the blob and its directory are fsynced on min(2, nodes)
-//     owners. Repair later raises that to three.
+//   - Put writes to three owners, and returns once the blob and its directory are fsynced on
+//     two of them. With five voters it waits for all three, and a single node has only one.
 //   - Every read is verified, block by block. Corrupt data is never served to callers
 //     or to other nodes: the file is quarantined and another replica takes over.
 //   - After a crash, a blob is either complete or absent. Staging files are deleted
@@ -12,12 +12,14 @@
 //   - A full disk fails only the calls that hit it. The store recovers without a
 //     restart once space is freed.
 //
-// A blob's owners are the first three nodes in an injected ring order. Each node
-// fetches the referenced blobs that it owns but lacks, which restores replication after
-// an owner is removed or has been unreachable for ten minutes. Replicas on other nodes
-// are caches and are kept only for code. Unreferenced blobs are deleted after a day, or
-// within seconds if the disk is low. All periods use the monotonic clock. A
-// daily scrub rereads every file, and quarantines and refetches corrupt ones.
+// A blob's owners are the first three nodes in an injected ring order. One node takes a [Census]
+// of the replicas, and has owners fetch what they lack. It replaces an owner that is leaving, is
+// full or has been unreachable for 30 s. Replicas on other nodes are caches and are kept only for
+// code. Unreferenced blobs are deleted after a day, or within seconds if the disk is low. All
+// periods use the monotonic clock. A daily scrub rereads every file, and quarantines corrupt ones.
+//
+// A blob is lost only if every member says that it has no replica. While any does not
+// respond, the blob is unavailable. See docs/adr/0055-counting-copies.md.
 //
 // With a [Remote], that store replaces the replicas. Put returns once the blob is there, and the
 // disk is a cache that evicts only what the remote store has. See docs/adr/0041-s3-blob-store.md.

@@ -13,6 +13,9 @@ var (
 	// any reachable node (for Open).
 	ErrNotFound = errors.New("blob not found")
 
+	// ErrLost means that every member has said that it has no intact replica. Retrying will not help.
+	ErrLost = errors.New("blob is lost")
+
 	// ErrBadDigest means that a string is not a valid digest.
 	ErrBadDigest = errors.New("not a sha256 digest")
 
@@ -67,27 +70,33 @@ func diskError(err error) error {
 	return err
 }
 
-// LostError means that no reachable node has an intact replica of a blob.
+// LostError means that no reachable node has an intact replica of a blob. Unless it is only
+// unavailable, it matches ErrLost.
 type LostError struct {
 	// Path is where this node keeps the blob or, if Remote is set, where the remote store does.
 	Path   string
 	Remote bool
-	Cause  error
+	// Unavailable means that a node which may have a replica has not responded.
+	Unavailable bool
+	Cause       error
 }
 
 // Error names the file and the remedy.
 func (e *LostError) Error() string {
-	if e.Remote {
-		problem := "missing from"
-		if errors.Is(e.Cause, ErrMismatch) {
-			problem = "damaged in"
-		}
-		return fmt.Sprintf("object %s is %s the blob store, and no reachable node has a copy; "+
-			"start any nodes that are down, upload the data again or restore a backup", e.Path, problem)
+	problem := "file " + e.Path + " is missing or damaged"
+	if e.Remote && errors.Is(e.Cause, ErrMismatch) {
+		problem = "object " + e.Path + " is damaged in the blob store"
+	} else if e.Remote {
+		problem = "object " + e.Path + " is missing from the blob store"
 	}
-	return fmt.Sprintf("file %s is missing or damaged, and no reachable node has a replica; "+
-		"start the other nodes, upload the data again or restore a backup", e.Path)
+	if e.Unavailable {
+		return "the data is unavailable: " + problem + ", and no reachable node has a replica; start the nodes that are down, and see `covey status`"
+	}
+	return "the data is lost: " + problem + ", and no node has a replica; upload it again, restore a backup, or see `covey lost list`"
 }
+
+// Is reports whether target is ErrLost and the loss is certain.
+func (e *LostError) Is(target error) bool { return target == ErrLost && !e.Unavailable }
 
 // Unwrap returns the cause.
 func (e *LostError) Unwrap() error { return e.Cause }

@@ -76,7 +76,9 @@ func (s *Store) fetchFrom(ctx context.Context, d Digest, nodes []string) error {
 // pull downloads one copy, asking each node in turn for the remaining bytes. It does
 // not retry a node that lacks d.
 func (s *Store) pull(ctx context.Context, d Digest, nodes []string) error {
-	p := &download{store: s, digest: d, buf: make([]byte, s.cfg.ChunkSize)}
+	buf := s.buffers.Get().(*[]byte)
+	defer s.buffers.Put(buf)
+	p := &download{store: s, digest: d, buf: *buf}
 	defer p.discard()
 	var causes []error
 	for round := range fetchRounds {
@@ -219,7 +221,7 @@ func (s *Store) Stream(ctx context.Context, d Digest, offset int64) (io.ReadClos
 		err = r.failOver()
 	}
 	if err != nil {
-		return nil, s.readError(d, err)
+		return nil, s.readError(ctx, d, err)
 	}
 	return r, nil
 }
@@ -256,7 +258,7 @@ func (r *stream) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 		if err := r.next(); err != nil {
-			return 0, r.store.readError(r.digest, err)
+			return 0, r.store.readError(r.ctx, r.digest, err)
 		}
 	}
 	n := copy(p, r.rest)

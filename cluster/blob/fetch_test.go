@@ -126,7 +126,7 @@ func TestCorruptReplicaIsNeverServed(t *testing.T) {
 	d := mustPut(t, c.stores["a"], data)
 	c.corrupt("a", d)
 	c.open("a") // after a restart, nothing is verified
-	if _, _, err := c.stores["a"].ServeGet(t.Context(), d, 0, make([]byte, 10)); !errors.Is(err, ErrNotFound) {
+	if _, _, err := c.stores["a"].ServeGet(t.Context(), d, 0, 10); !errors.Is(err, ErrNotFound) {
 		t.Errorf("a corrupt copy was served: %v", err)
 	}
 	mustRead(t, c.stores["d"], d, data)

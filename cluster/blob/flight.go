@@ -82,6 +82,16 @@ func (g *flights) do(ctx context.Context, key flightKey, load func(context.Conte
 	return ctx.Err()
 }
 
+// spawn runs f in a goroutine that close waits for, and reports false if it is too late for that.
+func (g *flights) spawn(f func()) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.closed {
+		g.wg.Go(f)
+	}
+	return !g.closed
+}
+
 // startLocked runs a load in a goroutine that close waits for. The load is unregistered
 // before its waiters wake, so they cannot rejoin it.
 func (g *flights) startLocked(key flightKey, load func(context.Context) error) *flight {

@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -30,8 +32,11 @@ type cluster struct {
 	ranked bool
 	stores map[string]*Store
 	down   map[string]bool
-	named  map[Digest]bool
-	stale  bool
+	// silent nodes are down, but believed to be up.
+	silent  map[string]bool
+	members map[string]Member
+	named   map[Digest]bool
+	stale   bool
 	// onGet and onPut may fail or change a transfer.
 	onGet func(node string, offset int64, buf []byte) error
 	onPut func(node string, c *Chunk) error
@@ -42,6 +47,7 @@ type cluster struct {
 func newCluster(t testing.TB, nodes ...string) *cluster {
 	c := &cluster{
 		t: t, order: nodes, stores: map[string]*Store{}, down: map[string]bool{},
+		silent: map[string]bool{}, members: map[string]Member{},
 		named: map[Digest]bool{}, gets: map[string]int{}, dirs: map[string]string{},
 	}
 	for _, node := range nodes {
@@ -63,7 +69,13 @@ func (c *cluster) config(node string) Config {
 		}
 		return slices.Clone(c.order)
 	}
-	cfg.Alive = func(node string) bool { return !c.isDown(node) }
+	cfg.Member = func(node string) Member {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		m := c.members[node]
+		m.Alive = !c.down[node]
+		return m
+	}
 	cfg.Referenced = func(context.Context) (iter.Seq[Digest], error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -142,7 +154,7 @@ type wire struct{ c *cluster }
 func (w *wire) to(node string) (*Store, error) {
 	w.c.mu.Lock()
 	defer w.c.mu.Unlock()
-	if w.c.down[node] || w.c.stores[node] == nil {
+	if w.c.down[node] || w.c.silent[node] || w.c.stores[node] == nil {
 		return nil, errDown
 	}
 	return w.c.stores[node], nil
@@ -165,7 +177,8 @@ func (w *wire) Get(ctx context.Context, node string, d Digest, offset int64, buf
 	w.c.gets[node]++
 	hook := w.c.onGet
 	w.c.mu.Unlock()
-	n, size, err := s.ServeGet(ctx, d, offset, buf)
+	data, size, err := s.ServeGet(ctx, d, offset, len(buf))
+	n := copy(buf, data)
 	if err == nil && hook != nil {
 		err = hook(node, offset, buf[:n])
 	}
@@ -186,6 +199,22 @@ func (w *wire) Put(ctx context.Context, node string, c Chunk) (int64, error) {
 	return s.ServePut(ctx, c)
 }
 
+func (w *wire) List(_ context.Context, node string, shard int) (Inventory, error) {
+	s, err := w.to(node)
+	if err != nil {
+		return Inventory{}, err
+	}
+	return s.ServeList(shard)
+}
+
+func (w *wire) Fetch(ctx context.Context, node string, digests []Digest) (Fetched, error) {
+	s, err := w.to(node)
+	if err != nil {
+		return Fetched{}, err
+	}
+	return s.ServeFetch(ctx, digests), nil
+}
+
 // content returns deterministic data for a seed.
 func content(seed uint64, size int) []byte {
 	b := make([]byte, size)
@@ -202,6 +231,7 @@ func mustPut(t testing.TB, s *Store, data []byte) Digest {
 	if d != Sum(data) || size != int64(len(data)) {
 		t.Fatalf("put %d bytes as %s, %d", len(data), d, size)
 	}
+	testenv.Until(t, "the last replica is sent", func() bool { return s.late.Load() == 0 })
 	return d
 }
 

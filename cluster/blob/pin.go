@@ -53,11 +53,12 @@ func (s *Store) protectedLocked(d Digest, at time.Time) bool {
 	return s.pins[d] > 0 || at.Sub(s.leases[d]) < leaseTime || at.Sub(s.started) < leaseTime
 }
 
-// renewLoop renews the leases on the remote replicas of pinned blobs.
+// renewLoop renews the leases on the remote replicas of pinned blobs, and ends idle uploads.
 func (s *Store) renewLoop(ctx context.Context) {
 	var renewals sync.WaitGroup
 	defer renewals.Wait()
 	for renewed := time.Now(); backoff.Sleep(ctx, leaseDelay); {
+		s.expireUploads(time.Now())
 		s.mu.Lock()
 		pinned := slices.Collect(maps.Keys(s.unleased))
 		clear(s.unleased)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
@@ -106,7 +107,6 @@ func (s *Store) remove(d Digest, now time.Time, grace time.Duration) (bool, erro
 	err := s.fs.Remove(s.path(d))
 	if err == nil {
 		delete(s.entries, d)
-		delete(s.failing, d)
 	}
 	s.mu.Unlock()
 	if err != nil {
@@ -134,14 +134,17 @@ func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 	for d := range s.cfg.Everywhere() {
 		stays[d] = true
 	}
-	s.trackUnreachable(time.Now())
 	asked := map[string][]Digest{} // by owner
 	missing := map[Digest]int{}    // owners that have not confirmed their replica
 	for d := range named {
-		if stays[d] || !s.present(d) || s.owns(d) {
+		if stays[d] || !s.present(d) {
 			continue
 		}
-		for _, node := range s.owners(d) {
+		ring := s.staying(d)
+		if len(ring) < ownerCount || slices.Contains(ring[:ownerCount], s.cfg.Self) {
+			continue
+		}
+		for _, node := range ring[:ownerCount] {
 			asked[node] = append(asked[node], d)
 			missing[d]++
 		}

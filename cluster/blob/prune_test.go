@@ -30,8 +30,9 @@ func TestExtraReplicasArePruned(t *testing.T) {
 			t.Errorf("dropped %d, %v, want %d", n, err, want)
 		}
 	}
-	drop(0) // the third owner has none yet
-	c.repairAll(t)
+	c.erase(o, "c")
+	drop(0)
+	mustRead(t, c.stores["c"], o, object)
 	c.setDown(true, "b")
 	if n, err := e.PruneReplicas(t.Context()); err == nil || n != 0 {
 		t.Errorf("with an owner that does not answer: dropped %d, %v", n, err)
@@ -91,50 +92,4 @@ func TestLowDiskCollectsPromptlyButSparesWritesInProgress(t *testing.T) {
 		s.Unpin(pinned)
 		testenv.Until(t, "the abandoned blob is collected", func() bool { return len(c.holders(pinned)) == 0 })
 	})
-}
-
-func TestSoleCopiesAreThoseThatNothingElseConfirms(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b", "c")
-	object := mustPut(t, c.stores["a"], content(1, 500)) // on a and b
-	mustPut(t, c.stores["a"], content(2, 500))           // not referenced
-	c.reference(object)
-	want := func(when, node string, want int) {
-		t.Helper()
-		if n, err := c.stores["c"].SoleCopies(t.Context(), node); err != nil || n != want {
-			t.Errorf("%s, %s has %d sole copies (%v), want %d", when, node, n, err, want)
-		}
-	}
-	want("with two copies", "a", 0)
-	c.setDown(true, "b")
-	want("while the other holder is down", "a", 1)
-	want("while the other holder is down", "c", 0)
-	want("while it is down and another node has a copy", "b", 0)
-	c.setDown(true, "a")
-	want("while both holders are down", "a", 1)
-	c.setDown(false, "a")
-	if err := c.stores["c"].Repair(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	want("after a repair", "a", 0)
-	c.stale = true
-	if _, err := c.stores["c"].SoleCopies(t.Context(), "a"); err == nil {
-		t.Error("it answered without knowing the references")
-	}
-}
-
-func TestRemoteStoreCountsAsACopy(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a")
-	c.reference(mustPut(t, c.stores["a"], content(1, 500)))
-	s := newBucket().use(c, "a")
-	if n, err := s.SoleCopies(t.Context(), "a"); err != nil || n != 1 {
-		t.Errorf("before the migration: %d sole copies, %v", n, err)
-	}
-	if err := s.Migrate(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if n, err := s.SoleCopies(t.Context(), "a"); err != nil || n != 0 {
-		t.Errorf("after the migration: %d sole copies, %v", n, err)
-	}
 }

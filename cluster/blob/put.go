@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/internal/backoff"
@@ -58,73 +57,70 @@ func (s *Store) PutPinned(ctx context.Context, r io.Reader) (_ Digest, _ int64, 
 	return d, size, nil
 }
 
-// replicate copies d until durableCount nodes have it, or all nodes in a smaller
-// cluster. It tries them in ring order, live ones first. The remaining owner fetches
-// the blob once it is referenced.
+// maxLate limits the writes that go on sending after they have returned. Repair completes the others.
+const maxLate = 32
+
+// durable returns how many replicas a write waits for, if that many nodes are staying.
+func (s *Store) durable(staying int) int {
+	return max(1, min(max(durableCount, s.cfg.Voters()/2+1), ownerCount, staying))
+}
+
+// staying returns d's ring without the nodes that are leaving.
+func (s *Store) staying(d Digest) []string {
+	return slices.DeleteFunc(s.cfg.Owners(d), func(node string) bool { return s.cfg.Member(node).Leaving })
+}
+
+// replicate sends d to three nodes at once, in ring order and live ones first, and replaces those
+// that fail. It returns as soon as enough have it, so one slow node delays no write.
 func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
-	ring := s.cfg.Owners(d)
-	need := min(durableCount, max(len(ring), 1))
-	candidates := s.aliveFirst(ring)
-	if len(ring) == 0 {
+	candidates := s.aliveFirst(s.staying(d))
+	if len(candidates) == 0 {
 		candidates = []string{s.cfg.Self} // not yet a member: a cluster of one
 	}
+	need, want := s.durable(len(candidates)), min(ownerCount, len(candidates))
 	// Each sender has a chunk and its encoded copy.
-	if err := budget.From(ctx).Cover(int64(4*(need-1)) * min(size, int64(s.cfg.ChunkSize))); err != nil {
+	if err := budget.From(ctx).Cover(int64(3*(want-1)) * min(size, int64(s.cfg.ChunkSize))); err != nil {
 		return err
 	}
-	p := replication{candidates: candidates, need: need}
-	var senders sync.WaitGroup
-	for range need {
-		senders.Go(func() {
-			for {
-				node, ok := p.next()
-				if !ok {
-					return
-				}
-				p.done(node, s.sendTo(ctx, node, d, size))
+	sending, cancel := context.WithCancel(s.flights.base)
+	detach := context.AfterFunc(ctx, cancel)
+	results := make(chan error, len(candidates)) // no sender blocks
+	failed, busy := &NotDurableError{Digest: d, Need: need}, 0
+	for failed.Have < need {
+		for len(candidates) > 0 && sending.Err() == nil && failed.Have+busy < want && (failed.Have+busy < need || s.liveRank(candidates[0]) == 0) {
+			node := candidates[0]
+			candidates, busy = candidates[1:], busy+1
+			if !s.flights.spawn(func() { results <- s.sendTo(sending, node, d, size) }) {
+				results <- ErrClosed
 			}
-		})
+		}
+		if busy == 0 {
+			break
+		}
+		busy--
+		if err := <-results; err != nil {
+			failed.Causes = append(failed.Causes, err)
+		} else {
+			failed.Have++
+		}
 	}
-	senders.Wait()
-	if p.have < need {
-		return &NotDurableError{Digest: d, Have: p.have, Need: need, Causes: p.causes}
+	detach()
+	finish := func() {
+		for range busy {
+			<-results
+		}
+		cancel()
+		s.late.Add(-1)
+	}
+	if s.late.Add(1) > maxLate || busy == 0 || !s.flights.spawn(finish) {
+		cancel()
+		s.late.Add(-1)
+	}
+	if failed.Have < need {
+		failed.Causes = append(failed.Causes, ctx.Err())
+		return failed
 	}
 	return nil
-}
-
-// replication tracks the progress of one replicate call.
-type replication struct {
-	need int
-
-	mu         sync.Mutex
-	candidates []string
-	busy       int
-	have       int
-	causes     []error
-}
-
-// next returns the next candidate, if another replica is needed.
-func (p *replication) next() (node string, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.have+p.busy >= p.need || len(p.candidates) == 0 {
-		return "", false
-	}
-	node, p.candidates = p.candidates[0], p.candidates[1:]
-	p.busy++
-	return node, true
-}
-
-// done records the result of a send. A failure lets the next candidate be tried.
-func (p *replication) done(node string, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.busy--
-	if err != nil {
-		p.causes = append(p.causes, fmt.Errorf("node %s: %w", node, err))
-		return
-	}
-	p.have++
 }
 
 // aliveFirst returns ring with live nodes first, otherwise preserving its order.
@@ -136,7 +132,7 @@ func (s *Store) aliveFirst(ring []string) []string {
 
 // liveRank returns 0 for this node and live nodes, and 1 for the rest.
 func (s *Store) liveRank(node string) int {
-	if node == s.cfg.Self || s.cfg.Alive(node) {
+	if node == s.cfg.Self || s.cfg.Member(node).Alive {
 		return 0
 	}
 	return 1
@@ -159,10 +155,13 @@ func (s *Store) sendTo(ctx context.Context, node string, d Digest, size int64) e
 			}
 		}
 		if err = s.send(ctx, node, d, size); err == nil || ctx.Err() != nil || isPermanent(err) {
-			return err
+			break
 		}
 	}
-	return err
+	if err != nil {
+		return fmt.Errorf("node %s: %w", node, err)
+	}
+	return nil
 }
 
 // isPermanent reports whether retrying on the same node is pointless.

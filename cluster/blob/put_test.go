@@ -15,21 +15,52 @@ import (
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
-func TestPutIsDurableOnTwoOwners(t *testing.T) {
+func TestPutWritesToThreeOwners(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c", "d", "e")
 	data := content(1, 1000)
 	d := mustPut(t, c.stores["e"], data) // e is not an owner
-	if got := c.holders(d); !slices.Equal(got, []string{"a", "b", "e"}) {
-		t.Errorf("right after Put the blob is on %v, want the first two owners and a copy here", got)
+	if got := c.holders(d); !slices.Equal(got, []string{"a", "b", "c", "e"}) {
+		t.Errorf("the blob is on %v, want the owners and a copy here", got)
 	}
-	d = mustPut(t, c.stores["b"], content(2, 1000))
-	if got := c.holders(d); !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("put by an owner: on %v", got)
+	c.members["a"] = Member{Leaving: true}
+	if got := c.holders(mustPut(t, c.stores["b"], content(2, 1000))); !slices.Equal(got, []string{"b", "c", "d"}) {
+		t.Errorf("while a is leaving: on %v", got)
 	}
 	single := newCluster(t, "a")
 	if got := single.holders(mustPut(t, single.stores["a"], data)); len(got) != 1 {
 		t.Errorf("alone: on %v", got)
+	}
+}
+
+func TestPutWaitsForAsManyReplicasAsRaftDoes(t *testing.T) {
+	t.Parallel()
+	for voters, waits := range map[int]bool{3: false, 5: true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, thaw := newCluster(t, "a", "b", "c"), make(chan struct{})
+			s := c.open("a", func(cfg *Config) { cfg.Voters = func() int { return voters } })
+			c.onPut = func(node string, _ *Chunk) error {
+				if node == "b" {
+					<-thaw
+				}
+				return nil
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan error, 1)
+			go func() {
+				_, _, err := s.Put(ctx, bytes.NewReader(content(1, 500)))
+				cancel() // as a request's end does
+				done <- err
+			}()
+			if synctest.Wait(); (len(done) == 0) != waits {
+				t.Errorf("with %d voters and a frozen owner, waiting is %v", voters, !waits)
+			}
+			close(thaw)
+			synctest.Wait()
+			if err, got := <-done, c.holders(Sum(content(1, 500))); err != nil || len(got) != 3 {
+				t.Errorf("with %d voters: on %v, %v", voters, got, err)
+			}
+		})
 	}
 }
 

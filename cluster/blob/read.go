@@ -97,7 +97,7 @@ func (s *Store) Open(ctx context.Context, d Digest) (*os.File, error) {
 	if err = s.load(ctx, d); err == nil {
 		f, err = s.openWhole(ctx, d)
 	}
-	return f, s.readError(d, err)
+	return f, s.readError(ctx, d, err)
 }
 
 // load fetches d, or joins a fetch in progress.
@@ -114,17 +114,27 @@ func (s *Store) load(ctx context.Context, d Digest) error {
 func unusable(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrMismatch) }
 
 // readError describes a read that failed on all replicas. It accepts nil.
-func (s *Store) readError(d Digest, err error) error {
-	_, lost := errors.AsType[*LostError](err)
+func (s *Store) readError(ctx context.Context, d Digest, err error) error {
+	lost, ok := errors.AsType[*LostError](err)
 	switch {
-	case lost:
-		return err
+	case err == nil:
+		return nil
+	case ok:
+		lost = new(*lost) // the callers of one fetch share it
 	case unusable(err):
-		return &LostError{Path: s.path(d), Cause: err}
-	case err != nil:
+		lost = &LostError{Path: s.path(d), Cause: err}
+	default:
 		return fmt.Errorf("read blob %s: %w", d, err)
 	}
-	return nil
+	if lost.Unavailable = true; s.allAlive() && s.cfg.Sync(ctx) == nil {
+		absent, all := s.nowhere(ctx, []Digest{d})
+		if all && len(absent) > 0 && lost.Remote && !errors.Is(lost.Cause, ErrMismatch) {
+			absent, err = s.notInRemote(ctx, absent) // a node may have migrated and evicted it meanwhile
+			all = err == nil
+		}
+		lost.Unavailable = !all || len(absent) == 0
+	}
+	return lost
 }
 
 // openWhole is Open without the fetch.
@@ -172,6 +182,28 @@ func (s *Store) openLocal(ctx context.Context, d Digest) (*replica, error) {
 	return &replica{checksums: sums, store: s, digest: d, entry: e, file: f, buf: make([]byte, min(blockSize, sums.size))}, nil
 }
 
+// present reports whether d is in the index, verified or not.
+func (s *Store) present(d Digest) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.entries[d] != nil
+}
+
+// onDisk is like present, but notices a file that was deleted behind the store's back.
+func (s *Store) onDisk(d Digest) bool {
+	s.mu.Lock()
+	e := s.entries[d]
+	s.mu.Unlock()
+	if e == nil {
+		return false
+	}
+	f, err := s.openFile(d, e)
+	if err == nil {
+		_ = f.Close() // read only
+	}
+	return !unusable(err)
+}
+
 // openFile opens e's file. If it is missing or unreadable, repair will replace it.
 func (s *Store) openFile(d Digest, e *entry) (*os.File, error) {
 	f, err := s.fs.Open(s.path(d))
@@ -182,7 +214,6 @@ func (s *Store) openFile(d Digest, e *entry) (*os.File, error) {
 		return nil, s.quarantine(d, e, err)
 	case s.forget(d, e):
 		s.log.Error().Str("file", s.path(d)).Msg("blob file is missing")
-		s.Wake()
 	}
 	return nil, ErrNotFound
 }
@@ -251,10 +282,11 @@ func (s *Store) forget(d Digest, e *entry) bool {
 		return false
 	}
 	delete(s.entries, d)
+	s.epoch.Add(1)
 	return true
 }
 
-// quarantine moves a damaged file aside, starts a repair and returns ErrMismatch.
+// quarantine moves a damaged file aside for repair to replace, and returns ErrMismatch.
 func (s *Store) quarantine(d Digest, e *entry, cause error) error {
 	damage := fmt.Errorf("%w: %s: %w", ErrMismatch, s.path(d), cause)
 	aside := filepath.Join(s.dir(quarantineDir), d.hex())
@@ -266,11 +298,11 @@ func (s *Store) quarantine(d Digest, e *entry, cause error) error {
 	// Rename under the mutex, or this could move a replacement that has just arrived.
 	err := s.fs.Rename(s.path(d), aside)
 	delete(s.entries, d)
+	s.epoch.Add(1)
 	s.mu.Unlock()
 	s.metrics.quarantined.Inc()
 	s.log.Error().Err(errors.Join(cause, err)).Str("file", s.path(d)).Str("kept_as", aside).Msg("quarantined corrupt blob")
 	s.trimQuarantine()
-	s.Wake()
 	return damage
 }
 

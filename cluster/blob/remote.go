@@ -125,7 +125,7 @@ func (s *Store) fetchAnywhere(ctx context.Context, d Digest) error {
 
 func (s *Store) aliveOthers(d Digest) (alive []string) {
 	for _, node := range s.others(d) {
-		if s.cfg.Alive(node) {
+		if s.liveRank(node) == 0 {
 			alive = append(alive, node)
 		}
 	}

@@ -2,181 +2,213 @@ package blob
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
+	"sync"
 	"time"
+
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// repairLoop runs Repair periodically and after each Wake.
-func (s *Store) repairLoop(ctx context.Context) {
-	tick := time.NewTicker(s.cfg.RepairEvery)
-	defer tick.Stop()
-	for {
-		s.expireUploads(time.Now())
-		if err := s.Repair(ctx); err != nil && ctx.Err() == nil {
-			s.log.Debug().Err(err).Msg("repair incomplete")
+const (
+	// fetchBatch is the number of blobs that repair gives a node at a time, and fetchConcurrency
+	// how many of them the node copies at once.
+	fetchBatch, fetchConcurrency = 256, 8
+	// fetchSlice is how long a node goes on starting the copies of a batch. fetchTimeout leaves
+	// the last ones time for 4 GiB at 50 Mbit/s.
+	fetchSlice, fetchTimeout = time.Second, 12 * time.Minute
+	// After each batch a node rests for 1/restFraction of the time that it took, so that repair
+	// leaves a quarter of any link and disk to calls.
+	restFraction = 3
+	// progressEvery is the shortest interval between counts while nodes are copying.
+	progressEvery = time.Second
+)
+
+// repair is one node's part of the repair. Store.mu guards it.
+type repair struct {
+	// todo has the blobs with the fewest replicas first.
+	todo    []Digest
+	running bool
+	copied  int
+	failure string
+}
+
+// Repair keeps taking a census and having nodes fetch the replicas that they lack, until ctx is
+// done. Run it on one node at a time; more would only repeat each other's work.
+func (s *Store) Repair(ctx context.Context) {
+	var workers sync.WaitGroup
+	defer func() {
+		workers.Wait()
+		s.census.Store(nil) // what happens until the next call is unknown
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		clear(s.repairs)
+	}()
+	for failures := 0; ; {
+		c, err := s.census.Load(), error(nil)
+		if c == nil || !c.settled || time.Since(c.begun) >= remoteCensusAge {
+			c, err = s.count(ctx)
+		}
+		wait, rest := backoff.Delay(progressEvery, s.cfg.RepairEvery, failures), 50*time.Millisecond
+		if failures++; err != nil {
+			s.log.Debug().Err(err).Msg("repair postponed")
+		} else {
+			// Counting takes at most a fifth of the time during a repair, and a twentieth otherwise.
+			failures, rest, wait = 0, max(rest, 4*c.took), max(s.cfg.RepairEvery, 20*c.took)
+			if s.assign(ctx, c, &workers) {
+				wait = progressEvery
+			}
+			for _, since := range c.unreachable {
+				if due := since.Add(s.cfg.ReplaceAfter); due.After(c.begun) {
+					wait = min(wait, time.Until(due))
+				}
+			}
+		}
+		if !backoff.Sleep(ctx, rest) {
+			return
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.wake:
-		case <-tick.C:
+		case <-time.After(wait - rest):
 		}
 	}
 }
 
-// Repair fetches every referenced blob that this node owns but lacks, and returns the
-// failures. A blob's owners are the first three nodes in its ring, skipping any that
-// have been unreachable for Config.ReplaceAfter, so a flapping owner is not replaced.
-// Run calls it periodically. With a remote store, blobs have no owners and it does nothing.
-func (s *Store) Repair(ctx context.Context) error {
-	if s.usesRemote() {
-		return nil
-	}
-	named, err := s.cfg.Referenced(ctx)
-	if err != nil {
-		// A stale list would be harmless, but a node that cannot reach the cluster
-		// cannot fetch blobs either.
-		return fmt.Errorf("repair blobs: %w", err)
-	}
-	s.trackUnreachable(time.Now())
-	var errs []error
-	for d := range named {
-		if ctx.Err() != nil || s.usesRemote() { // a node that was behind has only just learned of it
-			return ctx.Err()
-		}
-		if s.present(d) || !s.owns(d) {
-			continue
-		}
-		errs = append(errs, s.heal(ctx, d))
-	}
-	return errors.Join(errs...)
-}
-
-// heal fetches d. It logs only the first of consecutive failures.
-func (s *Store) heal(ctx context.Context, d Digest) error {
-	f, err := s.Open(ctx, d)
-	if err == nil {
-		err = f.Close()
-	}
-	s.mu.Lock()
-	failedBefore := s.failing[d]
-	if err != nil {
-		s.failing[d] = true
-	} else {
-		delete(s.failing, d)
-	}
-	s.mu.Unlock()
-	switch {
-	case ctx.Err() != nil:
-	case err != nil && !failedBefore:
-		s.log.Warn().Err(err).Stringer("digest", d).Msg("failed to repair blob")
-	case err == nil:
-		s.metrics.repaired.Inc()
-		s.log.Info().Stringer("digest", d).Msg("blob repaired")
-	}
-	return err
-}
-
-// present reports whether d is stored locally, verified or not.
-func (s *Store) present(d Digest) bool {
+// assign replaces the nodes' work with that of a census, and reports whether any are making progress.
+func (s *Store) assign(ctx context.Context, c *census, workers *sync.WaitGroup) (busy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.entries[d] != nil
-}
-
-// trackUnreachable records when each member became unreachable, using the local
-// monotonic clock.
-func (s *Store) trackUnreachable(now time.Time) {
-	members := s.cfg.Owners(Digest{}) // every ring contains all members
-	away := make(map[string]time.Time, len(s.unreachable))
-	for _, node := range members {
-		if s.liveRank(node) == 0 {
-			continue
+	copied := 0
+	for node, r := range s.repairs {
+		if c.work[node] == nil {
+			r.todo, r.failure = nil, ""
 		}
-		away[node] = now
-		if since, ok := s.unreachableSince(node); ok {
-			away[node] = since
+		copied += r.copied
+	}
+	if len(c.work) == 0 && copied > 0 {
+		s.log.Info().Int("count", copied).Msg("blobs repaired")
+		for _, r := range s.repairs {
+			r.copied = 0
 		}
 	}
-	s.mu.Lock()
-	s.unreachable = away
-	s.mu.Unlock()
-}
-
-// unreachableSince returns when a node became unreachable, if it is.
-func (s *Store) unreachableSince(node string) (time.Time, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	since, ok := s.unreachable[node]
-	return since, ok
-}
-
-// owns reports whether this node currently owns d.
-func (s *Store) owns(d Digest) bool { return slices.Contains(s.owners(d), s.cfg.Self) }
-
-// owners returns d's current owners.
-func (s *Store) owners(d Digest) []string {
-	ring := s.cfg.Owners(d)
-	owners := make([]string, 0, ownerCount)
-	now := time.Now()
-	for _, node := range ring {
-		if since, away := s.unreachableSince(node); away && now.Sub(since) >= s.cfg.ReplaceAfter {
-			continue
+	for node, lists := range c.work {
+		if s.repairs[node] == nil {
+			s.repairs[node] = new(repair)
 		}
-		if owners = append(owners, node); len(owners) == ownerCount {
-			break
+		r := s.repairs[node]
+		if r.todo, busy = slices.Concat(lists[:]...), busy || r.failure == ""; !r.running {
+			r.running = true
+			workers.Go(func() { s.drive(ctx, node, r) })
 		}
 	}
-	return owners
+	return busy
 }
 
-// SoleCopies counts the referenced blobs that would be lost with a node: no other node and no
-// remote store confirms a copy, and the node has one or does not respond. It blocks while it
-// asks the nodes. It fails if it cannot list the references or the remote store.
-func (s *Store) SoleCopies(ctx context.Context, node string) (int, error) {
-	named, err := s.cfg.Referenced(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("list the referenced blobs: %w", err)
-	}
-	unconfirmed := map[Digest]bool{}
-	for d := range named {
-		unconfirmed[d] = true
-	}
-	// forget asks a node about the unconfirmed blobs, and drops those for which it answers want.
-	forget := func(node string, want bool) {
-		for batch := range slices.Chunk(slices.Collect(maps.Keys(unconfirmed)), hasBatch) {
-			has, err := s.has(ctx, node, batch)
+// drive hands a node its work in batches.
+func (s *Store) drive(ctx context.Context, node string, r *repair) {
+	for progress := false; ; {
+		s.mu.Lock()
+		batch := r.todo[:min(len(r.todo), fetchBatch)]
+		r.todo, r.running = r.todo[len(batch):], len(batch) > 0
+		s.mu.Unlock()
+		if len(batch) == 0 {
+			if progress {
+				s.Wake()
+			}
+			return
+		}
+		for len(batch) > 0 {
+			begun := time.Now()
+			got, err := s.fetchOn(ctx, node, batch)
 			if err != nil {
-				return
+				got.Failure = err.Error()
 			}
-			for i, d := range batch {
-				if has[i] == want {
-					delete(unconfirmed, d)
-				}
+			s.mu.Lock()
+			if got.Failure != "" && r.failure == "" && ctx.Err() == nil {
+				s.log.Warn().Str("peer", node).Str("reason", got.Failure).Msg("failed to repair blobs")
 			}
+			r.copied, r.failure, progress = r.copied+got.Copied, got.Failure, progress || got.Copied > 0
+			if batch = batch[min(max(got.Tried, 0), len(batch)):]; got.Tried <= 0 {
+				batch, r.todo = nil, nil
+			}
+			s.mu.Unlock()
+			backoff.Sleep(ctx, min(time.Since(begun), 10*fetchSlice)/restFraction)
 		}
 	}
-	for _, other := range s.cfg.Owners(Digest{}) { // every ring contains all members
-		if s.liveRank(other) == 0 {
-			forget(other, other != node)
+}
+
+func (s *Store) fetchOn(ctx context.Context, node string, digests []Digest) (Fetched, error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	if node == s.cfg.Self {
+		return s.ServeFetch(ctx, digests), nil
+	}
+	return s.cfg.Transport.Fetch(ctx, node, digests)
+}
+
+// withProgress adds the state of the repair to a census.
+func (s *Store) withProgress(c Census) Census {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for node, r := range s.repairs {
+		if c.Copied += r.copied; r.failure != "" {
+			c.Failure = fmt.Sprintf("node %s: %.300s", node, r.failure)
 		}
 	}
-	if len(unconfirmed) > 0 && s.usesRemote() {
-		remote, err := s.cfg.Remote(ctx)
-		if err == nil {
-			err = remote.List(ctx, remoteDir, func(name string, _ int64) bool {
-				if d, _, ok := parseCopy(name); ok {
-					delete(unconfirmed, d)
+	return c
+}
+
+// Fetched is the result of a batch of repairs.
+type Fetched struct {
+	// Tried is how many blobs from the start of the batch the node has dealt with. It has
+	// Copied some of them, and already had others.
+	Tried, Copied int
+	// Failure says why one failed, if any did.
+	Failure string
+}
+
+// ServeFetch is the server side of Transport.Fetch. It copies several blobs at once, and starts no
+// more after a second or once the disk is full.
+func (s *Store) ServeFetch(ctx context.Context, digests []Digest) (done Fetched) {
+	var mu sync.Mutex
+	begun := time.Now()
+	next := func() (d Digest, ok bool) {
+		stop := ctx.Err() != nil || s.full()
+		mu.Lock()
+		defer mu.Unlock()
+		if stop || done.Tried == len(digests) || done.Tried > 0 && time.Since(begun) > fetchSlice {
+			return d, false
+		}
+		done.Tried++
+		return digests[done.Tried-1], true
+	}
+	var copiers sync.WaitGroup
+	for range min(fetchConcurrency, len(digests)) {
+		copiers.Go(func() {
+			for d, ok := next(); ok; d, ok = next() {
+				if s.onDisk(d) {
+					continue
 				}
-				return len(unconfirmed) > 0
-			})
-		}
-		if err != nil {
-			return 0, s.remoteError(ctx, err)
-		}
+				err := s.load(ctx, d)
+				mu.Lock()
+				if err != nil {
+					done.Failure = err.Error()
+				} else {
+					done.Copied++
+					s.metrics.repaired.Inc()
+				}
+				mu.Unlock()
+			}
+		})
 	}
-	return len(unconfirmed), ctx.Err()
+	copiers.Wait()
+	return done
+}
+
+// full reports whether more replicas would take the space that new data needs.
+func (s *Store) full() bool {
+	free, err := s.fs.Free(s.cfg.Dir)
+	return err == nil && free < max(s.cfg.Watermark, s.cfg.FreeMin)
 }

@@ -5,78 +5,10 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 )
-
-func (c *cluster) repairAll(t *testing.T) {
-	t.Helper()
-	for node, s := range c.stores {
-		if c.isDown(node) {
-			continue
-		}
-		if err := s.Repair(t.Context()); err != nil {
-			t.Errorf("repair on %s: %v", node, err)
-		}
-	}
-}
-
-func TestThirdOwnerFetchesReferencedBlobs(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b", "c", "d")
-	d := mustPut(t, c.stores["a"], content(1, 300))
-	c.repairAll(t)
-	if got := c.holders(d); !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("unnamed: on %v", got)
-	}
-	c.reference(d)
-	c.repairAll(t)
-	if got := c.holders(d); !slices.Equal(got, []string{"a", "b", "c"}) {
-		t.Errorf("named: on %v", got)
-	}
-}
-
-func TestRepairReplacesRemovedAndUnreachableOwners(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, "a", "b", "c", "d", "e")
-		d := mustPut(t, c.stores["a"], content(1, 300))
-		c.reference(d)
-		c.repairAll(t)
-		three := []string{"a", "b", "c"}
-
-		c.setDown(true, "b")
-		c.repairAll(t)
-		time.Sleep(9 * time.Minute)
-		c.repairAll(t)
-		if got := c.holders(d); !slices.Equal(got, three) {
-			t.Errorf("a flap moved the blob: on %v", got)
-		}
-		c.setDown(false, "b") // reachable again, which resets the timer
-		c.repairAll(t)
-		c.setDown(true, "b")
-		c.repairAll(t)
-		time.Sleep(9 * time.Minute)
-		c.repairAll(t)
-		if got := c.holders(d); !slices.Equal(got, three) {
-			t.Errorf("two flaps were added up: on %v", got)
-		}
-		time.Sleep(time.Minute)
-		c.repairAll(t)
-		if got := c.holders(d); !slices.Equal(got, []string{"a", "b", "c", "d"}) {
-			t.Errorf("after ten minutes unreachable: on %v", got)
-		}
-		c.mu.Lock()
-		c.order = []string{"b", "c", "d", "e"} // a was removed
-		c.mu.Unlock()
-		c.repairAll(t)
-		if got := c.holders(d); !slices.Contains(got, "e") {
-			t.Errorf("after a removal: on %v", got)
-		}
-	})
-}
 
 func TestUnreferencedBlobsAreCollected(t *testing.T) {
 	t.Parallel()
@@ -117,22 +49,14 @@ func TestUnreferencedBlobsAreCollected(t *testing.T) {
 	})
 }
 
-func TestScrubRepairsReferencedBlobs(t *testing.T) {
+func TestScrubQuarantinesDamage(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b")
-	data := content(1, 1000)
-	d, other := mustPut(t, c.stores["a"], data), mustPut(t, c.stores["a"], content(2, 1000))
-	c.reference(d)
+	d, intact := mustPut(t, c.stores["a"], content(1, 1000)), mustPut(t, c.stores["a"], content(2, 1000))
 	c.corrupt("a", d)
-	c.corrupt("a", other)
-	n, err := c.stores["a"].Scrub(t.Context())
-	if err != nil || n != 2 {
+	if n, err := c.stores["a"].Scrub(t.Context()); err != nil || n != 1 || c.stores["a"].present(d) || !c.stores["a"].present(intact) {
 		t.Errorf("scrub found %d, %v", n, err)
 	}
-	if !c.stores["a"].present(d) || c.stores["a"].present(other) {
-		t.Error("the named blob was not healed, or the unnamed one was fetched")
-	}
-	mustRead(t, c.stores["a"], d, data)
 	if n, err := c.stores["a"].Scrub(t.Context()); err != nil || n != 0 {
 		t.Errorf("second scrub found %d, %v", n, err)
 	}
@@ -169,19 +93,8 @@ func TestRunPerformsMaintenance(t *testing.T) {
 		synctest.Wait()
 
 		first, second := mustPut(t, c.stores["a"], content(1, 300)), mustPut(t, c.stores["a"], content(2, 300))
-		c.reference(first)
-		time.Sleep(c.stores["c"].cfg.RepairEvery + time.Second)
-		synctest.Wait()
-		if !c.stores["c"].present(first) {
-			t.Error("not repaired at the interval")
-		}
-		c.reference(second)
-		c.stores["c"].Wake()
-		c.stores["c"].Wake()
-		synctest.Wait()
-		if !c.stores["c"].present(second) {
-			t.Error("not repaired when kicked")
-		}
+		c.reference(first, second)
+		c.repair("a", func(cfg *Config) { cfg.RepairEvery = time.Hour })
 		c.corrupt("c", first)
 		c.unreference(second)
 		time.Sleep(50 * time.Hour)
@@ -189,7 +102,6 @@ func TestRunPerformsMaintenance(t *testing.T) {
 		if c.stores["c"].present(second) {
 			t.Error("not collected")
 		}
-		mustRead(t, c.stores["c"], first, content(1, 300)) // scrubbed and healed
 		if f, err := c.stores["c"].fs.Open(c.stores["c"].path(first)); err != nil {
 			t.Error(err)
 		} else {
@@ -225,7 +137,7 @@ func TestRequestedBlobEscapesCollection(t *testing.T) {
 }
 
 // Config.Referenced blocks until its context is canceled.
-func TestRunStopsWhileReferencedBlocks(t *testing.T) {
+func TestRepairStopsWhileReferencedBlocks(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a")
 	asked := make(chan struct{})
@@ -238,7 +150,7 @@ func TestRunStopsWhileReferencedBlocks(t *testing.T) {
 	})
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- s.Run(ctx) }()
+	go func() { s.Repair(ctx); done <- nil }()
 	<-asked
 	stop()
 	if err := <-done; err != nil {

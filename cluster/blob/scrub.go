@@ -29,7 +29,7 @@ func (s *Store) scrubLoop(ctx context.Context) {
 }
 
 // Scrub verifies every local blob, reading at Config.ScrubRate, and returns the number
-// of corrupt ones. It quarantines them and refetches any that are still referenced.
+// of corrupt ones. It quarantines them, and repair replaces them.
 func (s *Store) Scrub(ctx context.Context) (corrupt int, err error) {
 	s.mu.Lock()
 	digests := make([]Digest, 0, len(s.entries))
@@ -39,7 +39,6 @@ func (s *Store) Scrub(ctx context.Context) (corrupt int, err error) {
 	s.mu.Unlock()
 
 	var errs []error
-	var bad []Digest
 	for _, d := range digests {
 		if ctx.Err() != nil {
 			return corrupt, ctx.Err()
@@ -48,10 +47,9 @@ func (s *Store) Scrub(ctx context.Context) (corrupt int, err error) {
 		errs = append(errs, err)
 		if !ok {
 			corrupt++
-			bad = append(bad, d)
 		}
 	}
-	return corrupt, errors.Join(errors.Join(errs...), s.healReferenced(ctx, bad))
+	return corrupt, errors.Join(errs...)
 }
 
 // scrubOne reports whether d is intact or has been deleted.
@@ -80,28 +78,6 @@ func (s *Store) scrubOne(ctx context.Context, d Digest) (ok bool, err error) {
 	}
 	_ = s.quarantine(d, e, fmt.Errorf("scrub: %w", err))
 	return false, nil
-}
-
-// healReferenced refetches the blobs in bad that are still referenced.
-func (s *Store) healReferenced(ctx context.Context, bad []Digest) error {
-	if len(bad) == 0 {
-		return nil
-	}
-	named, err := s.cfg.Referenced(ctx)
-	if err != nil {
-		return fmt.Errorf("heal scrubbed blobs: %w", err)
-	}
-	want := map[Digest]bool{}
-	for d := range named {
-		want[d] = true
-	}
-	var errs []error
-	for _, d := range bad {
-		if want[d] {
-			errs = append(errs, s.heal(ctx, d))
-		}
-	}
-	return errors.Join(errs...)
 }
 
 // throttle reads at most rate bytes per second on average.

@@ -52,6 +52,9 @@ func (rx *upload) endLocked() {
 // each blob found, because the caller now relies on it.
 func (s *Store) ServeHas(digests []Digest) []bool {
 	has, remote := make([]bool, len(digests)), s.usesRemote()
+	for _, d := range digests {
+		s.onDisk(d)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, d := range digests {
@@ -66,26 +69,26 @@ func (s *Store) ServeHas(digests []Digest) []bool {
 	return has
 }
 
-// ServeGet is the server side of Transport.Get. It fills buf from offset and returns
-// the blob's size. It serves only verified local files and never fetches.
-func (s *Store) ServeGet(ctx context.Context, d Digest, offset int64, buf []byte) (n int, size int64, err error) {
+// ServeGet is the server side of Transport.Get. It returns up to length bytes from
+// offset, and the blob's size. It serves only verified local files and never fetches.
+func (s *Store) ServeGet(ctx context.Context, d Digest, offset int64, length int) (data []byte, size int64, err error) {
 	f, err := s.openLocal(ctx, d)
 	if errors.Is(err, ErrMismatch) {
-		return 0, 0, fmt.Errorf("serve blob %s: %w", d, ErrNotFound)
+		return nil, 0, fmt.Errorf("serve blob %s: %w", d, ErrNotFound)
 	}
 	if err != nil {
-		return 0, 0, err
+		return nil, 0, err
 	}
 	defer func() { _ = f.Close() }()
 	size = f.size
 	if offset < 0 || offset > size {
-		return 0, size, fmt.Errorf("%w: offset %d of %d", ErrBadChunk, offset, size)
+		return nil, size, fmt.Errorf("%w: offset %d of %d", ErrBadChunk, offset, size)
 	}
-	n = int(min(int64(len(buf)), ChunkMax, size-offset))
-	if err := f.readFull(buf[:n], offset); err != nil {
-		return 0, size, fmt.Errorf("serve blob %s: %w", d, ErrNotFound)
+	data = make([]byte, max(0, min(int64(length), ChunkMax, size-offset)))
+	if err := f.readFull(data, offset); err != nil {
+		return nil, size, fmt.Errorf("serve blob %s: %w", d, ErrNotFound)
 	}
-	return n, size, nil
+	return data, size, nil
 }
 
 // ServePut is the server side of Transport.Put. It returns the next expected offset,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,19 @@ type Store struct {
 	metrics *metrics
 	flights flights
 	wake    chan struct{}
+	// epoch starts at a random value, and changes with each replica that turns out to be gone.
+	epoch atomic.Uint64
+	// shards marks the directories that this process has made durable.
+	shards [shardCount]atomic.Bool
+	// buffers holds a *[]byte of Config.ChunkSize for each download.
+	buffers sync.Pool
+	// late counts the writes that have returned but are still sending a replica.
+	late atomic.Int64
+	// counting has capacity 1 and serializes censuses. census is the last one.
+	counting chan struct{}
+	census   atomic.Pointer[census]
+	// large means that the last listing had too many references to repeat it for every caller.
+	large atomic.Bool
 
 	// room is how many more bytes may be cached before the next eviction.
 	room atomic.Int64
@@ -52,17 +66,15 @@ type Store struct {
 	entries map[Digest]*entry
 	// uploads holds the blobs being received from other nodes.
 	uploads map[Digest]*upload
-	// unreachable records when each unreachable node went down.
-	unreachable map[string]time.Time
+	// repairs holds the work that this node hands out, by the node that does it.
+	repairs map[string]*repair
 	// pins counts the local reads and writes that rely on each blob. leases holds
 	// the time at which another node last relied on it.
 	pins   map[Digest]int
 	leases map[Digest]time.Time
 	// unleased holds the pins that other nodes have not been told about.
 	unleased map[Digest]bool
-	// failing holds the digests whose last repair failed, to avoid repeated logs.
-	failing map[Digest]bool
-	closed  bool
+	closed   bool
 	// started is when Open found blobs, whose leases were lost in the restart.
 	started time.Time
 }
@@ -90,20 +102,22 @@ func Open(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("configure blob store: %w", err)
 	}
 	s := &Store{
-		cfg:         cfg,
-		fs:          cfg.FS,
-		log:         cfg.Logger.With().Str("component", "blob").Logger(),
-		wake:        make(chan struct{}, 1),
-		entries:     map[Digest]*entry{},
-		uploads:     map[Digest]*upload{},
-		unreachable: map[string]time.Time{},
-		failing:     map[Digest]bool{},
-		held:        map[Digest]int{},
-		pins:        map[Digest]int{},
-		unleased:    map[Digest]bool{},
-		leases:      map[Digest]time.Time{},
+		cfg:      cfg,
+		fs:       cfg.FS,
+		log:      cfg.Logger.With().Str("component", "blob").Logger(),
+		wake:     make(chan struct{}, 1),
+		entries:  map[Digest]*entry{},
+		uploads:  map[Digest]*upload{},
+		repairs:  map[string]*repair{},
+		counting: make(chan struct{}, 1),
+		held:     map[Digest]int{},
+		pins:     map[Digest]int{},
+		unleased: map[Digest]bool{},
+		leases:   map[Digest]time.Time{},
 	}
 	s.flights.init()
+	s.buffers.New = func() any { return new(make([]byte, cfg.ChunkSize)) }
+	s.epoch.Store(rand.Uint64())
 	for _, dir := range []string{objectsDir, stagingDir, quarantineDir} {
 		if err := s.fs.MkdirAll(s.dir(dir)); err != nil {
 			return nil, fmt.Errorf("open blob store: %w", err)
@@ -137,10 +151,9 @@ func (s *Store) Close() {
 	}
 }
 
-// Run repairs, collects and scrubs until ctx is done, then closes the store.
+// Run collects and scrubs until ctx is done, then closes the store. See also [Store.Repair].
 func (s *Store) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
-	tasks.Go(func() { s.repairLoop(ctx) })
 	tasks.Go(func() { s.collectLoop(ctx) })
 	tasks.Go(func() { s.scrubLoop(ctx) })
 	tasks.Go(func() { s.renewLoop(ctx) })
@@ -189,8 +202,7 @@ func (s *Store) index() error {
 	return nil
 }
 
-// Wake triggers an immediate repair. Call it when a new digest is referenced or the
-// membership changes.
+// Wake makes Repair count again. Call it when the members change.
 func (s *Store) Wake() { wake.Up(s.wake) }
 
 // Len returns the number of blobs on this node and the sum of their sizes.

@@ -17,7 +17,7 @@ import (
 func TestConfigReportsEveryProblem(t *testing.T) {
 	t.Parallel()
 	_, err := Open(Config{FreeMin: -1})
-	for _, field := range []string{"Dir", "Self", "Transport", "Owners", "Alive", "Referenced", "ChunkSize", "FreeMin", "GCAfter"} {
+	for _, field := range []string{"Dir", "Self", "Transport", "Owners", "Member", "Referenced", "ChunkSize", "FreeMin", "GCAfter"} {
 		if err == nil || !strings.Contains(err.Error(), field+":") {
 			t.Errorf("%s is not reported in: %v", field, err)
 		}

@@ -55,7 +55,7 @@ func TestStreamFailsOverToAnotherOwner(t *testing.T) {
 	if got := mustStream(t, c.stores["d"], d, 0); !bytes.Equal(got, data) {
 		t.Errorf("%d bytes", len(got))
 	}
-	c.setDown(true, "a", "b")
+	c.setDown(true, "a", "b", "c")
 	if _, err := c.stores["d"].Stream(t.Context(), d, 0); !errors.Is(err, ErrNotFound) {
 		t.Errorf("without its owners: %v", err)
 	}

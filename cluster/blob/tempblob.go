@@ -140,12 +140,14 @@ func (st *tempBlob) commit(ctx context.Context, d Digest) error {
 // publish renames a finished file into place and indexes it.
 func (s *Store) publish(d Digest, from string, sums checksums) error {
 	shard := filepath.Dir(s.path(d))
-	err := s.fs.MkdirAll(shard)
-	if err == nil {
-		err = s.fs.SyncDir(filepath.Dir(shard)) // cheap if the shard already existed
-	}
-	if err == nil {
-		err = s.fs.Rename(from, s.path(d))
+	var err error
+	if !s.shards[d[0]].Load() || s.fs.Rename(from, s.path(d)) != nil { // the directory may have been deleted
+		if err = s.fs.MkdirAll(shard); err == nil {
+			err = s.fs.SyncDir(filepath.Dir(shard))
+		}
+		if s.shards[d[0]].Store(err == nil); err == nil {
+			err = s.fs.Rename(from, s.path(d))
+		}
 	}
 	if err != nil {
 		return errors.Join(err, s.fs.Remove(from))

@@ -985,9 +985,11 @@ func (x *SetRole) GetRole() Role {
 
 // SetDraining excludes a member from placement or includes it again.
 type SetDraining struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Draining      bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Draining bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
+	// The member is being deleted. Only clearing draining clears it again.
+	Leaving       bool `protobuf:"varint,3,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1032,6 +1034,13 @@ func (x *SetDraining) GetId() string {
 func (x *SetDraining) GetDraining() bool {
 	if x != nil {
 		return x.Draining
+	}
+	return false
+}
+
+func (x *SetDraining) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
 	}
 	return false
 }
@@ -2684,10 +2693,11 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x06voters\x18\x01 \x01(\rR\x06voters\"E\n" +
 	"\aSetRole\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
-	"\x04role\x18\x02 \x01(\x0e2\x16.covey.cluster.v1.RoleR\x04role\"9\n" +
+	"\x04role\x18\x02 \x01(\x0e2\x16.covey.cluster.v1.RoleR\x04role\"S\n" +
 	"\vSetDraining\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
-	"\bdraining\x18\x02 \x01(\bR\bdraining\"\xe5\x01\n" +
+	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x18\n" +
+	"\aleaving\x18\x03 \x01(\bR\aleaving\"\xe5\x01\n" +
 	"\x06Deploy\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x127\n" +

@@ -268,6 +268,7 @@ type Member struct {
 	// Set by SetRole and SetDraining only; ignored in PutMember.
 	Role     Role `protobuf:"varint,12,opt,name=role,proto3,enum=covey.cluster.v1.Role" json:"role,omitempty"`
 	Draining bool `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`
+	Leaving  bool `protobuf:"varint,17,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	// Highest feature level that the node's binary understands.
 	FeatureLevel uint32 `protobuf:"varint,14,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// State time of the first PutMember; set by the state machine.
@@ -405,6 +406,13 @@ func (x *Member) GetRole() Role {
 func (x *Member) GetDraining() bool {
 	if x != nil {
 		return x.Draining
+	}
+	return false
+}
+
+func (x *Member) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
 	}
 	return false
 }
@@ -2727,7 +2735,7 @@ var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\"\x97\x06\n" +
+	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\"\xb1\x06\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2744,7 +2752,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\bversions\x18d \x03(\v2&.covey.cluster.v1.Member.VersionsEntryR\bversions\x12#\n" +
 	"\rsandbox_level\x18\v \x01(\rR\fsandboxLevel\x12*\n" +
 	"\x04role\x18\f \x01(\x0e2\x16.covey.cluster.v1.RoleR\x04role\x12\x1a\n" +
-	"\bdraining\x18\r \x01(\bR\bdraining\x12#\n" +
+	"\bdraining\x18\r \x01(\bR\bdraining\x12\x18\n" +
+	"\aleaving\x18\x11 \x01(\bR\aleaving\x12#\n" +
 	"\rfeature_level\x18\x0e \x01(\rR\ffeatureLevel\x12$\n" +
 	"\x0ejoined_unix_ms\x18\x0f \x01(\x03R\fjoinedUnixMs\x12<\n" +
 	"\x06labels\x18\x10 \x03(\v2$.covey.cluster.v1.Member.LabelsEntryR\x06labels\x127\n" +

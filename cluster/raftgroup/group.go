@@ -39,6 +39,8 @@ type Group struct {
 	system    chan struct{} // semaphore for system proposals
 	reads     chan struct{} // semaphore for linearizable reads
 	change    chan struct{} // serializes membership changes
+	// releasing serializes calls of release.
+	releasing sync.Mutex
 	compact   chan struct{} // serializes snapshots
 
 	waitsMu sync.RWMutex   // held to add to waits, and to close closing

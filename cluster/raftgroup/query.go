@@ -27,6 +27,7 @@ type query struct {
 	Remove  bool   // asks the leader to remove the caller
 	Quorum  bool   // asks the leader for the health of the voters
 	Release NodeID // asks the leader to take a node's vote
+	DryRun  bool   // goes with Release
 	Disk    bool   // asks a follower to prove that its disk is fast
 	HashAt  Index  // asks for the state hash
 }
@@ -121,7 +122,7 @@ func (g *Group) serveQuery(ctx context.Context, c net.Conn) {
 	case q.Quorum:
 		a.Quorum, err = g.probeQuorum(ctx)
 	case q.Release != "":
-		a.Quorum, err = g.release(ctx, q.Release)
+		a.Quorum, err = g.release(ctx, q.Release, q.DryRun)
 	case q.Disk:
 		err = g.proveDisk()
 	case q.HashAt > 0:

@@ -17,15 +17,16 @@ const releaseRefusals = 3
 // It works on any node, and is safe to retry.
 //
 // It returns the voters that remain. If they have no quorum, the node keeps its vote.
-func (g *Group) Release(ctx context.Context, id NodeID) (Quorum, error) {
+// With dryRun, nothing changes.
+func (g *Group) Release(ctx context.Context, id NodeID, dryRun bool) (Quorum, error) {
 	ctx, cancel := g.WhileLed(ctx)
 	defer cancel()
 	ctx, cancel = context.WithTimeoutCause(ctx, 2*g.cfg.Timings.RPC, ErrNoQuorum)
 	defer cancel()
 	for refusals := 0; ; {
-		left, err := g.release(ctx, id)
+		left, err := g.release(ctx, id, dryRun)
 		if err != nil {
-			left = g.askPeers(ctx, query{Release: id}).Quorum
+			left = g.askPeers(ctx, query{Release: id, DryRun: dryRun}).Quorum
 		}
 		if left.Leader != "" {
 			if refusals++; left.Spare() >= 0 || refusals == releaseRefusals {
@@ -39,27 +40,41 @@ func (g *Group) Release(ctx context.Context, id NodeID) (Quorum, error) {
 }
 
 // release runs on the leader. To release itself, it hands over and leaves the rest to its successor.
-func (g *Group) release(ctx context.Context, id NodeID) (Quorum, error) {
+func (g *Group) release(ctx context.Context, id NodeID, dryRun bool) (Quorum, error) {
+	g.releasing.Lock() // otherwise a node that has just been released could replace another
+	defer g.releasing.Unlock()
 	healthy, err := g.probeMembers(ctx)
 	if err != nil {
 		return Quorum{}, err
 	}
 	isReleased := func(other NodeID) bool { return other == id }
+	replace := g.RoleOf(id) == Voter && slices.Contains(healthy, id)
 	healthy, voters := slices.DeleteFunc(healthy, isReleased), slices.DeleteFunc(g.voters(), isReleased)
-	if len(voters) == 0 && len(healthy) > 0 {
-		voters = healthy[:1] // the only voter is replaced by a standby
+	var staying []NodeID
+	for _, s := range g.cfg.Servers() {
+		if !s.Avoid && slices.Contains(healthy, s.ID) {
+			staying = append(staying, s.ID)
+		}
+	}
+	// A standby gets its vote first, so that the group is never less tolerant in between.
+	standby := slices.IndexFunc(staying, func(s NodeID) bool { return !slices.Contains(voters, s) })
+	if replace = replace && standby >= 0 && len(voters)%2 == 0; replace {
+		voters = append(voters, staying[standby])
 	}
 	left := g.quorumOf(voters, healthy)
-	switch {
-	case left.Spare() < 0:
+	if left.Spare() < 0 || dryRun {
 		return left, nil
-	case id != g.cfg.ID:
+	}
+	if replace {
+		if err := g.AddVoter(ctx, g.server(staying[standby])); err != nil {
+			return Quorum{}, err
+		}
+	}
+	if id != g.cfg.ID {
 		return left, g.Demote(ctx, id)
 	}
-	next := voters[slices.IndexFunc(voters, func(v NodeID) bool { return slices.Contains(healthy, v) })]
-	if err := g.AddVoter(ctx, g.server(next)); err != nil {
-		return Quorum{}, err
-	}
+	successors := slices.Concat(staying, healthy)
+	next := successors[slices.IndexFunc(successors, func(s NodeID) bool { return slices.Contains(voters, s) })]
 	if err := g.TransferLeadership(ctx, next); err != nil {
 		return Quorum{}, err
 	}

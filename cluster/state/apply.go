@@ -85,7 +85,7 @@ func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refu
 	case *clusterpb.Command_SetRole:
 		return tx.setRole(NodeID(op.SetRole.GetId()), op.SetRole.GetRole())
 	case *clusterpb.Command_SetDraining:
-		return tx.setDraining(NodeID(op.SetDraining.GetId()), op.SetDraining.GetDraining())
+		return tx.setDraining(op.SetDraining)
 	case *clusterpb.Command_Deploy:
 		return tx.deploy(op.Deploy, res)
 	case *clusterpb.Command_DeleteFunction:

@@ -18,7 +18,7 @@ func (tx txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb
 	current := old.Alias(a.Name)
 	var earlier []uint64
 	if op.GetRollback() {
-		if a.Version, earlier = old.previous(current); a.Version == 0 {
+		if a.Version, earlier = old.Previous(current); a.Version == 0 {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE,
 				"alias %q of %s has no earlier version to return to; choose one with --to", clip(string(a.Name)), key)
 		}
@@ -56,9 +56,9 @@ func (tx txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb
 	return nil
 }
 
-// previous returns the last version that had all of an alias's traffic before its current
+// Previous returns the last version that had all of an alias's traffic before its current
 // target and still exists, or 0. It also returns the history before that version.
-func (f *Function) previous(a *Alias) (VersionNumber, []uint64) {
+func (f *Function) Previous(a *Alias) (VersionNumber, []uint64) {
 	if a == nil {
 		return 0, nil
 	}

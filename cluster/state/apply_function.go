@@ -148,7 +148,7 @@ func (tx txn) assignFirst(v *Version) {
 // Calls that are running a dropped version finish with the node's own copy.
 func (tx txn) pruneVersions(f *Function) {
 	excess := len(f.Versions) - KeepVersions
-	rollback, _ := f.previous(f.Alias(Live))
+	rollback, _ := f.Previous(f.Alias(Live))
 	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool {
 		if excess <= 0 || v.Key.Number == rollback || f.Aliased(v.Key.Number) {
 			return false

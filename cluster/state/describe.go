@@ -133,6 +133,8 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 	case *clusterpb.Command_SetDraining:
 		if !op.SetDraining.GetDraining() {
 			r.Action = "undrain"
+		} else if op.SetDraining.GetLeaving() {
+			r.Detail += " leaving=true"
 		}
 	case *clusterpb.Command_RevokeToken:
 		if token := before.Token(TokenID(op.RevokeToken.GetId())); token != nil {

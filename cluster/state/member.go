@@ -7,6 +7,9 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
+// ZoneLabel is the node label that names a failure domain, such as a rack or a data center.
+const ZoneLabel = "zone"
+
 // Member is a node's record in the state, which does not include liveness. It is shared
 // and must not be modified.
 type Member struct {
@@ -38,6 +41,8 @@ type Member struct {
 	Role clusterpb.Role
 	// Draining members get no shares.
 	Draining bool
+	// Leaving members are being deleted. They are also draining, and get no new blobs.
+	Leaving bool
 	// FeatureLevel is the highest level that the node's release supports.
 	FeatureLevel uint32
 	// Joined is the state time of the first PutMember.
@@ -104,7 +109,7 @@ func memberFromPB(p *clusterpb.Member) *Member {
 		APIAddress: p.GetApiAddress(), PeerAddress: p.GetPeerAddress(), GossipAddress: p.GetGossipAddress(),
 		OS: p.GetOs(), Arch: p.GetArch(), CPUs: int(p.GetCpus()), MemoryBytes: p.GetMemoryBytes(),
 		Runtimes: p.GetRuntimes(), SandboxLevel: int(p.GetSandboxLevel()), Network: p.GetNetwork(), Addresses: p.GetAddresses(),
-		Role: p.GetRole(), Draining: p.GetDraining(), FeatureLevel: p.GetFeatureLevel(),
+		Role: p.GetRole(), Draining: p.GetDraining(), Leaving: p.GetLeaving(), FeatureLevel: p.GetFeatureLevel(),
 		Labels: p.GetLabels(), Versions: p.GetVersions(), Joined: fromMillis(p.GetJoinedUnixMs()),
 	}
 }
@@ -115,7 +120,7 @@ func (m *Member) toPB() *clusterpb.Member {
 		ApiAddress: m.APIAddress, PeerAddress: m.PeerAddress, GossipAddress: m.GossipAddress,
 		Os: m.OS, Arch: m.Arch, Cpus: uint32(m.CPUs), MemoryBytes: m.MemoryBytes,
 		Runtimes: m.Runtimes, SandboxLevel: uint32(m.SandboxLevel), Network: m.Network, Addresses: m.Addresses,
-		Role: m.Role, Draining: m.Draining, FeatureLevel: m.FeatureLevel, JoinedUnixMs: millis(m.Joined),
+		Role: m.Role, Draining: m.Draining, Leaving: m.Leaving, FeatureLevel: m.FeatureLevel, JoinedUnixMs: millis(m.Joined),
 		Labels: m.Labels, Versions: m.Versions,
 	}
 }
@@ -141,9 +146,9 @@ func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 			"the cluster is at feature level %d, but the node supports only %d: upgrade the node", tx.level, p.GetFeatureLevel())
 	}
 	m := memberFromPB(p)
-	m.Role, m.Draining, m.Joined = clusterpb.Role_ROLE_OBSERVER, false, tx.Time()
+	m.Role, m.Draining, m.Leaving, m.Joined = clusterpb.Role_ROLE_OBSERVER, false, false, tx.Time()
 	if old := tx.Member(id); old != nil {
-		m.Role, m.Draining, m.Joined = old.Role, old.Draining, old.Joined
+		m.Role, m.Draining, m.Leaving, m.Joined = old.Role, old.Draining, old.Leaving, old.Joined
 	} else if tx.members.Len() >= maxMembers {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d members", maxMembers)
 	}
@@ -179,9 +184,15 @@ func (tx txn) setRole(id NodeID, role clusterpb.Role) *clusterpb.Refusal {
 	return tx.changeMember(id, func(m *Member) { m.Role = role })
 }
 
-// setDraining sets the flag. The planner then moves the node's shares.
-func (tx txn) setDraining(id NodeID, draining bool) *clusterpb.Refusal {
-	return tx.changeMember(id, func(m *Member) { m.Draining = draining })
+// setDraining sets the flags. The planner then moves the node's shares.
+func (tx txn) setDraining(op *clusterpb.SetDraining) *clusterpb.Refusal {
+	id := NodeID(op.GetId())
+	if op.GetLeaving() && !slices.ContainsFunc(tx.Members(), func(m *Member) bool { return m.ID != id && !m.Leaving }) {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "no other node would be left; join one first")
+	}
+	return tx.changeMember(id, func(m *Member) {
+		m.Draining, m.Leaving = op.GetDraining(), op.GetDraining() && (m.Leaving || op.GetLeaving())
+	})
 }
 
 // changeMember modifies a copy, because older views share the original.
@@ -231,4 +242,18 @@ func (tx txn) eligible(cfg *clusterpb.VersionConfig) []NodeID {
 		}
 	}
 	return ids
+}
+
+// NodeNames returns the sorted names of some members. An ID stands in for a name that is unknown or
+// not unique.
+func (v *View) NodeNames(ids []string) []string {
+	names, members := slices.Clone(ids), v.Members()
+	for i, id := range ids {
+		m := v.Member(NodeID(id))
+		if m != nil && !slices.ContainsFunc(members, func(other *Member) bool { return other != m && other.Name == m.Name }) {
+			names[i] = m.Name
+		}
+	}
+	slices.Sort(names)
+	return names
 }

@@ -256,6 +256,14 @@ func (v *View) digests(layers bool) iter.Seq[string] {
 	}
 }
 
+// CodeDigests returns the digests of a version's code for all platforms, with the layers of images.
+func CodeDigests(cfg *clusterpb.VersionConfig) (digests []string) {
+	for _, a := range cfg.GetArtifacts() {
+		digests = append(append(digests, a.GetDigest()), LayerDigests(a)...)
+	}
+	return digests
+}
+
 // Share returns a node's share of a version, or false if the current assignment
 // excludes the node. It does not check Member.Eligible or Member.Draining, and does not
 // allocate.

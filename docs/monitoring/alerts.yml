@@ -42,6 +42,22 @@ groups:
           summary: "The {{ $labels.group }} state of {{ $labels.instance }} differs from a voter's."
           description: Run `covey status`, and see the guide to damaged disks.
 
+      - alert: CoveyDataLost
+        expr: max by (job, state) (covey_blob_referenced{state=~"lost|unavailable"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Some code, objects or payloads are {{ $labels.state }}."
+          description: Start the nodes that are down, and run `covey lost list`.
+
+      - alert: CoveyDataUnderReplicated
+        expr: max by (job) (covey_blob_referenced{state="under_replicated"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Some code, objects or payloads have lacked copies for 30 minutes.
+          description: Run `covey status`, which shows the repair's progress or why it is stuck.
+
       - alert: CoveyDiskLow
         expr: min by (job, instance) (covey_group_disk_free_bytes) < 2 * 1024^3
         for: 5m

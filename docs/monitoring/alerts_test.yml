@@ -126,6 +126,28 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'covey_blob_referenced{job="covey",state="healthy"}', values: 90x40}
+      - {series: 'covey_blob_referenced{job="covey",state="under_replicated"}', values: 8x40}
+      - {series: 'covey_blob_referenced{job="covey",state="unavailable"}', values: 0x40}
+      - {series: 'covey_blob_referenced{job="covey",state="lost"}', values: 2x40}
+    alert_rule_test:
+      - alertname: CoveyDataLost
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: covey, state: lost}
+            exp_annotations:
+              summary: Some code, objects or payloads are lost.
+              description: Start the nodes that are down, and run `covey lost list`.
+      - alertname: CoveyDataUnderReplicated
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: covey}
+            exp_annotations:
+              summary: Some code, objects or payloads have lacked copies for 30 minutes.
+              description: Run `covey status`, which shows the repair's progress or why it is stuck.
+
+  - interval: 1m
+    input_series:
       - {series: 'covey_events_oldest_seconds{job="covey",queue="a"}', values: 600+60x30}
       - {series: 'covey_events_messages{job="covey",queue="a",state="ready"}', values: 5x30}
       - {series: 'covey_events_oldest_seconds{job="covey",queue="delayed"}', values: 600+60x30}

@@ -302,6 +302,18 @@ func (c *Client) Cancel(ctx context.Context, prefix, id string) (found *eventspb
 	return found, nil
 }
 
+// Referrers is that of the leader's store.
+func (c *Client) Referrers(ctx context.Context, req *eventspb.ReferrersRequest) (res *eventspb.ReferrersResponse, err error) {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+		res, err = leader.Referrers(ctx, req)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("find what references blobs: %w", err)
+	}
+	return res, nil
+}
+
 // Blobs yields the hex SHA-256 of every blob that messages and items reference. If it
 // yields an error, the listing stops and is incomplete.
 func (c *Client) Blobs(ctx context.Context) iter.Seq2[string, error] {

@@ -146,7 +146,8 @@ func (l *leader) sanitize(txn *eventspb.Txn) *eventspb.Txn {
 	return &eventspb.Txn{
 		Conditions: txn.GetConditions(), Settles: txn.GetSettles(), Puts: txn.GetPuts(), Deletes: txn.GetDeletes(),
 		Appends: txn.GetAppends(), Subscribes: txn.GetSubscribes(), Unsubscribes: txn.GetUnsubscribes(),
-		Purges: txn.GetPurges(), Redrives: txn.GetRedrives(), Drops: txn.GetDrops(), Cause: txn.GetCause(), Dedup: txn.GetDedup(),
+		Purges: txn.GetPurges(), Redrives: txn.GetRedrives(), Drops: txn.GetDrops(), Forgets: txn.GetForgets(),
+		Cause: txn.GetCause(), Dedup: txn.GetDedup(),
 	}
 }
 

@@ -71,6 +71,9 @@ func Recover(ctx context.Context, cfg RecoverConfig) (*raftgroup.Salvaged, error
 	return salvaged, nil
 }
 
+// OpenStore opens the event store in a stopped node's group directory. The caller must close it.
+func OpenStore(dir string) (*store.Store, error) { return store.Open(filepath.Join(dir, stateFile)) }
+
 func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig) error {
 	_, err := raftgroup.Recover(ctx, group)
 	switch {

@@ -126,6 +126,16 @@ func (s *server) Cancel(ctx context.Context, req *eventspb.CancelRequest) (*even
 	})
 }
 
+// Referrers implements eventspb.EventsServer.
+func (s *server) Referrers(ctx context.Context, req *eventspb.ReferrersRequest) (*eventspb.ReferrersResponse, error) {
+	return onLeader(s, func(l *leader) (*eventspb.ReferrersResponse, error) {
+		if err := l.proposer.readBarrier(ctx); err != nil {
+			return nil, err
+		}
+		return l.store.Referrers(req)
+	})
+}
+
 // blobsPage is the number of digests per response.
 const blobsPage = 10_000
 
@@ -198,6 +208,11 @@ func (c localClient) Cancel(ctx context.Context, req *eventspb.CancelRequest, _ 
 // Holding implements eventspb.EventsClient.
 func (c localClient) Holding(ctx context.Context, req *eventspb.HoldingRequest, _ ...grpc.CallOption) (*eventspb.HoldingResponse, error) {
 	return c.server.Holding(ctx, req)
+}
+
+// Referrers implements eventspb.EventsClient.
+func (c localClient) Referrers(ctx context.Context, req *eventspb.ReferrersRequest, _ ...grpc.CallOption) (*eventspb.ReferrersResponse, error) {
+	return c.server.Referrers(ctx, req)
 }
 
 // Blobs implements eventspb.EventsClient.

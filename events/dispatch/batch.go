@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
@@ -154,7 +155,9 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	case b.kind != events.KindSend && depthOf(m) > plugins.MaxDepth:
 		return tooDeep(), false
 	}
-	if err := b.d.fetch(ctx, m); err != nil {
+	if err := b.d.fetch(ctx, m); errors.Is(err, blob.ErrLost) {
+		return outcome{kind: permanent, reason: events.ReasonLost}, false
+	} else if err != nil {
 		return outcome{kind: notStarted, reason: err.Error()}, false
 	}
 	if b.rule.Filter != nil && !b.rule.Filter(m) {

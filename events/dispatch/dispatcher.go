@@ -32,6 +32,7 @@ type Dispatcher struct {
 	// draining is done once this node stops accepting work.
 	draining context.Context
 	drain    context.CancelFunc
+	pause    pause
 }
 
 // New creates a Dispatcher and registers its metrics.
@@ -61,6 +62,16 @@ func (d *Dispatcher) AwaitExclusive(ctx context.Context) {
 	}
 }
 
+// Pause stops or resumes the leasing of messages. Those that are leased already are processed.
+func (d *Dispatcher) Pause(on bool) { d.pause.set(on) }
+
+// Held returns the number of slots that leased messages take, which is at least one for each.
+func (d *Dispatcher) Held() int {
+	d.slots.mu.Lock()
+	defer d.slots.mu.Unlock()
+	return d.cfg.Slots - d.slots.free
+}
+
 // Run leases and processes messages until ctx is done. It then cancels running calls,
 // settles them as failed attempts, and returns when nothing is in flight.
 func (d *Dispatcher) Run(ctx context.Context) error {
@@ -76,9 +87,14 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 		if free == 0 {
 			return nil
 		}
-		works, err := d.cfg.Log.Lease(taking, &eventspb.LeaseRequest{
+		leasing, cancel := d.pause.wait(taking)
+		works, err := d.cfg.Log.Lease(leasing, &eventspb.LeaseRequest{
 			Max: int32(free), Batches: batchesPerLease, WaitMs: events.MaxWait.Milliseconds(),
 		})
+		if leasing.Err() == nil {
+			down.observe(err, &d.log)
+		}
+		cancel()
 		for _, w := range works {
 			n := slotsFor(w)
 			d.slots.acquire(n)
@@ -86,9 +102,6 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 				defer d.slots.release(n)
 				d.work(ctx, w)
 			})
-		}
-		if taking.Err() == nil {
-			down.observe(err, &d.log)
 		}
 		if err == nil {
 			failures = 0
@@ -99,6 +112,43 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// pause interrupts the leasing. Its zero value is not paused.
+type pause struct {
+	mu      sync.Mutex
+	resumed chan struct{}      // nil unless paused
+	cancel  context.CancelFunc // of the last request
+}
+
+func (p *pause) set(on bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case on && p.resumed == nil:
+		if p.resumed = make(chan struct{}); p.cancel != nil {
+			p.cancel()
+		}
+	case !on && p.resumed != nil:
+		close(p.resumed)
+		p.resumed = nil
+	}
+}
+
+// wait blocks during a pause, and returns a context that the next one cancels.
+func (p *pause) wait(ctx context.Context) (context.Context, context.CancelFunc) {
+	leasing, cancel := context.WithCancel(ctx)
+	p.mu.Lock()
+	resumed := p.resumed
+	p.cancel = cancel
+	p.mu.Unlock()
+	if resumed != nil {
+		select {
+		case <-resumed:
+		case <-leasing.Done():
+		}
+	}
+	return leasing, cancel
 }
 
 // batchesPerLease limits each lease request, so a burst is spread across nodes and one

@@ -1947,6 +1947,156 @@ func (x *Drop) GetKeyspace() string {
 	return ""
 }
 
+// Forget drops a stream record's reference to its blob, which is lost. The record stays.
+type Forget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	Position      uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Forget) Reset() {
+	*x = Forget{}
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Forget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Forget) ProtoMessage() {}
+
+func (x *Forget) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Forget.ProtoReflect.Descriptor instead.
+func (*Forget) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Forget) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *Forget) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+// Referrer is an item, a queued message or a stream record that references a blob.
+type Referrer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hex SHA-256 of the blob.
+	Blob string `protobuf:"bytes,1,opt,name=blob,proto3" json:"blob,omitempty"`
+	// One of these three is set.
+	Keyspace string `protobuf:"bytes,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Queue    string `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	Stream   string `protobuf:"bytes,4,opt,name=stream,proto3" json:"stream,omitempty"`
+	// An item's key, or a message's ID.
+	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
+	// An item's revision, a message's sequence number or a record's position.
+	Number        uint64 `protobuf:"varint,6,opt,name=number,proto3" json:"number,omitempty"`
+	Dead          bool   `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Referrer) Reset() {
+	*x = Referrer{}
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Referrer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Referrer) ProtoMessage() {}
+
+func (x *Referrer) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
+func (*Referrer) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Referrer) GetBlob() string {
+	if x != nil {
+		return x.Blob
+	}
+	return ""
+}
+
+func (x *Referrer) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *Referrer) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Referrer) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *Referrer) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Referrer) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Referrer) GetDead() bool {
+	if x != nil {
+		return x.Dead
+	}
+	return false
+}
+
 // Txn is an atomic set of operations, applied in field order.
 type Txn struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -1960,6 +2110,7 @@ type Txn struct {
 	Purges       []*Purge               `protobuf:"bytes,8,rep,name=purges,proto3" json:"purges,omitempty"`
 	Redrives     []*Redrive             `protobuf:"bytes,9,rep,name=redrives,proto3" json:"redrives,omitempty"`
 	Drops        []*Drop                `protobuf:"bytes,11,rep,name=drops,proto3" json:"drops,omitempty"`
+	Forgets      []*Forget              `protobuf:"bytes,30,rep,name=forgets,proto3" json:"forgets,omitempty"`
 	// Only the leader sets these.
 	Feeds []*Feed `protobuf:"bytes,12,rep,name=feeds,proto3" json:"feeds,omitempty"`
 	Trims []*Trim `protobuf:"bytes,13,rep,name=trims,proto3" json:"trims,omitempty"`
@@ -1979,7 +2130,7 @@ type Txn struct {
 
 func (x *Txn) Reset() {
 	*x = Txn{}
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1991,7 +2142,7 @@ func (x *Txn) String() string {
 func (*Txn) ProtoMessage() {}
 
 func (x *Txn) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2004,7 +2155,7 @@ func (x *Txn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Txn.ProtoReflect.Descriptor instead.
 func (*Txn) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Txn) GetConditions() []*Condition {
@@ -2077,6 +2228,13 @@ func (x *Txn) GetDrops() []*Drop {
 	return nil
 }
 
+func (x *Txn) GetForgets() []*Forget {
+	if x != nil {
+		return x.Forgets
+	}
+	return nil
+}
+
 func (x *Txn) GetFeeds() []*Feed {
 	if x != nil {
 		return x.Feeds
@@ -2134,7 +2292,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2146,7 +2304,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2159,7 +2317,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Outcome) GetReceipts() []*Receipt {
@@ -2203,7 +2361,7 @@ type QueueInfo struct {
 
 func (x *QueueInfo) Reset() {
 	*x = QueueInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2373,7 @@ func (x *QueueInfo) String() string {
 func (*QueueInfo) ProtoMessage() {}
 
 func (x *QueueInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2386,7 @@ func (x *QueueInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
 func (*QueueInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *QueueInfo) GetQueue() string {
@@ -2304,7 +2462,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2474,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2487,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -2386,7 +2544,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2398,7 +2556,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2411,7 +2569,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -2457,7 +2615,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2627,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2640,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Stored) GetQueue() string {
@@ -2724,7 +2882,18 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x04Drop\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x1a\n" +
-	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"\xb3\x06\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"<\n" +
+	"\x06Forget\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xa6\x01\n" +
+	"\bReferrer\x12\x12\n" +
+	"\x04blob\x18\x01 \x01(\tR\x04blob\x12\x1a\n" +
+	"\bkeyspace\x18\x02 \x01(\tR\bkeyspace\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x16\n" +
+	"\x06stream\x18\x04 \x01(\tR\x06stream\x12\x10\n" +
+	"\x03key\x18\x05 \x01(\tR\x03key\x12\x16\n" +
+	"\x06number\x18\x06 \x01(\x04R\x06number\x12\x12\n" +
+	"\x04dead\x18\a \x01(\bR\x04dead\"\xe6\x06\n" +
 	"\x03Txn\x12:\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x1a.covey.events.v1.ConditionR\n" +
@@ -2739,7 +2908,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\funsubscribes\x18\a \x03(\v2\x1c.covey.events.v1.UnsubscribeR\funsubscribes\x12.\n" +
 	"\x06purges\x18\b \x03(\v2\x16.covey.events.v1.PurgeR\x06purges\x124\n" +
 	"\bredrives\x18\t \x03(\v2\x18.covey.events.v1.RedriveR\bredrives\x12+\n" +
-	"\x05drops\x18\v \x03(\v2\x15.covey.events.v1.DropR\x05drops\x12+\n" +
+	"\x05drops\x18\v \x03(\v2\x15.covey.events.v1.DropR\x05drops\x121\n" +
+	"\aforgets\x18\x1e \x03(\v2\x17.covey.events.v1.ForgetR\aforgets\x12+\n" +
 	"\x05feeds\x18\f \x03(\v2\x15.covey.events.v1.FeedR\x05feeds\x12+\n" +
 	"\x05trims\x18\r \x03(\v2\x15.covey.events.v1.TrimR\x05trims\x12 \n" +
 	"\ftime_unix_ms\x18\n" +
@@ -2819,7 +2989,7 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Verdict)(0),        // 0: covey.events.v1.Verdict
 	(State)(0),          // 1: covey.events.v1.State
@@ -2845,17 +3015,19 @@ var file_events_eventspb_model_proto_goTypes = []any{
 	(*Feed)(nil),        // 21: covey.events.v1.Feed
 	(*Trim)(nil),        // 22: covey.events.v1.Trim
 	(*Drop)(nil),        // 23: covey.events.v1.Drop
-	(*Txn)(nil),         // 24: covey.events.v1.Txn
-	(*Outcome)(nil),     // 25: covey.events.v1.Outcome
-	(*QueueInfo)(nil),   // 26: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),  // 27: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 28: covey.events.v1.Cursor
-	(*Stored)(nil),      // 29: covey.events.v1.Stored
-	nil,                 // 30: covey.events.v1.Message.AttributesEntry
-	nil,                 // 31: covey.events.v1.Txn.CauseEntry
+	(*Forget)(nil),      // 24: covey.events.v1.Forget
+	(*Referrer)(nil),    // 25: covey.events.v1.Referrer
+	(*Txn)(nil),         // 26: covey.events.v1.Txn
+	(*Outcome)(nil),     // 27: covey.events.v1.Outcome
+	(*QueueInfo)(nil),   // 28: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),  // 29: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 30: covey.events.v1.Cursor
+	(*Stored)(nil),      // 31: covey.events.v1.Stored
+	nil,                 // 32: covey.events.v1.Message.AttributesEntry
+	nil,                 // 33: covey.events.v1.Txn.CauseEntry
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	30, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	32, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
 	3,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
 	4,  // 2: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
 	7,  // 3: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
@@ -2876,18 +3048,19 @@ var file_events_eventspb_model_proto_depIdxs = []int32{
 	19, // 18: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
 	20, // 19: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
 	23, // 20: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	21, // 21: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	22, // 22: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	31, // 23: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	6,  // 24: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	28, // 25: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	1,  // 26: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	2,  // 27: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	24, // 21: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	21, // 22: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	22, // 23: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	33, // 24: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	6,  // 25: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	30, // 26: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	1,  // 27: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	2,  // 28: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -2912,7 +3085,7 @@ func file_events_eventspb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

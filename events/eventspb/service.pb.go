@@ -1548,6 +1548,113 @@ func (x *BlobsResponse) GetDigests() []string {
 	return nil
 }
 
+type ReferrersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Hex SHA-256 digests.
+	Blobs []string `protobuf:"bytes,1,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	// The previous response's next, if any.
+	From          []byte `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReferrersRequest) Reset() {
+	*x = ReferrersRequest{}
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReferrersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReferrersRequest) ProtoMessage() {}
+
+func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReferrersRequest.ProtoReflect.Descriptor instead.
+func (*ReferrersRequest) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ReferrersRequest) GetBlobs() []string {
+	if x != nil {
+		return x.Blobs
+	}
+	return nil
+}
+
+func (x *ReferrersRequest) GetFrom() []byte {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+type ReferrersResponse struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Referrers []*Referrer            `protobuf:"bytes,1,rep,name=referrers,proto3" json:"referrers,omitempty"`
+	// Where to go on; empty after the last page.
+	Next          []byte `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReferrersResponse) Reset() {
+	*x = ReferrersResponse{}
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReferrersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReferrersResponse) ProtoMessage() {}
+
+func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReferrersResponse.ProtoReflect.Descriptor instead.
+func (*ReferrersResponse) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ReferrersResponse) GetReferrers() []*Referrer {
+	if x != nil {
+		return x.Referrers
+	}
+	return nil
+}
+
+func (x *ReferrersResponse) GetNext() []byte {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 type CopyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1556,7 +1663,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1568,7 +1675,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1581,7 +1688,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
 }
 
 type CopyResponse struct {
@@ -1593,7 +1700,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1712,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1725,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CopyResponse) GetData() []byte {
@@ -1727,7 +1834,13 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\fBlobsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\")\n" +
 	"\rBlobsResponse\x12\x18\n" +
-	"\adigests\x18\x01 \x03(\tR\adigests\"\r\n" +
+	"\adigests\x18\x01 \x03(\tR\adigests\"<\n" +
+	"\x10ReferrersRequest\x12\x14\n" +
+	"\x05blobs\x18\x01 \x03(\tR\x05blobs\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\fR\x04from\"`\n" +
+	"\x11ReferrersResponse\x127\n" +
+	"\treferrers\x18\x01 \x03(\v2\x19.covey.events.v1.ReferrerR\treferrers\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\fR\x04next\"\r\n" +
 	"\vCopyRequest\"\"\n" +
 	"\fCopyResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data*y\n" +
@@ -1735,7 +1848,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x18REFUSAL_CODE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REFUSAL_CODE_CONDITION\x10\x01\x12\x16\n" +
 	"\x12REFUSAL_CODE_LEASE\x10\x02\x12\x18\n" +
-	"\x14REFUSAL_CODE_INVALID\x10\x032\xac\x06\n" +
+	"\x14REFUSAL_CODE_INVALID\x10\x032\x80\a\n" +
 	"\x06Events\x12I\n" +
 	"\x06Commit\x12\x1e.covey.events.v1.CommitRequest\x1a\x1f.covey.events.v1.CommitResponse\x12F\n" +
 	"\x05Lease\x12\x1d.covey.events.v1.LeaseRequest\x1a\x1e.covey.events.v1.LeaseResponse\x12F\n" +
@@ -1747,7 +1860,8 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x06Browse\x12\x1e.covey.events.v1.BrowseRequest\x1a\x1f.covey.events.v1.BrowseResponse\x12I\n" +
 	"\x06Cancel\x12\x1e.covey.events.v1.CancelRequest\x1a\x1f.covey.events.v1.CancelResponse\x12L\n" +
 	"\aHolding\x12\x1f.covey.events.v1.HoldingRequest\x1a .covey.events.v1.HoldingResponse\x12F\n" +
-	"\x05Blobs\x12\x1d.covey.events.v1.BlobsRequest\x1a\x1e.covey.events.v1.BlobsResponse2O\n" +
+	"\x05Blobs\x12\x1d.covey.events.v1.BlobsRequest\x1a\x1e.covey.events.v1.BlobsResponse\x12R\n" +
+	"\tReferrers\x12!.covey.events.v1.ReferrersRequest\x1a\".covey.events.v1.ReferrersResponse2O\n" +
 	"\x06Copies\x12E\n" +
 	"\x04Copy\x12\x1c.covey.events.v1.CopyRequest\x1a\x1d.covey.events.v1.CopyResponse0\x01B,Z*github.com/covey-dev/covey/events/eventspbb\x06proto3"
 
@@ -1764,97 +1878,103 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_events_eventspb_service_proto_goTypes = []any{
-	(RefusalCode)(0),        // 0: covey.events.v1.RefusalCode
-	(*CommitRequest)(nil),   // 1: covey.events.v1.CommitRequest
-	(*CommitResponse)(nil),  // 2: covey.events.v1.CommitResponse
-	(*TxnResult)(nil),       // 3: covey.events.v1.TxnResult
-	(*Refusal)(nil),         // 4: covey.events.v1.Refusal
-	(*LeaseRequest)(nil),    // 5: covey.events.v1.LeaseRequest
-	(*LeaseResponse)(nil),   // 6: covey.events.v1.LeaseResponse
-	(*RenewRequest)(nil),    // 7: covey.events.v1.RenewRequest
-	(*RenewResponse)(nil),   // 8: covey.events.v1.RenewResponse
-	(*ReadRequest)(nil),     // 9: covey.events.v1.ReadRequest
-	(*ReadResponse)(nil),    // 10: covey.events.v1.ReadResponse
-	(*GetRequest)(nil),      // 11: covey.events.v1.GetRequest
-	(*GetResponse)(nil),     // 12: covey.events.v1.GetResponse
-	(*RangeRequest)(nil),    // 13: covey.events.v1.RangeRequest
-	(*RangeResponse)(nil),   // 14: covey.events.v1.RangeResponse
-	(*InspectRequest)(nil),  // 15: covey.events.v1.InspectRequest
-	(*InspectResponse)(nil), // 16: covey.events.v1.InspectResponse
-	(*BrowseRequest)(nil),   // 17: covey.events.v1.BrowseRequest
-	(*BrowseResponse)(nil),  // 18: covey.events.v1.BrowseResponse
-	(*CancelRequest)(nil),   // 19: covey.events.v1.CancelRequest
-	(*CancelResponse)(nil),  // 20: covey.events.v1.CancelResponse
-	(*HoldingRequest)(nil),  // 21: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil), // 22: covey.events.v1.HoldingResponse
-	(*Held)(nil),            // 23: covey.events.v1.Held
-	(*BlobsRequest)(nil),    // 24: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),   // 25: covey.events.v1.BlobsResponse
-	(*CopyRequest)(nil),     // 26: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),    // 27: covey.events.v1.CopyResponse
-	nil,                     // 28: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),             // 29: covey.events.v1.Txn
-	(*Outcome)(nil),         // 30: covey.events.v1.Outcome
-	(*Item)(nil),            // 31: covey.events.v1.Item
-	(*Batch)(nil),           // 32: covey.events.v1.Batch
-	(*Lease)(nil),           // 33: covey.events.v1.Lease
-	(*Record)(nil),          // 34: covey.events.v1.Record
-	(*QueueInfo)(nil),       // 35: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),      // 36: covey.events.v1.StreamInfo
-	(*Stored)(nil),          // 37: covey.events.v1.Stored
+	(RefusalCode)(0),          // 0: covey.events.v1.RefusalCode
+	(*CommitRequest)(nil),     // 1: covey.events.v1.CommitRequest
+	(*CommitResponse)(nil),    // 2: covey.events.v1.CommitResponse
+	(*TxnResult)(nil),         // 3: covey.events.v1.TxnResult
+	(*Refusal)(nil),           // 4: covey.events.v1.Refusal
+	(*LeaseRequest)(nil),      // 5: covey.events.v1.LeaseRequest
+	(*LeaseResponse)(nil),     // 6: covey.events.v1.LeaseResponse
+	(*RenewRequest)(nil),      // 7: covey.events.v1.RenewRequest
+	(*RenewResponse)(nil),     // 8: covey.events.v1.RenewResponse
+	(*ReadRequest)(nil),       // 9: covey.events.v1.ReadRequest
+	(*ReadResponse)(nil),      // 10: covey.events.v1.ReadResponse
+	(*GetRequest)(nil),        // 11: covey.events.v1.GetRequest
+	(*GetResponse)(nil),       // 12: covey.events.v1.GetResponse
+	(*RangeRequest)(nil),      // 13: covey.events.v1.RangeRequest
+	(*RangeResponse)(nil),     // 14: covey.events.v1.RangeResponse
+	(*InspectRequest)(nil),    // 15: covey.events.v1.InspectRequest
+	(*InspectResponse)(nil),   // 16: covey.events.v1.InspectResponse
+	(*BrowseRequest)(nil),     // 17: covey.events.v1.BrowseRequest
+	(*BrowseResponse)(nil),    // 18: covey.events.v1.BrowseResponse
+	(*CancelRequest)(nil),     // 19: covey.events.v1.CancelRequest
+	(*CancelResponse)(nil),    // 20: covey.events.v1.CancelResponse
+	(*HoldingRequest)(nil),    // 21: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),   // 22: covey.events.v1.HoldingResponse
+	(*Held)(nil),              // 23: covey.events.v1.Held
+	(*BlobsRequest)(nil),      // 24: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),     // 25: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),  // 26: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil), // 27: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),       // 28: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),      // 29: covey.events.v1.CopyResponse
+	nil,                       // 30: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),               // 31: covey.events.v1.Txn
+	(*Outcome)(nil),           // 32: covey.events.v1.Outcome
+	(*Item)(nil),              // 33: covey.events.v1.Item
+	(*Batch)(nil),             // 34: covey.events.v1.Batch
+	(*Lease)(nil),             // 35: covey.events.v1.Lease
+	(*Record)(nil),            // 36: covey.events.v1.Record
+	(*QueueInfo)(nil),         // 37: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),        // 38: covey.events.v1.StreamInfo
+	(*Stored)(nil),            // 39: covey.events.v1.Stored
+	(*Referrer)(nil),          // 40: covey.events.v1.Referrer
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	29, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	31, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	30, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	32, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	31, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	32, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	33, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	33, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	33, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	34, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
-	31, // 11: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	31, // 12: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
-	35, // 13: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	36, // 14: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	28, // 15: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	37, // 16: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	37, // 17: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	33, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	34, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	35, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	35, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	35, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	36, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	33, // 11: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	33, // 12: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	37, // 13: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	38, // 14: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	30, // 15: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	39, // 16: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	39, // 17: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
 	23, // 18: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	33, // 19: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	1,  // 20: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 21: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 22: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 23: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 24: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	13, // 25: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	15, // 26: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	17, // 27: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	19, // 28: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	21, // 29: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	24, // 30: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	26, // 31: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 32: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 33: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 34: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 35: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	12, // 36: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	14, // 37: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	16, // 38: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	18, // 39: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	20, // 40: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	22, // 41: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	25, // 42: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	27, // 43: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	32, // [32:44] is the sub-list for method output_type
-	20, // [20:32] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	35, // 19: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	40, // 20: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	1,  // 21: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 22: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 23: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 24: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 25: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	13, // 26: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	15, // 27: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	17, // 28: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	19, // 29: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	21, // 30: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	24, // 31: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	26, // 32: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	28, // 33: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 34: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 35: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 36: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 37: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	12, // 38: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	14, // 39: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	16, // 40: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	18, // 41: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	20, // 42: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	22, // 43: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	25, // 44: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	27, // 45: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	29, // 46: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	34, // [34:47] is the sub-list for method output_type
+	21, // [21:34] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -1873,7 +1993,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

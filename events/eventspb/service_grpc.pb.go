@@ -22,17 +22,18 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Events_Commit_FullMethodName  = "/covey.events.v1.Events/Commit"
-	Events_Lease_FullMethodName   = "/covey.events.v1.Events/Lease"
-	Events_Renew_FullMethodName   = "/covey.events.v1.Events/Renew"
-	Events_Read_FullMethodName    = "/covey.events.v1.Events/Read"
-	Events_Get_FullMethodName     = "/covey.events.v1.Events/Get"
-	Events_Range_FullMethodName   = "/covey.events.v1.Events/Range"
-	Events_Inspect_FullMethodName = "/covey.events.v1.Events/Inspect"
-	Events_Browse_FullMethodName  = "/covey.events.v1.Events/Browse"
-	Events_Cancel_FullMethodName  = "/covey.events.v1.Events/Cancel"
-	Events_Holding_FullMethodName = "/covey.events.v1.Events/Holding"
-	Events_Blobs_FullMethodName   = "/covey.events.v1.Events/Blobs"
+	Events_Commit_FullMethodName    = "/covey.events.v1.Events/Commit"
+	Events_Lease_FullMethodName     = "/covey.events.v1.Events/Lease"
+	Events_Renew_FullMethodName     = "/covey.events.v1.Events/Renew"
+	Events_Read_FullMethodName      = "/covey.events.v1.Events/Read"
+	Events_Get_FullMethodName       = "/covey.events.v1.Events/Get"
+	Events_Range_FullMethodName     = "/covey.events.v1.Events/Range"
+	Events_Inspect_FullMethodName   = "/covey.events.v1.Events/Inspect"
+	Events_Browse_FullMethodName    = "/covey.events.v1.Events/Browse"
+	Events_Cancel_FullMethodName    = "/covey.events.v1.Events/Cancel"
+	Events_Holding_FullMethodName   = "/covey.events.v1.Events/Holding"
+	Events_Blobs_FullMethodName     = "/covey.events.v1.Events/Blobs"
+	Events_Referrers_FullMethodName = "/covey.events.v1.Events/Referrers"
 )
 
 // EventsClient is the client API for Events service.
@@ -61,6 +62,8 @@ type EventsClient interface {
 	Holding(ctx context.Context, in *HoldingRequest, opts ...grpc.CallOption) (*HoldingResponse, error)
 	// Blobs lists the blobs that messages and items reference.
 	Blobs(ctx context.Context, in *BlobsRequest, opts ...grpc.CallOption) (*BlobsResponse, error)
+	// Referrers finds what references some blobs.
+	Referrers(ctx context.Context, in *ReferrersRequest, opts ...grpc.CallOption) (*ReferrersResponse, error)
 }
 
 type eventsClient struct {
@@ -181,6 +184,16 @@ func (c *eventsClient) Blobs(ctx context.Context, in *BlobsRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *eventsClient) Referrers(ctx context.Context, in *ReferrersRequest, opts ...grpc.CallOption) (*ReferrersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReferrersResponse)
+	err := c.cc.Invoke(ctx, Events_Referrers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // EventsServer is the server API for Events service.
 // All implementations must embed UnimplementedEventsServer
 // for forward compatibility.
@@ -207,6 +220,8 @@ type EventsServer interface {
 	Holding(context.Context, *HoldingRequest) (*HoldingResponse, error)
 	// Blobs lists the blobs that messages and items reference.
 	Blobs(context.Context, *BlobsRequest) (*BlobsResponse, error)
+	// Referrers finds what references some blobs.
+	Referrers(context.Context, *ReferrersRequest) (*ReferrersResponse, error)
 	mustEmbedUnimplementedEventsServer()
 }
 
@@ -249,6 +264,9 @@ func (UnimplementedEventsServer) Holding(context.Context, *HoldingRequest) (*Hol
 }
 func (UnimplementedEventsServer) Blobs(context.Context, *BlobsRequest) (*BlobsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Blobs not implemented")
+}
+func (UnimplementedEventsServer) Referrers(context.Context, *ReferrersRequest) (*ReferrersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Referrers not implemented")
 }
 func (UnimplementedEventsServer) mustEmbedUnimplementedEventsServer() {}
 func (UnimplementedEventsServer) testEmbeddedByValue()                {}
@@ -469,6 +487,24 @@ func _Events_Blobs_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Events_Referrers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferrersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(EventsServer).Referrers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Events_Referrers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(EventsServer).Referrers(ctx, req.(*ReferrersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Events_ServiceDesc is the grpc.ServiceDesc for Events service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -519,6 +555,10 @@ var Events_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Blobs",
 			Handler:    _Events_Blobs_Handler,
+		},
+		{
+			MethodName: "Referrers",
+			Handler:    _Events_Referrers_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

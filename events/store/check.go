@@ -111,7 +111,7 @@ func (w *writeTxn) findLeased(c *eventspb.Lease) (*storepb.Header, []byte) {
 func OnlyAppends(txn *eventspb.Txn) bool {
 	return len(txn.GetAppends()) > 0 && len(txn.GetConditions())+len(txn.GetSettles())+len(txn.GetPuts())+len(txn.GetDeletes())+
 		len(txn.GetSubscribes())+len(txn.GetUnsubscribes())+len(txn.GetPurges())+len(txn.GetRedrives())+len(txn.GetDrops())+
-		len(txn.GetFeeds())+len(txn.GetTrims()) == 0
+		len(txn.GetForgets())+len(txn.GetFeeds())+len(txn.GetTrims()) == 0
 }
 
 // validate runs the checks that do not depend on the state.

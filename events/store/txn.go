@@ -85,6 +85,9 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 		w.dropStream(drop.GetStream())
 		w.dropKeyspace(drop.GetKeyspace())
 	}
+	for _, f := range txn.GetForgets() {
+		w.forget(f)
+	}
 	for _, f := range txn.GetFeeds() {
 		out.Moved += w.feed(f)
 	}

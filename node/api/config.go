@@ -56,13 +56,14 @@ type Config struct {
 	Instances  management.Instances
 	Storage    management.Storage
 	AccessKeys AccessKeys
-	// SoleCopies is that of blob.Store, Backup that of backup.Writer, and RotateKey is keys.Vault.Rotate.
-	// Their endpoints require them.
-	SoleCopies func(ctx context.Context, node string) (int, error)
-	Backup     func(ctx context.Context, w io.Writer, recipients []string) error
-	RotateKey  func(context.Context) (resealed int, err error)
 	// Backups is required by the endpoints of the backup schedule.
 	Backups management.BackupScheduler
+	// Retirer and Lost are required by their endpoints.
+	Retirer management.Retirer
+	Lost    management.LostData
+	// Backup is that of backup.Writer, and RotateKey is keys.Vault.Rotate. Their endpoints require them.
+	Backup    func(ctx context.Context, w io.Writer, recipients []string) error
+	RotateKey func(context.Context) (resealed int, err error)
 	// Console is the console's listener, or nil.
 	Console net.Listener
 	// Scanner is required to deploy.

@@ -121,15 +121,19 @@ func (n *fakeNode) Access(context.Context, state.FunctionKey) map[state.NodeID]a
 
 func (n *fakeNode) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
 
-func (n *fakeNode) SetDraining(_ context.Context, id state.NodeID, on bool) error {
+func (n *fakeNode) Drain(_ context.Context, id state.NodeID, on bool) error {
 	n.drained[id] = on
 	return nil
 }
 
-func (n *fakeNode) RemoveMember(_ context.Context, id state.NodeID) error {
+func (n *fakeNode) Delete(_ context.Context, id state.NodeID, _ bool) (wire.Removal, error) {
 	n.removed = append(n.removed, id)
-	return nil
+	return wire.Removal{Done: true}, nil
 }
+
+func (n *fakeNode) List(context.Context) (wire.LostReport, error) { return wire.LostReport{}, nil }
+
+func (n *fakeNode) Discard(context.Context) (wire.LostReport, error) { return wire.LostReport{}, nil }
 
 func (n *fakeNode) Usage(_ context.Context, q wire.UsageQuery) wire.UsageReport {
 	n.usageAsks = append(n.usageAsks, q)
@@ -274,8 +278,8 @@ func newServer(t testing.TB, n *fakeNode, change ...func(*Config)) *Server {
 	cfg := DefaultConfig()
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Inspector, cfg.Members, cfg.Instances = n, n, n, n, n, n
 	cfg.Backup, cfg.RotateKey = n.Backup, n.RotateKey
-	cfg.SoleCopies = func(context.Context, string) (int, error) { return 0, nil }
 	cfg.Backups = noBackups{}
+	cfg.Retirer, cfg.Lost = n, n
 	cfg.Storage, cfg.Scanner = unlimited{}, noPackages{}
 	cfg.Secrets = &secrets.Store{View: n.View, Vault: clearVault{}}
 	cfg.AccessKeys, cfg.Async = n, &n.calls
@@ -347,6 +351,8 @@ func (n *fakeNode) PutLayer(ctx context.Context, app string, _ blob.Digest, r io
 	_, size, err := n.Put(ctx, app, r)
 	return size, err
 }
+
+func (*fakeNode) Missing(context.Context, []string) []string { return nil }
 
 func (*fakeNode) Owned(context.Context, string, []string) (map[string]uint64, error) { return nil, nil }
 

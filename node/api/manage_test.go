@@ -252,7 +252,7 @@ func TestNodesAreFoundByIDOrName(t *testing.T) {
 	if w := do(s, "POST", "/v1/nodes/one/drain", n.admin, `{"on":true}`); w.Code != http.StatusNoContent || !n.drained[testNode] {
 		t.Errorf("drain: %d %s", w.Code, w.Body)
 	}
-	if w := do(s, "DELETE", "/v1/nodes/"+testNode, n.admin, ""); w.Code != http.StatusNoContent || len(n.removed) != 1 {
+	if w := do(s, "DELETE", "/v1/nodes/"+testNode, n.admin, ""); w.Code != http.StatusOK || len(n.removed) != 1 {
 		t.Errorf("remove: %d %s", w.Code, w.Body)
 	}
 	refused(t, do(s, "DELETE", "/v1/nodes/two", n.admin, ""), http.StatusNotFound, wire.CodeNotFound)
@@ -363,20 +363,6 @@ func TestMetricsKeepTheirNamesAndBoundTheirLabels(t *testing.T) {
 	}
 	if strings.Contains(text, "guess") {
 		t.Error("a caller's guess became a label")
-	}
-}
-
-func TestOnlyForceDeletesANodeThatMayHoldSoleCopies(t *testing.T) {
-	t.Parallel()
-	for _, failure := range []error{nil, errors.New("the events group has no leader")} {
-		n := newFakeNode(t)
-		s := newServer(t, n, func(c *Config) {
-			c.SoleCopies = func(context.Context, string) (int, error) { return 2, failure }
-		})
-		refused(t, do(s, "DELETE", "/v1/nodes/one", n.admin, ""), http.StatusConflict, wire.CodeConflict)
-		if w := do(s, "DELETE", "/v1/nodes/one?force=true", n.admin, ""); w.Code != http.StatusNoContent || len(n.removed) != 1 {
-			t.Errorf("with force: status %d after %d removals", w.Code, len(n.removed))
-		}
 	}
 }
 

@@ -2175,6 +2175,33 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Creates a token that lets machines join the cluster
       tags: [tokens]
+  /v1/lost:
+    delete:
+      description: It refuses while an unreachable node may have the data.
+      operationId: discardLost
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/LostReport'}}}
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes what references lost data
+      tags: [cluster]
+    get:
+      operationId: lost
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/LostReport'}}}
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the data that no reachable node has
+      tags: [cluster]
   /v1/network:
     get:
       operationId: networkRules
@@ -2222,11 +2249,13 @@ paths:
       tags: [cluster]
   /v1/nodes/{node}:
     delete:
-      description: Unless force is true, it refuses while the node may hold the only copy of a blob.
+      description: While that is under way the status is 202, and the request must be repeated. Unless force is true, it refuses if the node is down and may hold the only copy of a blob.
       operationId: removeNode
       parameters: [{$ref: '#/components/parameters/path.node'}, {$ref: '#/components/parameters/force'}]
       responses:
-        "204": {description: Done.}
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Removal'}}}
+          description: The result.
         "400": {$ref: '#/components/responses/BadRequest'}
         "401": {$ref: '#/components/responses/Unauthenticated'}
         "403": {$ref: '#/components/responses/Denied'}
@@ -2234,7 +2263,7 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Removes a node and permanently retires its ID
+      summary: Drains a node, moves its blobs and votes, and permanently retires its ID
       tags: [cluster]
   /v1/nodes/{node}/drain:
     post:
@@ -3190,6 +3219,23 @@ components:
       properties: {expires: {format: date-time, type: string}, url: {type: string}}
       required: [url, expires]
       type: object
+    DataStatus:
+      description: DataStatus counts the copies of blobs, which hold code, layers, large payloads and objects.
+      properties:
+        blobs: {type: integer}
+        copies: {description: '`copies` is how many each blob should have, or 0 with an S3 store.', type: integer}
+        lost:
+          description: '`unavailable` and `lost` count the blobs with no copy. They are lost if no node is unreachable.'
+          type: integer
+        repaired: {description: '`repaired` counts the copies that the repair in progress has made.', type: integer}
+        unavailable:
+          description: '`unavailable` and `lost` count the blobs with no copy. They are lost if no node is unreachable.'
+          type: integer
+        under_replicated:
+          description: '`under_replicated` counts the blobs with fewer on the nodes that respond.'
+          type: integer
+      required: [blobs, copies, under_replicated, repaired, unavailable, lost]
+      type: object
     DeployRequest:
       description: DeployRequest is the body of a PUT on a function.
       properties:
@@ -3651,6 +3697,35 @@ components:
         version: {minimum: 0, type: integer}
       required: [time, app, function, version, stream, text]
       type: object
+    LostData:
+      description: LostData names something whose content no reachable node has.
+      properties:
+        app: {type: string}
+        digest: {type: string}
+        in: {description: '`in` is the bucket, queue, stream or function, as KIND/NAME.', type: string}
+        kind:
+          enum: [object, upload, message, dead letter, record, result, code, package list, advisories, AWS SDK]
+          type: string
+        name:
+          description: '`name` is the object''s key, the ID of the message or call, or "version N".'
+          type: string
+        remedy: {description: '`remedy` is set if discarding cannot remove it.', type: string}
+      required: [kind, digest]
+      type: object
+    LostReport:
+      description: LostReport lists data that no reachable node has.
+      properties:
+        discarded:
+          description: '`discarded` counts what a discard has removed. `items` then lists what it has kept.'
+          type: integer
+        items: {items: {$ref: '#/components/schemas/LostData'}, type: array}
+        more: {description: '`more` means that the list is cut short.', type: boolean}
+        unreachable:
+          description: '`unreachable` names the nodes that may still have the data. If there are any, it is unavailable rather than lost.'
+          items: {type: string}
+          type: array
+      required: [items]
+      type: object
     Moved:
       description: Moved is the number of messages purged or redriven.
       properties: {moved: {minimum: 0, type: integer}}
@@ -3725,6 +3800,7 @@ components:
           description: '`labels` are set by the operator and matched by node selectors.'
           type: object
         leader: {type: boolean}
+        leaving: {description: '`leaving` means that the node''s deletion has begun.', type: boolean}
         memory_bytes: {type: integer}
         memory_expected_bytes:
           description: '`memory_expected_bytes` is the sum of the estimates by which the node admitted its instances.'
@@ -3988,6 +4064,17 @@ components:
         - attempts
         - usage
       type: object
+    Removal:
+      description: Removal is the progress of a node's deletion.
+      properties:
+        done:
+          description: '`done` means that the node is no longer a member. Until then, repeat the request.'
+          type: boolean
+        id: {type: string}
+        name: {type: string}
+        progress: {description: '`progress` says what the deletion is waiting for.', type: string}
+      required: [id, name, done]
+      type: object
     ReplayRequest:
       description: ReplayRequest redelivers retained events to a trigger.
       properties: {from: {description: '`from` is "all", or a time in RFC 3339.', type: string}}
@@ -4197,13 +4284,16 @@ components:
           description: '`chosen_voters` is the number of voters that an operator chose, or 0.'
           type: integer
         cluster_id: {type: string}
+        data:
+          $ref: '#/components/schemas/DataStatus'
+          description: '`data` is absent if the leader could not count the copies in time.'
         fault_tolerance:
-          description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum.'
+          description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum or a blob its last copy.'
           type: integer
         feature_level: {minimum: 0, type: integer}
         functions: {type: integer}
         groups:
-          description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum.'
+          description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum or a blob its last copy.'
           items: {$ref: '#/components/schemas/GroupStatus'}
           type: array
         index: {minimum: 0, type: integer}

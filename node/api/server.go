@@ -121,7 +121,8 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Events: cfg.Events,
 			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: &deploy.Deployer{
-				View: cfg.Control.View, Storage: cfg.Storage, Scanner: cfg.Scanner, Secrets: cfg.Secrets, CheckStart: cfg.Instances.CheckStart, MaxCode: cfg.MaxCode,
+				View: cfg.Control.View, Storage: cfg.Storage, Scanner: cfg.Scanner, Secrets: cfg.Secrets, CheckStart: cfg.Instances.CheckStart,
+				Missing: cfg.Code.Missing, MaxCode: cfg.MaxCode,
 			},
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
@@ -131,7 +132,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Connector: cfg.Connector, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Cluster{
-			Control: cfg.Control, Health: cfg.Inspector, Members: cfg.Members, SoleCopies: cfg.SoleCopies, Backup: cfg.Backup, Logger: cfg.Logger,
+			Control: cfg.Control, Health: cfg.Inspector, Retirer: cfg.Retirer, Lost: cfg.Lost, Backup: cfg.Backup, Logger: cfg.Logger,
 		},
 		&management.Backups{Control: cfg.Control, Scheduler: cfg.Backups},
 		&management.Tokens{
@@ -173,6 +174,11 @@ const probeMemory = time.Minute
 // keeps serving. It reports whether a load balancer seems to be watching.
 func (s *Server) AnnounceStop() (watched bool) {
 	s.drain.Announce()
+	return s.Watched()
+}
+
+// Watched reports whether a load balancer seems to be watching the readiness check.
+func (s *Server) Watched() bool {
 	probed := s.probed.Load()
 	return probed != nil && time.Since(*probed) < probeMemory
 }

@@ -178,21 +178,16 @@ func (b *Writer) names(ctx context.Context, skipped []blob.Digest) (names []stri
 	defer cancel()
 	names, err := b.Describe(ctx, skipped)
 	if err != nil || len(names) == 0 {
-		names, _ = DescribeByDigest(ctx, skipped)
+		names = nil
+		for _, d := range skipped {
+			names = append(names, d.String())
+		}
 	}
 	more, names = more || len(names) > maxNames, names[:min(len(names), maxNames)]
 	for i, name := range names {
 		names[i] = name[:min(len(name), maxName)]
 	}
 	return names, more
-}
-
-// DescribeByDigest is a Writer.Describe that never fails.
-func DescribeByDigest(_ context.Context, digests []blob.Digest) (names []string, _ error) {
-	for _, d := range digests {
-		names = append(names, d.String())
-	}
-	return names, nil
 }
 
 // opener is [blob.Store.StreamAll], which leaves no copy on this node.

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -17,7 +19,10 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/keys"
+	"github.com/covey-dev/covey/node/lost"
 )
 
 // Restored describes the result of a restore.
@@ -88,17 +93,63 @@ func (o RestoreOptions) keyring(encrypted io.Reader) (pki.Keyring, error) {
 	return nil, errors.New("the backup has an encrypted sealing key; give its --identity, or --without-key to lose all secrets and variables")
 }
 
+// Recovered describes a recovery.
+type Recovered struct {
+	*cluster.RecoverReport
+	// Lost lists the data that this node's disk lacks, and the remaining members that may have it.
+	// LostError says why there is no list, if so.
+	Lost      wire.LostReport
+	LostError string `json:",omitempty"`
+}
+
 // Recover makes this node the only voter after the others are permanently lost; see
 // cluster.Recover. The daemon must be stopped.
-func Recover(ctx context.Context, cfg cluster.Config, dryRun bool) (*cluster.RecoverReport, error) {
+func Recover(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config, dryRun bool) (*Recovered, error) {
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
 	// Check both groups before changing either.
 	report, err := recoverGroups(ctx, cfg, true)
-	if err != nil || dryRun {
-		return report, err
+	if err == nil && !dryRun {
+		report, err = recoverGroups(ctx, cfg, false)
 	}
-	return recoverGroups(ctx, cfg, false)
+	if err != nil {
+		return nil, err
+	}
+	out := &Recovered{RecoverReport: report}
+	if report.View != nil {
+		if out.Lost, err = findLost(ctx, cfg.DataDir, blobs, report); err != nil {
+			out.LostError = err.Error()
+		}
+	}
+	return out, nil
+}
+
+// findLost names the data that a stopped node references but lacks.
+func findLost(ctx context.Context, dataDir string, blobs clusterstore.Config, report *cluster.RecoverReport) (out wire.LostReport, _ error) {
+	events, err := broker.OpenStore(cluster.GroupDir(dataDir, broker.GroupName))
+	if err != nil {
+		return out, err
+	}
+	defer events.Close()
+	named, err := events.Blobs("", math.MaxInt)
+	if err != nil {
+		return out, err
+	}
+	absent, err := clusterstore.Absent(blobs, report.View, named)
+	if err != nil {
+		return out, err
+	}
+	out, err = lost.Names(ctx, report.View, func(_ context.Context, req *eventspb.ReferrersRequest) (*eventspb.ReferrersResponse, error) {
+		return events.Referrers(req)
+	}, absent)
+	var others []string
+	for _, m := range report.View.Members() {
+		if m.ID != state.NodeID(report.New[0].ID) && !slices.Contains(report.Removed, m.ID) {
+			others = append(others, string(m.ID))
+		}
+	}
+	out.Unreachable = report.View.NodeNames(others)
+	return out, err
 }
 
 func recoverGroups(ctx context.Context, cfg cluster.Config, dryRun bool) (*cluster.RecoverReport, error) {

@@ -184,8 +184,31 @@ func setTime(values url.Values, key string, t time.Time) {
 	}
 }
 
-// RemoveNode removes a node and permanently retires its ID. Unless force is set, it returns
-// [ErrConflict] while the node may hold the only copy of a blob.
-func (c *Client) RemoveNode(ctx context.Context, node string, force bool) error {
-	return c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node)+"?force="+strconv.FormatBool(force), nil, nil, true)
+// removalPatience is how long RemoveNode goes on after it has begun, while the cluster is unavailable.
+const removalPatience = 2 * time.Minute
+
+// RemoveNode drains a node, moves its data and votes, and then deletes it. It blocks until that is
+// done, and reports each step to progress, which may be nil. It is safe to interrupt and repeat.
+// If the node is down, it returns [ErrConflict] rather than lose data, unless force is set.
+func (c *Client) RemoveNode(ctx context.Context, node string, force bool, progress func(wire.Removal)) error {
+	for answered := (time.Time{}); ; {
+		var out wire.Removal
+		err := c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node)+"?force="+strconv.FormatBool(force), nil, &out, true)
+		switch {
+		case err == nil:
+			if node, answered = out.ID, time.Now(); progress != nil {
+				progress(out)
+			}
+			if out.Done {
+				return nil
+			}
+		case time.Since(answered) > removalPatience || !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrTimeout):
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
 }

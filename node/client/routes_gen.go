@@ -150,6 +150,18 @@ func (c *Client) SetVoters(ctx context.Context, in wire.VotersRequest) error {
 	return c.fetch(ctx, "PUT", "/v1/voters", in, nil, true)
 }
 
+// Lost lists the data that no reachable node has.
+func (c *Client) Lost(ctx context.Context) (*wire.LostReport, error) {
+	var out wire.LostReport
+	return &out, c.fetch(ctx, "GET", "/v1/lost", nil, &out, true)
+}
+
+// DiscardLost deletes what references lost data. It refuses while an unreachable node may have the data.
+func (c *Client) DiscardLost(ctx context.Context) (*wire.LostReport, error) {
+	var out wire.LostReport
+	return &out, c.fetch(ctx, "DELETE", "/v1/lost", nil, &out, true)
+}
+
 // Connections lists an app's connections, with their lag and errors.
 func (c *Client) Connections(ctx context.Context, app string) ([]wire.Connection, error) {
 	var out wire.List[wire.Connection]

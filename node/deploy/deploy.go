@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -39,6 +40,8 @@ type Deployer struct {
 	Secrets *secrets.Store
 	// CheckStart is [Instances.CheckStart].
 	CheckStart func(ctx context.Context, version *state.Version, able []*state.Member) error
+	// Missing returns those digests that no reachable node has.
+	Missing func(ctx context.Context, digests []string) []string
 	// MaxCode is the largest artifact, in bytes.
 	MaxCode int64
 }
@@ -78,6 +81,9 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 		if err != nil {
 			return err
 		}
+		if err := CheckCode(ctx, d.Missing, cfg); err != nil {
+			return err
+		}
 		defer d.recordPackages(ctx, view, version.Key, cfg)()
 		out.Scan = d.Scanner.Scan(ctx, view, version.Key, cfg)
 		if err := enforce(view, out.Scan, in.FailOn); err != nil {
@@ -103,6 +109,14 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 	}
 	out.Number, out.Scan.Version, out.Warnings = result.GetVersion(), result.GetVersion(), d.runnableWarnings(cfg)
 	return out, nil
+}
+
+// CheckCode returns an error if no reachable node has some of a version's code.
+func CheckCode(ctx context.Context, missing func(context.Context, []string) []string, cfg *clusterpb.VersionConfig) error {
+	if absent := missing(ctx, state.CodeDigests(cfg)); len(absent) > 0 {
+		return errdefs.New(errdefs.ErrConflict, "no reachable node has the code "+absent[0]+"; start the nodes that are down, or deploy the code again")
+	}
+	return nil
 }
 
 // nodesFor returns the eligible nodes that have enough memory for one instance, or an error

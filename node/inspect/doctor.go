@@ -80,6 +80,9 @@ func (in *Inspector) diagnose(ctx context.Context, _ struct{}) ([]wire.Finding, 
 		r.add("disk speed", slowDisk, true, wire.ResultFailed, checkDisk)
 	}
 	in.checkBlobStore(r)
+	if in.cluster.Leader() == in.cluster.ID() {
+		in.checkCopies(ctx, r)
+	}
 	for _, c := range in.Ready(ctx) {
 		if !c.OK && c.Name != "draining" {
 			r.add(c.Name, c.Detail, true, wire.ResultFailed, "see `covey status` and the node's log")

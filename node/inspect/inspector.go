@@ -5,6 +5,7 @@ package inspect
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -75,6 +76,7 @@ type Inspector struct {
 	logs     *query.Stream[wire.LogQuery, wire.LogLine]
 
 	diagnosis singleflight.Group
+	measured  atomic.Pointer[measurement] // nil unless this node leads
 }
 
 // New returns an inspector that also answers other nodes. Call it before the cluster runs.

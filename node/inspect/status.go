@@ -46,7 +46,7 @@ func (in *Inspector) Nodes(ctx context.Context) []wire.NodeStatus {
 // memberStatus returns the part of a node's status that is in the replicated state.
 func memberStatus(m *state.Member) wire.NodeStatus {
 	return wire.NodeStatus{
-		ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), Draining: m.Draining,
+		ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), Draining: m.Draining, Leaving: m.Leaving,
 		API: m.APIAddress, Peer: m.PeerAddress, Gossip: m.GossipAddress, OS: m.OS, Arch: m.Arch, CPUs: m.CPUs,
 		Runtimes: m.Runtimes, Sandbox: sandbox.Level(m.SandboxLevel).String(), MemoryBytes: int64(m.MemoryBytes), Joined: m.Joined,
 		Labels: m.Labels, Network: strings.ToLower(strings.TrimPrefix(m.Network.String(), "NETWORK_MODE_")),
@@ -144,12 +144,14 @@ func (in *Inspector) Status(ctx context.Context) wire.Status {
 	var asking sync.WaitGroup
 	asking.Go(func() { in.quorums(ctx, &s) })
 	asking.Go(func() { nodes = in.status.Live(ctx, padding()) })
+	var blobs copies
+	asking.Go(func() { blobs = in.copies(ctx) })
 	asking.Go(func() { connections = in.connectionProblems(ctx) })
 	asking.Go(func() { failing = in.failingVersions(ctx) })
 	_, err := in.cluster.Consistent(ctx)
 	asking.Wait()
 	s.Quorum, s.BlobStore = err == nil, in.sumBlobStore(nodes)
-	s.Problems = in.problems(&s, slices.Concat(in.silentNodes(nodes), nodeProblems(nodes), failing, connections))
+	s.Problems = in.problems(&s, slices.Concat(blobs.addTo(&s, view), in.silentNodes(nodes), nodeProblems(nodes), failing, connections))
 	slices.SortStableFunc(s.Problems, func(a, b wire.Alert) int { return strings.Compare(a.Severity, b.Severity) }) // critical first
 	for _, p := range s.Problems {
 		s.Warnings = append(s.Warnings, p.String())

@@ -47,7 +47,7 @@ func (p *Path) track(c *connection) (forget func()) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.open[c] = struct{}{}
-	c.setDrainingLocked(c.outdated(p.cfg.View()))
+	c.setDrainingLocked(c.outdated(p.cfg.View(), p.cfg.Self))
 	return func() {
 		all.mu.Lock()
 		defer all.mu.Unlock()
@@ -63,12 +63,15 @@ func (p *Path) DrainConnections() {
 	defer p.connections.mu.Unlock()
 	view := p.cfg.View()
 	for c := range p.connections.open {
-		c.setDrainingLocked(c.outdated(view))
+		c.setDrainingLocked(c.outdated(view, p.cfg.Self))
 	}
 }
 
 // outdated reports whether a new request could no longer reach the connection's instance.
-func (c *connection) outdated(view *state.View) bool {
+func (c *connection) outdated(view *state.View, entry state.NodeID) bool {
+	if m := view.Member(entry); m != nil && m.Leaving {
+		return true
+	}
 	if m := view.Member(c.node); m == nil || m.Draining {
 		return true
 	}

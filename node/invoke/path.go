@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -87,6 +88,7 @@ type Path struct {
 	connections connections
 	// refusals limits how many calls are refused without a delay.
 	refusals *rate.Limiter
+	entered  atomic.Int64
 }
 
 // NewPath returns a Path, or an error that names the missing fields.
@@ -120,6 +122,9 @@ func NewPath(cfg Config) (*Path, error) {
 // Traffic returns the path's counters, which are also a Prometheus collector.
 func (p *Path) Traffic() *Traffic { return p.traffic }
 
+// Entered returns the number of unfinished calls that entered at this node.
+func (p *Path) Entered() int { return int(p.entered.Load()) }
+
 // Invoke runs a call on the node that the scheduler chooses, and blocks until it
 // finishes or ctx is done. If the function fails, the result has a FunctionError. An
 // error always comes from the platform. The caller must release the result.
@@ -139,7 +144,13 @@ func (p *Path) Deliver(ctx context.Context, call *plugins.Call, avoid string) (r
 
 // run makes an invocation and records it.
 func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
+	p.entered.Add(1) // before invoke asks whether the node is draining
 	resp, err := r.invoke(ctx)
+	if resp != nil && resp.Stream != nil {
+		resp.OnRelease(func() { p.entered.Add(-1) })
+	} else {
+		p.entered.Add(-1)
+	}
 	if r.saturated && errors.Is(err, dispatch.ErrSaturated) {
 		return nil, err // the event only waits longer, which is not a failed call
 	}

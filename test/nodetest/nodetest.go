@@ -219,6 +219,22 @@ func (n *Node) Running() bool {
 	return n.stop != nil
 }
 
+// AwaitExit waits until the node stops by itself, and returns the result of Run.
+func (n *Node) AwaitExit() error {
+	n.t.Helper()
+	select {
+	case err := <-n.done:
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.stop()
+		n.stop = nil
+		return err
+	case <-time.After(testenv.Timeout):
+		n.t.Fatalf("%s still runs after %v", n.Config.Name, testenv.Timeout)
+		return nil
+	}
+}
+
 // Stop shuts the node down gracefully. It is idempotent.
 func (n *Node) Stop() {
 	n.t.Helper()

@@ -339,6 +339,185 @@ func (x *HasReply) GetHas() []bool {
 	return nil
 }
 
+type ListRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first byte of the digests to start at. With 256, the reply has no digests.
+	Shard         int32 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRequest) Reset() {
+	*x = ListRequest{}
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRequest) ProtoMessage() {}
+
+func (x *ListRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
+func (*ListRequest) Descriptor() ([]byte, []int) {
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ListRequest) GetShard() int32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+type ListReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The digests, concatenated.
+	Digests []byte `protobuf:"bytes,1,opt,name=digests,proto3" json:"digests,omitempty"`
+	// The shard of the next page, or 256.
+	Next int32 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	// Changes when the node restarts or loses a blob.
+	Epoch uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The disk has no room for more replicas.
+	Full          bool `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListReply) Reset() {
+	*x = ListReply{}
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListReply) ProtoMessage() {}
+
+func (x *ListReply) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
+func (*ListReply) Descriptor() ([]byte, []int) {
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ListReply) GetDigests() []byte {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+func (x *ListReply) GetNext() int32 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *ListReply) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ListReply) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+type FetchReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How many of the digests were tried, and how many of those were copied.
+	Tried  int32 `protobuf:"varint,1,opt,name=tried,proto3" json:"tried,omitempty"`
+	Copied int32 `protobuf:"varint,2,opt,name=copied,proto3" json:"copied,omitempty"`
+	// Why one of them failed.
+	Failure       string `protobuf:"bytes,3,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchReply) Reset() {
+	*x = FetchReply{}
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchReply) ProtoMessage() {}
+
+func (x *FetchReply) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchReply.ProtoReflect.Descriptor instead.
+func (*FetchReply) Descriptor() ([]byte, []int) {
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *FetchReply) GetTried() int32 {
+	if x != nil {
+		return x.Tried
+	}
+	return 0
+}
+
+func (x *FetchReply) GetCopied() int32 {
+	if x != nil {
+		return x.Copied
+	}
+	return 0
+}
+
+func (x *FetchReply) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 var File_cluster_blob_blobpb_blob_proto protoreflect.FileDescriptor
 
 const file_cluster_blob_blobpb_blob_proto_rawDesc = "" +
@@ -364,11 +543,25 @@ const file_cluster_blob_blobpb_blob_proto_rawDesc = "" +
 	"HasRequest\x12\x18\n" +
 	"\adigests\x18\x01 \x03(\fR\adigests\"\x1c\n" +
 	"\bHasReply\x12\x10\n" +
-	"\x03has\x18\x01 \x03(\bR\x03has2\xb8\x01\n" +
+	"\x03has\x18\x01 \x03(\bR\x03has\"#\n" +
+	"\vListRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x05R\x05shard\"c\n" +
+	"\tListReply\x12\x18\n" +
+	"\adigests\x18\x01 \x01(\fR\adigests\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x05R\x04next\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x12\n" +
+	"\x04full\x18\x04 \x01(\bR\x04full\"T\n" +
+	"\n" +
+	"FetchReply\x12\x14\n" +
+	"\x05tried\x18\x01 \x01(\x05R\x05tried\x12\x16\n" +
+	"\x06copied\x18\x02 \x01(\x05R\x06copied\x12\x18\n" +
+	"\afailure\x18\x03 \x01(\tR\afailure2\xb5\x02\n" +
 	"\x05Blobs\x129\n" +
 	"\x03Put\x12\x19.covey.blob.v1.PutRequest\x1a\x17.covey.blob.v1.PutReply\x129\n" +
 	"\x03Get\x12\x19.covey.blob.v1.GetRequest\x1a\x17.covey.blob.v1.GetReply\x129\n" +
-	"\x03Has\x12\x19.covey.blob.v1.HasRequest\x1a\x17.covey.blob.v1.HasReplyB0Z.github.com/covey-dev/covey/cluster/blob/blobpbb\x06proto3"
+	"\x03Has\x12\x19.covey.blob.v1.HasRequest\x1a\x17.covey.blob.v1.HasReply\x12<\n" +
+	"\x04List\x12\x1a.covey.blob.v1.ListRequest\x1a\x18.covey.blob.v1.ListReply\x12=\n" +
+	"\x05Fetch\x12\x19.covey.blob.v1.HasRequest\x1a\x19.covey.blob.v1.FetchReplyB0Z.github.com/covey-dev/covey/cluster/blob/blobpbb\x06proto3"
 
 var (
 	file_cluster_blob_blobpb_blob_proto_rawDescOnce sync.Once
@@ -382,24 +575,31 @@ func file_cluster_blob_blobpb_blob_proto_rawDescGZIP() []byte {
 	return file_cluster_blob_blobpb_blob_proto_rawDescData
 }
 
-var file_cluster_blob_blobpb_blob_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_cluster_blob_blobpb_blob_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_cluster_blob_blobpb_blob_proto_goTypes = []any{
-	(*PutRequest)(nil), // 0: covey.blob.v1.PutRequest
-	(*PutReply)(nil),   // 1: covey.blob.v1.PutReply
-	(*GetRequest)(nil), // 2: covey.blob.v1.GetRequest
-	(*GetReply)(nil),   // 3: covey.blob.v1.GetReply
-	(*HasRequest)(nil), // 4: covey.blob.v1.HasRequest
-	(*HasReply)(nil),   // 5: covey.blob.v1.HasReply
+	(*PutRequest)(nil),  // 0: covey.blob.v1.PutRequest
+	(*PutReply)(nil),    // 1: covey.blob.v1.PutReply
+	(*GetRequest)(nil),  // 2: covey.blob.v1.GetRequest
+	(*GetReply)(nil),    // 3: covey.blob.v1.GetReply
+	(*HasRequest)(nil),  // 4: covey.blob.v1.HasRequest
+	(*HasReply)(nil),    // 5: covey.blob.v1.HasReply
+	(*ListRequest)(nil), // 6: covey.blob.v1.ListRequest
+	(*ListReply)(nil),   // 7: covey.blob.v1.ListReply
+	(*FetchReply)(nil),  // 8: covey.blob.v1.FetchReply
 }
 var file_cluster_blob_blobpb_blob_proto_depIdxs = []int32{
 	0, // 0: covey.blob.v1.Blobs.Put:input_type -> covey.blob.v1.PutRequest
 	2, // 1: covey.blob.v1.Blobs.Get:input_type -> covey.blob.v1.GetRequest
 	4, // 2: covey.blob.v1.Blobs.Has:input_type -> covey.blob.v1.HasRequest
-	1, // 3: covey.blob.v1.Blobs.Put:output_type -> covey.blob.v1.PutReply
-	3, // 4: covey.blob.v1.Blobs.Get:output_type -> covey.blob.v1.GetReply
-	5, // 5: covey.blob.v1.Blobs.Has:output_type -> covey.blob.v1.HasReply
-	3, // [3:6] is the sub-list for method output_type
-	0, // [0:3] is the sub-list for method input_type
+	6, // 3: covey.blob.v1.Blobs.List:input_type -> covey.blob.v1.ListRequest
+	4, // 4: covey.blob.v1.Blobs.Fetch:input_type -> covey.blob.v1.HasRequest
+	1, // 5: covey.blob.v1.Blobs.Put:output_type -> covey.blob.v1.PutReply
+	3, // 6: covey.blob.v1.Blobs.Get:output_type -> covey.blob.v1.GetReply
+	5, // 7: covey.blob.v1.Blobs.Has:output_type -> covey.blob.v1.HasReply
+	7, // 8: covey.blob.v1.Blobs.List:output_type -> covey.blob.v1.ListReply
+	8, // 9: covey.blob.v1.Blobs.Fetch:output_type -> covey.blob.v1.FetchReply
+	5, // [5:10] is the sub-list for method output_type
+	0, // [0:5] is the sub-list for method input_type
 	0, // [0:0] is the sub-list for extension type_name
 	0, // [0:0] is the sub-list for extension extendee
 	0, // [0:0] is the sub-list for field type_name
@@ -416,7 +616,7 @@ func file_cluster_blob_blobpb_blob_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_blob_blobpb_blob_proto_rawDesc), len(file_cluster_blob_blobpb_blob_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

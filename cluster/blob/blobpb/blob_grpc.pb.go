@@ -21,9 +21,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Blobs_Put_FullMethodName = "/covey.blob.v1.Blobs/Put"
-	Blobs_Get_FullMethodName = "/covey.blob.v1.Blobs/Get"
-	Blobs_Has_FullMethodName = "/covey.blob.v1.Blobs/Has"
+	Blobs_Put_FullMethodName   = "/covey.blob.v1.Blobs/Put"
+	Blobs_Get_FullMethodName   = "/covey.blob.v1.Blobs/Get"
+	Blobs_Has_FullMethodName   = "/covey.blob.v1.Blobs/Has"
+	Blobs_List_FullMethodName  = "/covey.blob.v1.Blobs/List"
+	Blobs_Fetch_FullMethodName = "/covey.blob.v1.Blobs/Fetch"
 )
 
 // BlobsClient is the client API for Blobs service.
@@ -38,6 +40,10 @@ type BlobsClient interface {
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetReply, error)
 	// Has reports for each digest, in order, whether it is stored here.
 	Has(ctx context.Context, in *HasRequest, opts ...grpc.CallOption) (*HasReply, error)
+	// List returns a page of the blobs on this node's disk.
+	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListReply, error)
+	// Fetch makes this node copy blobs from others. It may stop early.
+	Fetch(ctx context.Context, in *HasRequest, opts ...grpc.CallOption) (*FetchReply, error)
 }
 
 type blobsClient struct {
@@ -78,6 +84,26 @@ func (c *blobsClient) Has(ctx context.Context, in *HasRequest, opts ...grpc.Call
 	return out, nil
 }
 
+func (c *blobsClient) List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListReply)
+	err := c.cc.Invoke(ctx, Blobs_List_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *blobsClient) Fetch(ctx context.Context, in *HasRequest, opts ...grpc.CallOption) (*FetchReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FetchReply)
+	err := c.cc.Invoke(ctx, Blobs_Fetch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // BlobsServer is the server API for Blobs service.
 // All implementations must embed UnimplementedBlobsServer
 // for forward compatibility.
@@ -90,6 +116,10 @@ type BlobsServer interface {
 	Get(context.Context, *GetRequest) (*GetReply, error)
 	// Has reports for each digest, in order, whether it is stored here.
 	Has(context.Context, *HasRequest) (*HasReply, error)
+	// List returns a page of the blobs on this node's disk.
+	List(context.Context, *ListRequest) (*ListReply, error)
+	// Fetch makes this node copy blobs from others. It may stop early.
+	Fetch(context.Context, *HasRequest) (*FetchReply, error)
 	mustEmbedUnimplementedBlobsServer()
 }
 
@@ -108,6 +138,12 @@ func (UnimplementedBlobsServer) Get(context.Context, *GetRequest) (*GetReply, er
 }
 func (UnimplementedBlobsServer) Has(context.Context, *HasRequest) (*HasReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Has not implemented")
+}
+func (UnimplementedBlobsServer) List(context.Context, *ListRequest) (*ListReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method List not implemented")
+}
+func (UnimplementedBlobsServer) Fetch(context.Context, *HasRequest) (*FetchReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Fetch not implemented")
 }
 func (UnimplementedBlobsServer) mustEmbedUnimplementedBlobsServer() {}
 func (UnimplementedBlobsServer) testEmbeddedByValue()               {}
@@ -184,6 +220,42 @@ func _Blobs_Has_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Blobs_List_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BlobsServer).List(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Blobs_List_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BlobsServer).List(ctx, req.(*ListRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Blobs_Fetch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HasRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BlobsServer).Fetch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Blobs_Fetch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BlobsServer).Fetch(ctx, req.(*HasRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Blobs_ServiceDesc is the grpc.ServiceDesc for Blobs service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -202,6 +274,14 @@ var Blobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Has",
 			Handler:    _Blobs_Has_Handler,
+		},
+		{
+			MethodName: "List",
+			Handler:    _Blobs_List_Handler,
+		},
+		{
+			MethodName: "Fetch",
+			Handler:    _Blobs_Fetch_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

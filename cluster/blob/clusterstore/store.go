@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/cluster/blob/blobpb"
 	"github.com/covey-dev/covey/cluster/blob/s3store"
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -59,6 +60,8 @@ type Store struct {
 	*blob.Store
 	cfg     Config
 	cluster *cluster.Cluster
+	census  *query.Query[Detail, blob.Census]
+	members atomic.Pointer[ring]
 
 	connecting singleflight.Group
 	client     atomic.Pointer[s3store.Store] // set once the S3 store has shown the cluster's marker
@@ -78,12 +81,17 @@ func Open(ctx context.Context, c *cluster.Cluster, cfg Config) (_ *Store, err er
 	s, b := &Store{cfg: cfg, cluster: c}, cfg.forBlob()
 	b.Self, b.Transport, b.Supervise = string(c.ID()), &transport{conn: c.Conn}, s.withQuorum
 	b.Owners, b.Referenced, b.Everywhere = s.owners, s.referenced, s.everywhere
-	b.Alive = func(node string) bool { return c.Alive(state.NodeID(node)) }
+	b.Member, b.Voters = s.member, func() int { return s.ring().voters }
+	b.Sync = func(ctx context.Context) error { _, err := c.Consistent(ctx); return err }
+	b.ReplaceAfter = c.GroupConfig("").Timings.Replace // as for a voter
+	b.RepairEvery = b.ReplaceAfter / 3
 	b.Remote, b.UsesRemote, b.Keep, b.MayCollect = s.remote, s.usesRemote, s.inUse, s.announceCollection
 	if s.Store, err = blob.Open(b); err != nil {
 		return nil, fmt.Errorf("open blob store: %w", err)
 	}
 	blobpb.RegisterBlobsServer(c, &server{store: s.Store})
+	s.census = query.New(c, "Census", censusTimeout, s.answerCensus)
+	c.LeaderWork(s.Repair)
 	return s, nil
 }
 
@@ -94,15 +102,21 @@ func (cfg Config) forBlob() blob.Config {
 	return b
 }
 
-// Restore calls fill with the store of a cluster that does not exist yet. With cfg.URL, the blobs go
-// to that cluster's prefix there, and the result is the record for its state.
-func Restore(ctx context.Context, cfg Config, id state.ClusterID, fill func(*blob.Store) error) (record *clusterpb.BlobStore, err error) {
-	const self = "restore"
+// offline configures a store that has no cluster.
+func (cfg Config) offline() blob.Config {
+	const self = "offline"
 	b := cfg.forBlob()
 	b.Self, b.Transport = self, &transport{}
 	b.Owners = func(blob.Digest) []string { return []string{self} }
-	b.Alive = func(string) bool { return true }
+	b.Member = func(string) blob.Member { return blob.Member{Alive: true} }
 	b.Referenced = func(context.Context) (iter.Seq[blob.Digest], error) { return nil, errBehind }
+	return b
+}
+
+// Restore calls fill with the store of a cluster that does not exist yet. With cfg.URL, the blobs go
+// to that cluster's prefix there, and the result is the record for its state.
+func Restore(ctx context.Context, cfg Config, id state.ClusterID, fill func(*blob.Store) error) (record *clusterpb.BlobStore, err error) {
+	b := cfg.offline()
 	if cfg.URL != "" {
 		if err := Test(ctx, cfg.URL); err != nil {
 			return nil, err
@@ -127,7 +141,7 @@ func Restore(ctx context.Context, cfg Config, id state.ClusterID, fill func(*blo
 	return record, fill(store)
 }
 
-// Run repairs, collects and scrubs blobs, and watches the S3 store, until ctx is done.
+// Run collects and scrubs blobs, and watches the S3 store, until ctx is done. The leader also repairs.
 func (s *Store) Run(ctx context.Context) error {
 	tasks, ctx := errgroup.WithContext(ctx)
 	tasks.Go(func() error { return s.Store.Run(ctx) })
@@ -185,16 +199,6 @@ func (s *Store) withQuorum(ctx context.Context, step func(context.Context) error
 
 // errBehind stops the blob store from collecting garbage based on stale state.
 var errBehind = errors.New("this node's state may be behind the cluster's")
-
-// owners ranks the members as owners of a digest.
-func (s *Store) owners(d blob.Digest) []string {
-	members := s.cluster.View().Members()
-	ids := make([]string, 0, len(members))
-	for _, m := range members {
-		ids = append(ids, string(m.ID))
-	}
-	return blob.Rank(d, ids)
-}
 
 // everywhere yields the digests of function code. It omits layers, because a node that
 // runs an image keeps them unpacked.

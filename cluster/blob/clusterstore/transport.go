@@ -3,6 +3,8 @@ package clusterstore
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -36,11 +38,7 @@ func (t *transport) Has(ctx context.Context, node string, digests []blob.Digest)
 	if err != nil {
 		return nil, err
 	}
-	req := &blobpb.HasRequest{Digests: make([][]byte, len(digests))}
-	for i := range digests {
-		req.Digests[i] = digests[i][:]
-	}
-	reply, err := c.Has(ctx, req)
+	reply, err := c.Has(ctx, requestFor(digests))
 	if err != nil {
 		return nil, errorCodec().FromStatus(err)
 	}
@@ -76,6 +74,39 @@ func (t *transport) Put(ctx context.Context, node string, chunk blob.Chunk) (nex
 	return reply.GetNext(), nil
 }
 
+// List implements blob.Transport.
+func (t *transport) List(ctx context.Context, node string, shard int) (inv blob.Inventory, err error) {
+	c, err := t.client(ctx, node)
+	if err != nil {
+		return inv, err
+	}
+	reply, err := c.List(ctx, &blobpb.ListRequest{Shard: int32(shard)})
+	if err != nil {
+		return inv, errorCodec().FromStatus(err)
+	}
+	inv = blob.Inventory{Next: int(reply.GetNext()), Epoch: reply.GetEpoch(), Full: reply.GetFull()}
+	inv.Digests, err = digestsOf(slices.Collect(slices.Chunk(reply.GetDigests(), len(blob.Digest{}))))
+	return inv, err
+}
+
+// Fetch implements blob.Transport.
+func (t *transport) Fetch(ctx context.Context, node string, digests []blob.Digest) (blob.Fetched, error) {
+	c, err := t.client(ctx, node)
+	if err != nil {
+		return blob.Fetched{}, err
+	}
+	reply, err := c.Fetch(ctx, requestFor(digests))
+	return blob.Fetched{Tried: int(reply.GetTried()), Copied: int(reply.GetCopied()), Failure: reply.GetFailure()}, errorCodec().FromStatus(err)
+}
+
+func requestFor(digests []blob.Digest) *blobpb.HasRequest {
+	req := &blobpb.HasRequest{Digests: make([][]byte, len(digests))}
+	for i := range digests {
+		req.Digests[i] = digests[i][:]
+	}
+	return req
+}
+
 // server serves this node's blob store to other nodes.
 type server struct {
 	blobpb.UnimplementedBlobsServer
@@ -84,15 +115,31 @@ type server struct {
 
 // Has implements blobpb.BlobsServer.
 func (s *server) Has(_ context.Context, req *blobpb.HasRequest) (*blobpb.HasReply, error) {
-	digests := make([]blob.Digest, len(req.GetDigests()))
-	for i, raw := range req.GetDigests() {
-		d, err := digestOf(raw)
-		if err != nil {
-			return nil, err
-		}
-		digests[i] = d
+	digests, err := digestsOf(req.GetDigests())
+	if err != nil {
+		return nil, err
 	}
 	return &blobpb.HasReply{Has: s.store.ServeHas(digests)}, nil
+}
+
+// List implements blobpb.BlobsServer.
+func (s *server) List(_ context.Context, req *blobpb.ListRequest) (*blobpb.ListReply, error) {
+	inv, err := s.store.ServeList(int(req.GetShard()))
+	reply := &blobpb.ListReply{Next: int32(inv.Next), Epoch: inv.Epoch, Full: inv.Full}
+	for _, d := range inv.Digests {
+		reply.Digests = append(reply.Digests, d[:]...)
+	}
+	return reply, errorCodec().ToStatus(err)
+}
+
+// Fetch implements blobpb.BlobsServer.
+func (s *server) Fetch(ctx context.Context, req *blobpb.HasRequest) (*blobpb.FetchReply, error) {
+	digests, err := digestsOf(req.GetDigests())
+	if err != nil {
+		return nil, err
+	}
+	done := s.store.ServeFetch(ctx, digests)
+	return &blobpb.FetchReply{Tried: int32(done.Tried), Copied: int32(done.Copied), Failure: strings.ToValidUTF8(done.Failure, "?")}, nil
 }
 
 // Get implements blobpb.BlobsServer.
@@ -101,12 +148,11 @@ func (s *server) Get(ctx context.Context, req *blobpb.GetRequest) (*blobpb.GetRe
 	if err != nil {
 		return nil, err
 	}
-	buf := make([]byte, min(max(req.GetLength(), 0), blob.ChunkMax))
-	n, size, err := s.store.ServeGet(ctx, d, req.GetOffset(), buf)
+	data, size, err := s.store.ServeGet(ctx, d, req.GetOffset(), int(req.GetLength()))
 	if err != nil {
 		return nil, errorCodec().ToStatus(err)
 	}
-	return &blobpb.GetReply{Data: buf[:n], Size: size}, nil
+	return &blobpb.GetReply{Data: data, Size: size}, nil
 }
 
 // Put implements blobpb.BlobsServer.
@@ -120,6 +166,14 @@ func (s *server) Put(ctx context.Context, req *blobpb.PutRequest) (*blobpb.PutRe
 		return nil, errorCodec().ToStatus(err)
 	}
 	return &blobpb.PutReply{Next: next}, nil
+}
+
+func digestsOf(raws [][]byte) (_ []blob.Digest, err error) {
+	digests := make([]blob.Digest, len(raws))
+	for i := 0; err == nil && i < len(raws); i++ {
+		digests[i], err = digestOf(raws[i])
+	}
+	return digests, err
 }
 
 func digestOf(raw []byte) (blob.Digest, error) {

@@ -265,7 +265,7 @@ voters are permanently lost: changes that only they stored are discarded, and th
 IDs can never rejoin.
 
 Stop the surviving node with the longest log and run the command there. Without --yes,
-it is a dry run.
+it is a dry run. Either way it lists the objects, messages and code that this node lacks.
 
 On a cluster's only node, it also rebuilds damaged Raft files from the readable data,
 and reports which log entries are lost.`,
@@ -296,6 +296,9 @@ and reports which log entries are lost.`,
 				t.row("old log kept in", report.Backup)
 			}
 			if err := t.write(sess.env.Stdout); err != nil {
+				return err
+			}
+			if err := sess.showRecoveryLoss(report, cfg.DataDir); err != nil {
 				return err
 			}
 			if !apply {

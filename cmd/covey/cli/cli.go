@@ -112,7 +112,7 @@ needs neither.
 	add("cluster", startCommand(sess), devCommand(sess))
 	add("cluster", nodeCommands{sess}.commands()...)
 	add("cluster", doctorCommand(sess), loginCommand(sess), contextCommand(sess), caCommand(sess))
-	add("cluster", tokenCommands{sess}.command(), backupCommand(sess), restoreCommand(sess), recoverCommand(sess))
+	add("cluster", tokenCommands{sess}.command(), backupCommand(sess), restoreCommand(sess), recoverCommand(sess), lostCommand(sess))
 	root.AddCommand(versionCommand(sess))
 	walk(root, func(cmd *cobra.Command) {
 		if isGroup(cmd) {

@@ -64,6 +64,8 @@ func (c *control) Put(_ context.Context, _ string, r io.Reader) (string, int64, 
 	return "sha256:" + hex.EncodeToString(sum.Sum(nil)), n, err
 }
 
+func (c *control) Missing(context.Context, []string) []string { return nil }
+
 // unused stubs the dependencies that these scripts never call.
 type unused struct {
 	invocation.Invoker

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/node/client"
@@ -37,6 +38,8 @@ const (
 	ExitTimeout = 7
 	// ExitFunction means that the function failed, not Covey.
 	ExitFunction = 8
+	// ExitDeleted means that the node was deleted from its cluster. The systemd unit does not restart it.
+	ExitDeleted = 78
 	// ExitInterrupted means that a signal stopped the command.
 	ExitInterrupted = 130
 )
@@ -47,7 +50,8 @@ const exitHelp = `Exit codes:
     1 failure         6 unavailable: no node, quorum or capacity
     2 usage error     7 timeout
     3 not found       8 the function failed
-    4 access denied   130 interrupted`
+    4 access denied   78 this node was deleted
+                      130 interrupted`
 
 // usageError is a mistake in the command line.
 type usageError struct{ err error }
@@ -75,6 +79,7 @@ func exitCode(ctx context.Context, err error) int {
 		err  error
 		code int
 	}{
+		{cluster.ErrRemoved, ExitDeleted},
 		{client.ErrFunction, ExitFunction},
 		{client.ErrNotFound, ExitNotFound},
 		{client.ErrDenied, ExitDenied},
@@ -97,6 +102,11 @@ func explainFailure(w io.Writer, err error) {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		fmt.Fprintln(w, "The token was not sent. Check the address, and use a token that this cluster created, which identifies its CA.\n"+
 			"Otherwise pass the authority that signed the node's certificate with --ca FILE, and a name from the certificate with --addr.")
+		return
+	}
+	if errors.Is(err, cluster.ErrRemoved) {
+		fmt.Fprintln(w, "This node was deleted with 'covey node delete' or 'covey recover', and its ID can never rejoin. The machine can be\n"+
+			"switched off. To use it again, move its data directory aside and run 'covey start --join TOKEN'.")
 		return
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {

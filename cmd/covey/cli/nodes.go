@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -63,7 +64,7 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	if s.ZoneMayFail {
 		t.row("zones", fmt.Sprintf("any one of %d may fail", s.Zones))
 	} else if s.Zones > 0 {
-		t.row("zones", fmt.Sprintf("%d, and none may fail; that takes healthy nodes with the label zone in three", s.Zones))
+		t.row("zones", fmt.Sprintf("%d, and none may fail; that takes healthy voters in three zones, and each blob in two", s.Zones))
 	}
 	for _, group := range s.Groups {
 		health := "no leader"
@@ -71,6 +72,9 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 			health = fmt.Sprintf("%d of %d voters healthy", group.Healthy, group.Voters)
 		}
 		t.row(group.Name+" group", health)
+	}
+	if s.Data != nil || s.Quorum {
+		t.row("data", s.Data.String())
 	}
 	t.row("nodes", fmt.Sprintf("%d alive: %d voters, %d standbys, %d observers", s.Alive, s.Voters, s.Standbys, s.Observers))
 	t.row("functions", fmt.Sprintf("%d in %d apps", s.Functions, s.Apps))
@@ -129,6 +133,8 @@ func nodeState(n *wire.NodeStatus) string {
 		return "unreachable"
 	case !n.Alive || n.Error != "":
 		return "degraded"
+	case n.Leaving:
+		return "leaving"
 	case n.Draining:
 		return "draining"
 	default:
@@ -204,16 +210,20 @@ func (g nodeCommands) drainCommand(drain bool) *cobra.Command {
 			if deadline <= 0 {
 				return nil
 			}
-			return g.awaitJobs(cmd.Context(), c, args[0], deadline)
+			end := time.Now().Add(deadline)
+			if err := g.awaitJobs(cmd.Context(), c, args[0], deadline); err != nil {
+				return err
+			}
+			return g.awaitCalls(cmd.Context(), c, args[0], end)
 		}),
 	}
 	if drain {
 		cmd.Long = `Move work off a node. Its running calls finish, and it gets no new ones.
 
-The command lists the node's running jobs and waits for them. If any outlast --deadline, the
+The command waits for those calls, and lists any jobs among them. If any outlast --deadline, the
 exit code is 1, and they keep running.`
 		cmd.Example += "\n  covey node drain rack-2 --deadline 6h"
-		cmd.Flags().DurationVar(&deadline, "deadline", 15*time.Minute, "how long to wait for the node's running jobs; 0 does not wait")
+		cmd.Flags().DurationVar(&deadline, "deadline", 15*time.Minute, "how long to wait for the node's calls and jobs; 0 does not wait")
 	}
 	return cmd
 }
@@ -255,6 +265,48 @@ func (g nodeCommands) awaitJobs(ctx context.Context, c *client.Client, node stri
 		deadline, node, strings.Join(names, ", "))
 }
 
+// awaitCalls waits until a draining node runs no calls, or is down.
+func (g nodeCommands) awaitCalls(ctx context.Context, c *client.Client, node string, end time.Time) error {
+	progress := g.progress()
+	for {
+		nodes, err := c.Nodes(ctx)
+		if err != nil {
+			return fmt.Errorf("wait for the calls on node %s: %w", node, err)
+		}
+		at := slices.IndexFunc(nodes, func(n wire.NodeStatus) bool { return n.ID == node || n.Name == node })
+		left := "does not respond"
+		switch {
+		case at < 0 || nodes[at].Error != "" && !nodes[at].Alive:
+			g.say("node %s is down", node)
+			return nil
+		case nodes[at].Error != "":
+		case nodes[at].InFlight+nodes[at].Queued == 0:
+			g.say("node %s runs no calls", node)
+			return nil
+		default:
+			left = fmt.Sprintf("runs %d calls", nodes[at].InFlight+nodes[at].Queued)
+		}
+		if !time.Now().Before(end) {
+			return fmt.Errorf("node %s still %s; drain it again to keep waiting", node, left)
+		}
+		progress("node " + node + " " + left)
+		if !backoff.Sleep(ctx, min(500*time.Millisecond, time.Until(end))) {
+			return ctx.Err()
+		}
+	}
+}
+
+// progress returns a function that prints a line unless it repeats the last one.
+func (g nodeCommands) progress() func(line string) {
+	var last string
+	return func(line string) {
+		if line != last {
+			g.say("%s", line)
+		}
+		last = line
+	}
+}
+
 // jobsOn returns the running jobs of a node, given by its name or ID.
 func jobsOn(ctx context.Context, c *client.Client, node string) (jobs []wire.Invocation, err error) {
 	nodes, err := c.Nodes(ctx)
@@ -280,22 +332,35 @@ func (g nodeCommands) deleteCommand() *cobra.Command {
 	var force bool
 	cmd := g.destructive(&cobra.Command{
 		Use: "delete NODE", Short: "Delete a node from the cluster permanently",
-		Long: `Delete a node from the cluster. Its ID can never rejoin. The machine can join again as
-a new node, with an empty data directory.
+		Long: `Drain a node, wait for its calls, move its blobs and votes to other nodes, and then delete it.
+The node exits, and the machine can be switched off. Its ID can never rejoin.
 
-It refuses while the node holds the only copy of any code, object or payload. The other
-nodes copy those in the background, so keep the node running and try again.`,
-		Example: "  covey node delete rack-2",
+The command can be interrupted. Repeat it to go on, or run "covey node resume" to keep the node.
+It refuses if the other voters would have no quorum. If the node is down and may have the only
+copy of any code, object or payload, it lists that data and needs --force.`,
+		Example: "  covey node delete rack-2\n  covey node delete rack-2 --yes --force   # its disk is gone",
 		Args:    exactly(1, "a node's name or ID"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			if err := c.RemoveNode(cmd.Context(), args[0], force); err != nil {
+			var last wire.Removal
+			progress := g.progress()
+			err := c.RemoveNode(cmd.Context(), args[0], force, func(r wire.Removal) {
+				if last = r; !r.Done {
+					progress("node " + args[0] + ": " + r.Progress)
+				}
+			})
+			if err != nil && last.ID != "" {
+				g.say("the deletion is unfinished; repeat the command, or run `covey node resume %s`", args[0])
+			}
+			if err != nil {
 				return fmt.Errorf("delete node %s: %w", args[0], err)
 			}
-			g.say("deleted node %s", args[0])
+			if g.say("deleted node %s", args[0]); g.json() {
+				return g.printJSON(last)
+			}
 			return nil
 		}),
 	}, "delete node %s, whose ID can never rejoin")
-	cmd.Flags().BoolVar(&force, "force", false, "skip a safety check (delete the node even if it may hold the only copy of some data)")
+	cmd.Flags().BoolVar(&force, "force", false, "skip a safety check (delete an unreachable node even if it may hold the only copy of some data)")
 	return cmd
 }
 

@@ -22,7 +22,7 @@ func standardVerb(word string) string {
 		return "show"
 	case "add", "make", "set", "update":
 		return "create"
-	case "rm", "remove", "del", "destroy", "revoke", "unset":
+	case "rm", "remove", "del", "destroy", "discard", "revoke", "unset":
 		return "delete"
 	case "cp":
 		return "copy"

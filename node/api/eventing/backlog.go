@@ -2,6 +2,7 @@ package eventing
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -9,9 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -49,14 +52,25 @@ func (s *Messages) receive(c *rest.Request) error {
 	room := &pageBudget{each: limit, all: limit}
 	var back []*eventspb.Settle
 	for _, w := range works {
+		held := map[string]bool{} // the keys whose later messages must wait too
 		for _, t := range w.Tasks {
-			if t.GetMessage().GetBlobBytes() > room.all && len(out.Items) > 0 {
-				back = append(back, &eventspb.Settle{Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE})
+			release, key := &eventspb.Settle{Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE}, t.GetMessage().GetKey()
+			if held[key] || t.GetMessage().GetBlobBytes() > room.all && len(out.Items) > 0 {
+				back, held[key] = append(back, release), key != ""
+				continue
+			}
+			event, err := s.readEvent(ctx, t.GetMessage(), room)
+			if errors.Is(err, blob.ErrLost) {
+				back = append(back, &eventspb.Settle{Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: events.ReasonLost})
+				continue
+			} else if err != nil && !errors.Is(err, errdefs.ErrTooLarge) {
+				release.Reason, release.DelayMs = err.Error(), unreadableBackoff.Milliseconds()
+				back, held[key] = append(back, release), key != ""
 				continue
 			}
 			out.Items = append(out.Items, wire.Received{
 				Lease: events.FormatLease(t.GetLease()), Attempt: t.GetLease().GetAttempt(), Until: s.Clock.Now().Add(time.Duration(t.GetLeaseMs()) * time.Millisecond).UTC(),
-				Reason: t.GetLastReason(), Event: s.eventOf(ctx, t.GetMessage(), room),
+				Reason: t.GetLastReason(), Event: event,
 			})
 		}
 	}
@@ -65,6 +79,9 @@ func (s *Messages) receive(c *rest.Request) error {
 	}
 	return c.Reply(http.StatusOK, out)
 }
+
+// unreadableBackoff delays a message whose payload is unavailable.
+const unreadableBackoff = 5 * time.Second
 
 // queueOf returns the queue source in the request's path.
 func (s *Messages) queueOf(c *rest.Request) (state.SourceKey, error) {

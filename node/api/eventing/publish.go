@@ -325,13 +325,19 @@ type pageBudget struct{ each, all int64 }
 // eventOf converts a message to its API form. If the payload is unavailable or over
 // budget, it reports only the size.
 func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *pageBudget) wire.Event {
+	e, _ := s.readEvent(ctx, m, room)
+	return e
+}
+
+// readEvent is like eventOf, and also says why a payload is missing.
+func (s *Messages) readEvent(ctx context.Context, m *eventspb.Message, room *pageBudget) (wire.Event, error) {
 	e := wire.Event{
 		ID: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(),
 		Time: time.UnixMilli(m.GetTimeUnixMs()).UTC(),
 	}
 	if m.GetContentType() == store.ChangeType {
 		e.ContentType, e.Text = "application/json", changeText(m.GetBody())
-		return e
+		return e, nil
 	}
 	body, err := s.Publisher.Payload(ctx, m, min(room.each, room.all))
 	room.all -= int64(len(body))
@@ -343,7 +349,7 @@ func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *pageB
 	default:
 		e.Bytes = body
 	}
-	return e
+	return e, err
 }
 
 // changeText renders a table change as JSON.

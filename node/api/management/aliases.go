@@ -1,6 +1,7 @@
 package management
 
 import (
+	"fmt"
 	"net/http"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -8,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 )
 
 func (s *Functions) aliasRoutes() []rest.Route {
@@ -66,6 +68,9 @@ func (s *Functions) putAlias(c *rest.Request) error {
 
 // moveAlias commits an alias and sends it as the response.
 func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange, expected uint64, rollback bool) error {
+	if err := s.checkTargets(c, name, in, rollback); err != nil {
+		return err
+	}
 	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutAlias{PutAlias: &clusterpb.PutAlias{
 		App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), ExpectedRevision: expected, Rollback: rollback,
 		Alias: &clusterpb.Alias{
@@ -79,6 +84,32 @@ func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange,
 		Name: name, Version: result.GetVersion(), Other: in.Other, OtherWeight: in.OtherWeight,
 		Description: in.Description, Revision: result.GetRevision(), Updated: s.Clock.Now().UTC(),
 	})
+}
+
+// checkTargets refuses to send an alias's calls to a version whose code no reachable node has.
+func (s *Functions) checkTargets(c *rest.Request, name string, in wire.AliasChange, rollback bool) error {
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	}
+	f := view.Function(rest.AppOf(c.R), state.FunctionName(c.R.PathValue("name")))
+	if f == nil {
+		return nil // the state refuses it
+	}
+	targets := []state.VersionNumber{state.VersionNumber(in.Version), state.VersionNumber(in.Other)}
+	if rollback {
+		targets[0], _ = f.Previous(f.Alias(state.AliasName(name)))
+	} else if in.Version == 0 {
+		targets[0] = f.Versions[len(f.Versions)-1].Key.Number
+	}
+	for _, n := range targets {
+		if v := f.Version(n); v != nil {
+			if err := deploy.CheckCode(c.R.Context(), s.Code.Missing, v.Config); err != nil {
+				return fmt.Errorf("version %d: %w", n, err)
+			}
+		}
+	}
+	return nil
 }
 
 // replyAlias sends an alias with its ETag.

@@ -24,22 +24,32 @@ type Health interface {
 	Diagnose(ctx context.Context) []wire.Finding
 }
 
-// Members changes who belongs to the cluster. Package cluster documents the methods.
+// Members admits nodes to the cluster. Package cluster documents the methods.
 type Members interface {
 	CreateJoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
-	SetDraining(ctx context.Context, node state.NodeID, on bool) error
-	RemoveMember(ctx context.Context, node state.NodeID) error
+}
+
+// Retirer takes nodes out of service. Package retire implements and documents it.
+type Retirer interface {
+	Drain(ctx context.Context, node state.NodeID, on bool) error
+	Delete(ctx context.Context, node state.NodeID, force bool) (wire.Removal, error)
+}
+
+// LostData finds data without a copy. Package lost implements and documents it.
+type LostData interface {
+	List(ctx context.Context) (wire.LostReport, error)
+	Discard(ctx context.Context) (wire.LostReport, error)
 }
 
 // Cluster serves the status of the cluster, its nodes and backups.
 // It is safe for concurrent use. api.Config documents its fields.
 type Cluster struct {
-	Control    rest.Control
-	Health     Health
-	Members    Members
-	SoleCopies func(ctx context.Context, node string) (int, error)
-	Backup     func(ctx context.Context, w io.Writer, recipients []string) error
-	Logger     zerolog.Logger
+	Control rest.Control
+	Health  Health
+	Retirer Retirer
+	Lost    LostData
+	Backup  func(ctx context.Context, w io.Writer, recipients []string) error
+	Logger  zerolog.Logger
 }
 
 // Routes lists the endpoints that s serves.
@@ -53,11 +63,16 @@ func (s *Cluster) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/nodes", Action: auth.Read, On: rest.OnCluster, Handle: s.listNodes, Out: wire.List[wire.NodeStatus]{}},
 		// Drain starts or stops draining a node.
 		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode, In: wire.DrainRequest{}},
-		// RemoveNode removes a node and permanently retires its ID. Unless force is true, it refuses while the
-		// node may hold the only copy of a blob.
-		{Method: "DELETE", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.removeNode, Params: "force"},
 		// SetVoters chooses the number of voters in both Raft groups. The votes move in the background.
 		{Method: "PUT", Path: "/v1/voters", Action: auth.Admin, On: rest.OnCluster, Handle: s.setVoters, In: wire.VotersRequest{}},
+		// RemoveNode drains a node, moves its blobs and votes, and permanently retires its ID. While that is under way
+		// the status is 202, and the request must be repeated. Unless force is true, it refuses if the node is down and
+		// may hold the only copy of a blob.
+		{Method: "DELETE", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.removeNode, Out: wire.Removal{}, Params: "force"},
+		// Lost lists the data that no reachable node has.
+		{Method: "GET", Path: "/v1/lost", Action: auth.Admin, On: rest.OnCluster, Handle: s.listLost, Out: wire.LostReport{}},
+		// DiscardLost deletes what references lost data. It refuses while an unreachable node may have the data.
+		{Method: "DELETE", Path: "/v1/lost", Action: auth.Admin, On: rest.OnCluster, Handle: s.discardLost, Out: wire.LostReport{}},
 		// Backup takes a backup of state and code at one index. Without a recipient, the header Covey-Warning says what a
 		// restore would lose.
 		{Method: "GET", Path: "/v1/backup", Action: auth.Admin, On: rest.OnCluster, Handle: s.backup, Out: rest.Media("*/*"), Params: "recipient"},
@@ -130,7 +145,7 @@ func (s *Cluster) drainNode(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := s.Members.SetDraining(c.R.Context(), id, in.On); err != nil {
+	if err := s.Retirer.Drain(c.R.Context(), id, in.On); err != nil {
 		return err
 	}
 	return c.NoContent()
@@ -139,33 +154,41 @@ func (s *Cluster) drainNode(c *rest.Request) error {
 // removeNode serves DELETE /v1/nodes/{node}, which retires the node's id.
 func (s *Cluster) removeNode(c *rest.Request) error {
 	id, err := s.node(c)
+	if text := c.R.PathValue("node"); err != nil && rest.FailureOf(err).Status == http.StatusNotFound {
+		for _, gone := range s.Control.View().Tombstones() { // a deletion can be repeated
+			if string(gone.ID) == text || gone.Name == text {
+				id, err = gone.ID, nil
+			}
+		}
+	}
 	if err != nil {
 		return err
 	}
 	rest.SetReadDeadline(c.W, time.Time{})
-	if c.R.URL.Query().Get("force") != "true" {
-		if err := s.checkCopies(c.R.Context(), id); err != nil {
-			return err
-		}
-	}
-	if err := s.Members.RemoveMember(c.R.Context(), id); err != nil {
+	out, err := s.Retirer.Delete(c.R.Context(), id, c.R.URL.Query().Get("force") == "true")
+	if err != nil {
 		return err
+	} else if !out.Done {
+		return c.Reply(http.StatusAccepted, out)
 	}
-	return c.NoContent()
+	return c.Reply(http.StatusOK, out)
 }
 
-// checkCopies returns an error unless the cluster can lose a node's disk without losing data.
-func (s *Cluster) checkCopies(ctx context.Context, node state.NodeID) error {
-	n, err := s.SoleCopies(ctx, string(node))
-	switch {
-	case err != nil:
-		return rest.Error(http.StatusConflict, wire.CodeConflict, "cannot check that other nodes have copies of its data: "+err.Error()+
-			"; see `covey status`, or use --force to delete it without the check")
-	case n > 0:
-		return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf("no other reachable node has a copy of %d blobs (code, objects or payloads); "+
-			"keep all nodes running while they copy them and try again, or use --force to lose them", n))
+// listLost serves GET /v1/lost.
+func (s *Cluster) listLost(c *rest.Request) error {
+	return replyLost(c, s.Lost.List)
+}
+
+// discardLost serves DELETE /v1/lost.
+func (s *Cluster) discardLost(c *rest.Request) error { return replyLost(c, s.Lost.Discard) }
+
+func replyLost(c *rest.Request, do func(context.Context) (wire.LostReport, error)) error {
+	rest.SetReadDeadline(c.W, time.Time{})
+	report, err := do(c.R.Context())
+	if err != nil {
+		return err
 	}
-	return nil
+	return c.Reply(http.StatusOK, report)
 }
 
 // backup serves GET /v1/backup. If the backup fails midway, it aborts the connection so

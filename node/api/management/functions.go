@@ -40,6 +40,8 @@ type Code interface {
 	PutLayer(ctx context.Context, app string, d blob.Digest, r io.Reader) (size int64, err error)
 	// Owned returns the sizes of those digests that an app has uploaded or deployed.
 	Owned(ctx context.Context, app string, digests []string) (map[string]uint64, error)
+	// Missing returns those digests that no reachable node has.
+	Missing(ctx context.Context, digests []string) []string
 	// Open returns stored code, after verifying it.
 	Open(ctx context.Context, digest string) (io.ReadSeekCloser, error)
 }
@@ -340,6 +342,9 @@ func (s *Functions) missingLayers(c *rest.Request) error {
 	owned, err := s.Code.Owned(c.R.Context(), string(rest.AppOf(c.R)), in.Digests)
 	if err != nil {
 		return err
+	}
+	for _, digest := range s.Code.Missing(c.R.Context(), slices.Collect(maps.Keys(owned))) {
+		delete(owned, digest) // uploading it again restores it
 	}
 	missing := slices.DeleteFunc(append([]string{}, in.Digests...), func(d string) bool { _, ok := owned[d]; return ok })
 	return c.Reply(http.StatusOK, wire.Digests{Digests: missing})

@@ -168,7 +168,9 @@ func knownByType(err error) (Failure, bool) {
 	if e, ok := errors.AsType[*blob.RemoteError](err); ok {
 		return Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Detail: e.Error(), Resend: wire.ResendIfIdempotent, retryAfter: time.Second}, true
 	}
-	if e, ok := errors.AsType[*blob.LostError](err); ok {
+	if e, ok := errors.AsType[*blob.LostError](err); ok && e.Unavailable {
+		return Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Detail: e.Error(), Resend: wire.ResendNo}, true
+	} else if ok {
 		return Failure{Status: http.StatusInternalServerError, Code: wire.CodeInternal, Detail: e.Error(), Resend: wire.ResendNo}, true
 	}
 	if e, ok := errors.AsType[*state.RefusalError](err); ok {

@@ -15,6 +15,8 @@ type NodeStatus struct {
 	// Alive comes from gossip and is only advisory.
 	Alive    bool `json:"alive"`
 	Draining bool `json:"draining"`
+	// Leaving means that the node's deletion has begun.
+	Leaving bool `json:"leaving,omitempty"`
 	// API, Peer and Gossip are the advertised addresses.
 	API    string `json:"api"`
 	Peer   string `json:"peer"`
@@ -66,7 +68,7 @@ type Status struct {
 	// Quorum reports whether the control plane can accept writes.
 	Quorum bool `json:"quorum"`
 	// FaultTolerance is how many more nodes may fail, whichever they are, before one of
-	// the Groups loses its quorum.
+	// the Groups loses its quorum or a blob its last copy.
 	FaultTolerance int           `json:"fault_tolerance"`
 	Groups         []GroupStatus `json:"groups"`
 	// Zones counts the values of the label "zone" among the voters. ZoneMayFail reports whether
@@ -87,6 +89,8 @@ type Status struct {
 	Functions    int       `json:"functions"`
 	Build        string    `json:"build"`
 	Started      time.Time `json:"started"`
+	// Data is nil if the leader could not count the copies in time.
+	Data *DataStatus `json:"data,omitempty"`
 	// BlobStore is nil if blobs are on the nodes' disks.
 	BlobStore *BlobStoreStatus `json:"blob_store,omitempty"`
 	// LastBackup is the newest backup that skipped nothing, scheduled or not. It is nil if there is none.

@@ -120,7 +120,9 @@ func toAPIError(err error) *apiError {
 	if e, ok := errors.AsType[*blob.RemoteError](err); ok {
 		return &apiError{http.StatusServiceUnavailable, "BlobStoreUnavailable", e.Error()} // SDKs retry any 503
 	}
-	if e, ok := errors.AsType[*blob.LostError](err); ok {
+	if e, ok := errors.AsType[*blob.LostError](err); ok && e.Unavailable {
+		return &apiError{http.StatusServiceUnavailable, "ServiceUnavailable", e.Error()}
+	} else if ok {
 		return &apiError{http.StatusInternalServerError, "InternalError", e.Error()}
 	}
 	if auth.FromGuard(err) { // it names the permission to add

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
@@ -43,9 +44,13 @@ func (s service) receiveMessage(ctx context.Context, r *aws.Request, in *receive
 	out := new(receiveMessageResult)
 	policy, receives := parseRedrive(q.attribute("RedrivePolicy"))
 	for _, work := range works {
+		unread := map[string]error{} // by key, whose later messages must wait too
 		for _, task := range work.Tasks {
-			d := task.Delivery
+			d, key := task.Delivery, task.GetMessage().GetKey()
 			body, err := s.publisher.Payload(ctx, d.GetMessage(), maxMessageBytes)
+			if err = cmp.Or(unread[key], err); key != "" && !errors.Is(err, blob.ErrLost) && !errors.Is(err, errdefs.ErrTooLarge) {
+				unread[key] = err
+			}
 			switch {
 			case err != nil:
 				err = fmt.Errorf("read message: %w", err)
@@ -83,6 +88,8 @@ func (s service) settleUndeliverable(ctx context.Context, r *aws.Request, d *eve
 	settle := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: cause.Error()}
 	if errors.Is(cause, errdefs.ErrTooLarge) {
 		settle.Reason = fmt.Sprintf("message has %d bytes; the SQS API delivers at most %d", d.GetMessage().GetBlobBytes(), maxMessageBytes)
+	} else if errors.Is(cause, blob.ErrLost) {
+		settle.Reason = events.ReasonLost
 	} else if !errors.Is(cause, publish.ErrNoSource) {
 		settle.Verdict, settle.DelayMs = eventspb.Verdict_VERDICT_RELEASE, unreadableBackoff.Milliseconds()
 	}

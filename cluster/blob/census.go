@@ -1,0 +1,436 @@
+package blob
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// shardCount is the number of directories, one for each first byte of a digest.
+	shardCount = 256
+	// listPage is the number of digests after which an inventory's page ends with its shard.
+	listPage = 30_000
+	// probeTimeout is how long a census waits for a node to respond at all.
+	probeTimeout = 3 * time.Second
+	// cheapCensus is the number of blobs up to which every caller gets a new census.
+	cheapCensus = 10_000
+	// remoteCensusAge is how long a census lasts that found everything in the remote store, whose
+	// listings cost money.
+	remoteCensusAge = time.Hour
+	// absentMax limits the digests that a census names.
+	absentMax = 100_000
+)
+
+// Inventory is a page of the blobs on one node's disk.
+type Inventory struct {
+	Digests []Digest
+	// Next is the shard of the next page, or 256 after the last.
+	Next int
+	// Epoch changes when the node restarts or loses a replica.
+	Epoch uint64
+	// Full means that the node has no room for more replicas.
+	Full bool
+}
+
+// ServeList is the server side of Transport.List. It reads the directories from the given shard
+// on, so it omits files that were deleted behind the store's back.
+func (s *Store) ServeList(shard int) (Inventory, error) {
+	inv := Inventory{Next: max(shard, 0), Epoch: s.epoch.Load(), Full: s.full()}
+	for ; inv.Next < shardCount && len(inv.Digests) < listPage; inv.Next++ {
+		files, err := s.fs.ReadDir(filepath.Dir(s.path(Digest{byte(inv.Next)})))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return Inventory{}, fmt.Errorf("list blobs: %w", err)
+		}
+		for _, file := range files {
+			if d, ok := parseHex(file.Name()); ok && s.present(d) {
+				inv.Digests = append(inv.Digests, d)
+			}
+		}
+	}
+	return inv, nil
+}
+
+// Census counts the replicas of the referenced blobs on the nodes that respond.
+type Census struct {
+	// Blobs counts them all, and Wanted is the number of replicas that each should have.
+	Blobs, Wanted int
+	// Short counts those that have some replicas but too few. Lasting is how many of them the
+	// census before this one found too; the others may be writes in progress.
+	Short, Lasting int
+	// Unavailable and Lost count those that have none. They are lost if every member has said so.
+	Unavailable, Lost int
+	// Absent has the first 100,000 of these, in order.
+	Absent []Digest `json:",omitempty"`
+	// Tolerance is how many more nodes may fail without a loss, including the blobs that were
+	// written since. ZoneMayFail means that no blob is in only one zone.
+	Tolerance   int
+	ZoneMayFail bool
+	// Stranded counts, for each leaving node that responded, its blobs that have too few replicas
+	// on the nodes that stay.
+	Stranded map[string]int `json:",omitempty"`
+	// Unreachable lists the members that did not respond, and Full those that take no replicas.
+	Unreachable, Full []string `json:",omitempty"`
+	// Outdated means that nodes have changed since, and that a new census is under way.
+	Outdated bool
+	// Copied counts the replicas that repair has made since nothing was short. Failure is why
+	// it last failed, if it still does.
+	Copied  int
+	Failure string `json:",omitempty"`
+}
+
+// census is a Census with what repair needs.
+type census struct {
+	Census
+	begun  time.Time
+	took   time.Duration
+	roster roster
+	// settled means that the remote store has every blob.
+	settled bool
+	// short holds some of the short blobs, and unreachable the time since which each node is.
+	short       map[Digest]bool
+	unreachable map[string]time.Time
+	// work holds the blobs that each node should fetch, by their number of replicas.
+	work map[string]*[ownerCount + 1][]Digest
+}
+
+// roster is everything besides writes that a census depends on.
+type roster struct {
+	nodes   map[string]presence
+	durable int
+	remote  bool
+}
+
+// presence is a member's state.
+type presence struct {
+	Member
+	responds, full bool
+	epoch          uint64
+}
+
+// Census returns the state of the replicas. Unless fresh is set, a large cluster gets the last
+// census, provided that no node has changed: later writes are durable by themselves. It blocks
+// while it asks the nodes, and fails if it cannot list the references or the remote store.
+func (s *Store) Census(ctx context.Context, fresh bool) (_ Census, err error) {
+	c := s.census.Load()
+	s.mu.Lock()
+	large := s.large.Load() || len(s.entries) > cheapCensus
+	s.mu.Unlock()
+	switch {
+	case !fresh && c == nil && large:
+		return Census{Outdated: true}, nil
+	case fresh, c == nil, !large && !c.settled:
+		if c, err = s.count(ctx); err != nil {
+			return Census{}, err
+		} else if len(c.work) > 0 {
+			s.Wake()
+		}
+	case !c.settled:
+		if now := s.roster(ctx); !maps.Equal(now.nodes, c.roster.nodes) || now.durable != c.roster.durable || now.remote != c.roster.remote {
+			s.Wake()
+			c = new(*c)
+			c.Outdated, c.Tolerance, c.ZoneMayFail = true, 0, false
+		}
+	}
+	return s.withProgress(c.Census), nil
+}
+
+// LastCensus returns the last census that this node took, without blocking.
+func (s *Store) LastCensus() (_ Census, ok bool) {
+	if c := s.census.Load(); c != nil {
+		return c.Census, true
+	}
+	return Census{}, false
+}
+
+// roster probes the members that are believed to be up.
+func (s *Store) roster(ctx context.Context) roster {
+	timeout := probeTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	members := s.cfg.Owners(Digest{}) // every ring contains all members
+	found := make([]presence, len(members))
+	var probes sync.WaitGroup
+	for i, node := range members {
+		if found[i].Member = s.cfg.Member(node); s.liveRank(node) == 0 {
+			probes.Go(func() {
+				inv, err := s.list(ctx, node, shardCount)
+				found[i].responds, found[i].epoch, found[i].full = err == nil, inv.Epoch, inv.Full
+			})
+		}
+	}
+	probes.Wait()
+	r := roster{nodes: map[string]presence{}, durable: s.durable(len(s.staying(Digest{}))), remote: s.usesRemote()}
+	for i, node := range members {
+		r.nodes[node] = found[i]
+	}
+	return r
+}
+
+func (s *Store) list(ctx context.Context, node string, shard int) (Inventory, error) {
+	if node == s.cfg.Self {
+		return s.ServeList(shard)
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
+	defer cancel()
+	inv, err := s.cfg.Transport.List(ctx, node, shard)
+	if err == nil && inv.Next <= shard && shard < shardCount {
+		return Inventory{}, fmt.Errorf("node %s does not advance in its list of blobs", node)
+	}
+	return inv, err
+}
+
+// count returns a census that began after the call. Concurrent callers share one.
+func (s *Store) count(ctx context.Context) (*census, error) {
+	asked := time.Now()
+	select {
+	case s.counting <- struct{}{}:
+		defer func() { <-s.counting }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("wait for a count in progress: %w", ctx.Err())
+	}
+	last := s.census.Load()
+	if last != nil && last.begun.After(asked) {
+		return last, nil
+	}
+	c := &census{begun: time.Now()}
+	if err := s.take(ctx, c, last); err != nil {
+		return nil, err
+	}
+	c.took = time.Since(c.begun)
+	s.census.Store(c)
+	return c, nil
+}
+
+// take fills in a census. It reads the references first, then the nodes and then the remote store,
+// because that is the order in which data that is there cannot be missed.
+func (s *Store) take(ctx context.Context, c, last *census) error {
+	referenced, err := s.cfg.Referenced(ctx)
+	if err != nil {
+		return err
+	}
+	named := slices.Collect(referenced)
+	s.large.Store(len(named) > cheapCensus)
+	slices.SortFunc(named, compare)
+	named = slices.Compact(named)
+	c.Blobs, c.roster = len(named), s.roster(ctx)
+	held := s.inventories(ctx, c.roster, named)
+	risked := named
+	if c.roster.remote {
+		if risked, err = s.notInRemote(ctx, named); err != nil {
+			return err
+		}
+		c.settled = len(risked) == 0
+	}
+	t := s.newTally(c, last, held)
+	at := 0
+	for _, d := range risked {
+		for named[at] != d {
+			at++
+		}
+		t.add(at, d)
+	}
+	if len(t.absent) > 0 {
+		if err := s.confirmAbsent(ctx, c, t.absent); err != nil {
+			return err
+		}
+	}
+	return ctx.Err() // otherwise the nodes only seemed unreachable
+}
+
+// inventories reports, for each node that lists all its blobs, which of named it has.
+func (s *Store) inventories(ctx context.Context, r roster, named []Digest) map[string][]bool {
+	var mu sync.Mutex
+	held := map[string][]bool{}
+	var lists errgroup.Group
+	lists.SetLimit(searchConcurrency)
+	for node, p := range r.nodes {
+		if !p.responds {
+			continue
+		}
+		lists.Go(func() error {
+			has := make([]bool, len(named))
+			for shard := 0; shard < shardCount && len(named) > 0; {
+				inv, err := s.list(ctx, node, shard)
+				if err != nil {
+					return err
+				}
+				for _, d := range inv.Digests {
+					if i, ok := slices.BinarySearchFunc(named, d, compare); ok {
+						has[i] = true
+					}
+				}
+				shard = inv.Next
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			held[node] = has
+			return nil
+		})
+	}
+	_ = lists.Wait() // those that failed are unreachable
+	return held
+}
+
+// confirmAbsent looks again for the blobs that a census has not found. They may have moved or
+// become garbage while it ran.
+func (s *Store) confirmAbsent(ctx context.Context, c *census, absent []Digest) error {
+	named, err := s.referenced(ctx) // this also brings the members up to date
+	if err != nil {
+		return err
+	}
+	absent = slices.DeleteFunc(absent, func(d Digest) bool { return !named[d] })
+	certain := len(c.Unreachable) == 0
+	if certain {
+		absent, certain = s.nowhere(ctx, absent)
+	}
+	if certain {
+		c.Lost = len(absent)
+	} else if c.Unavailable = len(absent); len(absent) > 0 {
+		c.Tolerance, c.ZoneMayFail = 0, false
+	}
+	c.Absent = absent[:min(len(absent), absentMax)]
+	return nil
+}
+
+// tally adds blobs to a census.
+type tally struct {
+	*census
+	store   *Store
+	last    *census
+	holders []holder
+	// targets counts the nodes that stay and respond.
+	targets int
+	absent  []Digest
+}
+
+// holder is a node that has listed its blobs.
+type holder struct {
+	presence
+	id  string
+	has []bool
+}
+
+func (s *Store) newTally(c, last *census, held map[string][]bool) *tally {
+	t := &tally{census: c, store: s, last: cmp.Or(last, &census{})}
+	c.Stranded, c.short, c.unreachable = map[string]int{}, map[Digest]bool{}, map[string]time.Time{}
+	c.work = map[string]*[ownerCount + 1][]Digest{}
+	// A write that is newer than the census has this many replicas, less one for each node that
+	// may have taken it and then failed.
+	recent := c.roster.durable
+	for _, node := range slices.Sorted(maps.Keys(c.roster.nodes)) {
+		p := c.roster.nodes[node]
+		if !p.Leaving {
+			c.Wanted = min(c.Wanted+1, ownerCount)
+		}
+		if held[node] == nil {
+			c.Unreachable = append(c.Unreachable, node)
+			c.unreachable[node] = cmp.Or(t.last.unreachable[node], c.begun)
+			if p.Alive {
+				recent--
+			} else if since := p.Since; !since.IsZero() && since.Before(c.unreachable[node]) {
+				c.unreachable[node] = since // before this node began to count
+			}
+			continue
+		}
+		t.holders = append(t.holders, holder{p, node, held[node]})
+		if p.full {
+			c.Full = append(c.Full, node)
+		}
+		if p.Leaving {
+			c.Stranded[node] = 0
+		} else {
+			t.targets++
+		}
+	}
+	if c.Tolerance, c.ZoneMayFail = max(recent-1, 0), recent > 1; c.roster.remote {
+		c.Tolerance, c.ZoneMayFail = math.MaxInt32, true
+	}
+	return t
+}
+
+// add counts the blob at an index of the holders' lists.
+func (t *tally) add(at int, d Digest) {
+	var copies, staying int
+	var zone string
+	spread := false
+	for i := range t.holders {
+		if h := &t.holders[i]; h.has[at] {
+			spread = spread || copies > 0 && h.Zone != zone
+			if copies, zone = copies+1, h.Zone; !h.Leaving {
+				staying++
+			}
+		}
+	}
+	if copies == 0 {
+		t.absent = append(t.absent, d)
+		return
+	}
+	t.Tolerance, t.ZoneMayFail = min(t.Tolerance, copies-1), t.ZoneMayFail && spread
+	stranded := copies > staying && (t.roster.remote || staying < max(1, min(ownerCount, t.targets)))
+	for i := 0; stranded && i < len(t.holders); i++ {
+		if h := &t.holders[i]; h.Leaving && h.has[at] {
+			t.Stranded[h.id]++
+		}
+	}
+	if t.roster.remote {
+		return // migration is its repair
+	}
+	if copies < t.Wanted {
+		if t.Short++; t.last.short[d] || len(t.last.short) == absentMax {
+			t.Lasting++
+		}
+		if len(t.short) < absentMax {
+			t.short[d] = true
+		}
+	}
+	if staying < t.targets {
+		t.plan(at, d, min(staying, ownerCount), stranded)
+	}
+}
+
+// workMax limits each list of blobs that a node should fetch. A later census finds the rest.
+const workMax = 100_000
+
+// plan gives a blob to its owners that lack it. Unless it is urgent, an owner that has only just
+// become unreachable keeps its place, so that a restart moves nothing.
+func (t *tally) plan(at int, d Digest, copies int, urgent bool) {
+	owners := 0
+	for _, node := range t.store.cfg.Owners(d) {
+		i := slices.IndexFunc(t.holders, func(h holder) bool { return h.id == node })
+		switch p, known := t.roster.nodes[node]; {
+		case !known || p.Leaving:
+			continue
+		case i < 0:
+			if urgent || t.begun.Sub(t.unreachable[node]) >= t.store.cfg.ReplaceAfter {
+				continue
+			}
+		case t.holders[i].has[at]:
+		case p.full:
+			continue
+		default:
+			if t.work[node] == nil {
+				t.work[node] = new([ownerCount + 1][]Digest)
+			}
+			if list := &t.work[node][copies]; len(*list) < workMax {
+				*list = append(*list, d)
+			}
+		}
+		if owners++; owners == ownerCount {
+			return
+		}
+	}
+}

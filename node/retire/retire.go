@@ -1,0 +1,266 @@
+// Package retire takes a node out of service without losing a call or a blob.
+//
+// A deletion keeps no state besides the member's Leaving flag. Each request looks at the cluster
+// and takes the next step, so any node can go on after an interruption or an election:
+//
+//  1. Refuse if the others would have no quorum, or if the node is down and data would be lost.
+//  2. Mark the node as leaving. It gets no more calls, leases or replicas, and loses its leadership.
+//  3. Wait for the calls that run there.
+//  4. Wait until repair has copied its blobs to the nodes that stay.
+//  5. Have it refuse its clients' calls, and wait for those that it has forwarded.
+//  6. Move its votes, and remove it.
+package retire
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/blob/clusterstore"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	// replyAfter is how long a request goes on before it reports its progress.
+	replyAfter = 2 * time.Second
+	// stepEvery is the pause between a request's looks at the cluster.
+	stepEvery = 200 * time.Millisecond
+	// settleTime is how long the voters of a cluster with no node down may take to look healthy,
+	// as after a join or an election.
+	settleTime = 15 * time.Second
+	// namesShown limits the lost data that a refusal lists.
+	namesShown = 20
+)
+
+// Config wires a [Retirer]. All fields are required.
+type Config struct {
+	Cluster *cluster.Cluster
+	Blobs   *clusterstore.Store
+	// Describe names what references some blobs.
+	Describe func(context.Context, []blob.Digest) ([]string, error)
+	// Running counts the calls that run or wait on this node's instances. Entered counts the calls and
+	// events that this node has taken on, wherever they run.
+	Running, Entered func() int
+	// Notice returns how long load balancers need to notice that this node is not ready.
+	Notice func() time.Duration
+}
+
+// Retirer drains and deletes nodes, and answers for this one. It is safe for concurrent use.
+type Retirer struct {
+	cfg  Config
+	work *query.Query[bool, work]
+	// asked is when another node first asked about this one's deletion, or nil.
+	asked  atomic.Pointer[time.Time]
+	closed atomic.Bool
+}
+
+// work is what a node still does.
+type work struct {
+	Running, Entered int
+	// Closed means that it refuses its clients' calls.
+	Closed bool
+}
+
+// New returns a Retirer that also answers other nodes. Call it before the cluster runs.
+func New(cfg Config) *Retirer {
+	r := &Retirer{cfg: cfg}
+	r.work = query.New(cfg.Cluster, "Retire", query.Timeout, r.ownWork)
+	return r
+}
+
+// Closed reports whether this node must refuse calls because its deletion is imminent. It does not block.
+func (r *Retirer) Closed() bool { return r.closed.Load() }
+
+// Follow reports whether this node is leaving, and reopens it if not. Call it when the state changes.
+func (r *Retirer) Follow(view *state.View) (leaving bool) {
+	self := view.Member(r.cfg.Cluster.ID())
+	if self != nil && !self.Leaving {
+		r.asked.Store(nil)
+		r.closed.Store(false)
+	}
+	return self == nil || self.Leaving
+}
+
+// ownWork reports this node's work, after closing it if asked to.
+func (r *Retirer) ownWork(_ context.Context, closing bool) (work, error) {
+	if r.Follow(r.cfg.Cluster.View()) {
+		r.asked.CompareAndSwap(nil, new(time.Now()))
+		if asked := r.asked.Load(); closing && asked != nil && time.Since(*asked) >= r.cfg.Notice() {
+			r.closed.Store(true)
+		}
+	}
+	return work{Closed: r.closed.Load(), Running: r.cfg.Running(), Entered: r.cfg.Entered()}, nil
+}
+
+// Drain starts or stops draining a node. If it is the only voter, another node takes over where
+// that is possible, so that this one can be switched off.
+func (r *Retirer) Drain(ctx context.Context, node state.NodeID, on bool) error {
+	c := r.cfg.Cluster
+	if err := c.SetDraining(ctx, node, on); err != nil || !on {
+		return err
+	}
+	members := c.View().Members()
+	if len(members) > 1 && !slices.ContainsFunc(members, func(m *state.Member) bool { return m.ID != node && m.Role == clusterpb.Role_ROLE_VOTER }) {
+		if err := c.Release(ctx, node, false); !errors.Is(err, cluster.ErrWouldLoseQuorum) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Delete advances a node's deletion for a few seconds, and returns its progress. Call it until that
+// is done. force allows it to lose data that only an unreachable node may have. An error of the
+// class errdefs.ErrConflict is a refusal.
+func (r *Retirer) Delete(ctx context.Context, node state.NodeID, force bool) (wire.Removal, error) {
+	begun := time.Now()
+	last, err := r.step(ctx, node, force)
+	for err == nil && !last.Done && time.Since(begun) < replyAfter && backoff.Sleep(ctx, stepEvery) {
+		next, failed := r.step(ctx, node, force)
+		if failed == nil {
+			last = next
+		} else if errors.Is(failed, errdefs.ErrConflict) { // the next request retries anything else
+			err = failed
+		}
+	}
+	return last, err
+}
+
+// step takes a deletion as far as it can go now.
+func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out wire.Removal, err error) {
+	c := r.cfg.Cluster
+	view, err := c.Consistent(ctx)
+	out.ID = string(node)
+	if node == c.ID() && errors.Is(err, cluster.ErrRemoved) || c.View().Removed(node) {
+		out.Done = true
+		return out, nil
+	} else if err != nil {
+		return out, err
+	}
+	m := view.Member(node)
+	if m == nil {
+		return out, cluster.ErrUnknownNode
+	}
+	out.Name = m.Name
+	busy, silent := r.work.Ask(ctx, node, false)
+	switch {
+	case silent != nil && c.Alive(node) && !force:
+		out.Progress = "it does not respond, but is not known to be down; --force does not wait for it"
+		return out, nil
+	case silent != nil:
+		err = r.checkLoss(ctx, view, m, force)
+	}
+	if err == nil && !m.Leaving {
+		out.Progress, err = "draining", r.begin(ctx, view, m)
+		return out, err
+	}
+	if err == nil && silent == nil {
+		out.Progress, err = r.empty(ctx, node, busy)
+	}
+	if err != nil || out.Progress != "" {
+		return out, err
+	}
+	if err = c.RemoveMember(ctx, node); errors.Is(err, cluster.ErrWouldLoseQuorum) {
+		out.Progress = "waiting for the other voters: " + errors.Unwrap(err).Error()
+		return out, nil
+	} else if out.Done = err == nil; out.Done && node != c.ID() {
+		if view, err := c.Consistent(ctx); err == nil {
+			c.AwaitApplied(ctx, view.Index())
+		}
+	}
+	return out, err
+}
+
+// begin marks a node as leaving, unless the others could not do without it.
+func (r *Retirer) begin(ctx context.Context, view *state.View, m *state.Member) error {
+	c := r.cfg.Cluster
+	var down []string
+	for _, other := range view.Members() {
+		if other != m && !c.Alive(other.ID) {
+			down = append(down, string(other.ID))
+		}
+	}
+	for begun := time.Now(); view.MemberCount() > 1; { // the state refuses to lose its last member
+		err := c.Release(ctx, m.ID, true)
+		if err == nil {
+			break
+		} else if len(down) > 0 && errors.Is(err, cluster.ErrWouldLoseQuorum) {
+			return errdefs.WithRemedy(err, "first start or delete "+strings.Join(view.NodeNames(down), " and "))
+		} else if time.Since(begun) > settleTime || !backoff.Sleep(ctx, stepEvery) {
+			return errdefs.WithRemedy(err, "see `covey status`")
+		}
+	}
+	result, err := c.Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_SetDraining{
+		SetDraining: &clusterpb.SetDraining{Id: string(m.ID), Draining: true, Leaving: true},
+	}})
+	if err != nil {
+		return err
+	}
+	c.AwaitApplied(ctx, state.Index(result.GetIndex())) // from now on, no write counts on the node
+	return state.Refused(result)
+}
+
+// checkLoss refuses if an unreachable node may have the last copy of anything.
+func (r *Retirer) checkLoss(ctx context.Context, view *state.View, m *state.Member, force bool) error {
+	census, err := r.cfg.Blobs.Copies(ctx, clusterstore.Exact)
+	switch {
+	case err == nil && !slices.Contains(census.Unreachable, string(m.ID)):
+		return errdefs.New(errdefs.ErrNoLeader, m.Name+" responds to the leader, but not to this node; try again, or through another node")
+	case force:
+		return nil
+	case err != nil:
+		return err
+	}
+	names, err := r.cfg.Describe(ctx, census.Absent)
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	if len(names) > namesShown {
+		names = append(names[:namesShown], fmt.Sprintf("and %d more, which `covey lost list` shows", len(names)-namesShown))
+	}
+	return errdefs.New(errdefs.ErrConflict, fmt.Sprintf("%s is down, and no reachable node has a copy of:\n  %s\nStart %s, or use --force to give up this data",
+		m.Name, strings.Join(names, "\n  "), strings.Join(view.NodeNames(census.Unreachable), " or ")))
+}
+
+// empty returns what a running node still does or holds, or "" once it can be removed.
+func (r *Retirer) empty(ctx context.Context, node state.NodeID, busy work) (progress string, _ error) {
+	if busy.Running > 0 {
+		return fmt.Sprintf("waiting for %d running calls", busy.Running), nil
+	}
+	for _, detail := range []clusterstore.Detail{clusterstore.Summary, clusterstore.Exact} {
+		census, err := r.cfg.Blobs.Copies(ctx, detail)
+		left, counted := census.Stranded[string(node)]
+		switch {
+		case err != nil:
+			return "", err
+		case !counted && detail == clusterstore.Exact:
+			return "waiting for it to list its blobs to the leader", nil
+		case left > 0 && census.Failure != "":
+			return fmt.Sprintf("moving blobs: %d left; %s", left, census.Failure), nil
+		case left > 0 && len(census.Full) > 0:
+			return fmt.Sprintf("moving blobs: %d left; free some disk space on %s, or join another node", left,
+				strings.Join(r.cfg.Cluster.View().NodeNames(census.Full), " and ")), nil
+		case left > 0:
+			return fmt.Sprintf("moving blobs: %d left", left), nil
+		}
+	}
+	switch busy, err := r.work.Ask(ctx, node, true); {
+	case err != nil:
+		return "it does not respond", nil
+	case !busy.Closed:
+		return "waiting for load balancers to notice", nil
+	case busy.Running+busy.Entered > 0:
+		return fmt.Sprintf("waiting for %d calls that it has passed on", max(busy.Running, busy.Entered)), nil
+	}
+	return "", nil
+}
