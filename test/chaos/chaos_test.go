@@ -16,6 +16,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/trigger/cron"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -83,6 +84,7 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 		s := &nemesis{cluster: c, rand: rand.New(rand.NewPCG(seed, uint64(i)))}
 		workers.Go(func() { s.inject(ctx, all[i%len(all)], all) })
 	}
+	workers.Go(func() { (&nemesis{cluster: c, rand: rand.New(rand.NewPCG(seed, maxFaults))}).operate(ctx) })
 	for _, l := range ledgers {
 		workers.Go(func() { l.run(ctx, c) })
 	}
@@ -98,6 +100,10 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	c.judge(h)
 	for _, l := range ledgers {
 		l.audit(c)
+	}
+	c.checkData(cl)
+	if n := j.faults["destroy"]; length >= 10*time.Minute && n < minDestroyed && os.Getenv("COVEY_CHAOS_FAULTS") == "" {
+		t.Errorf("only %d disks were destroyed", n)
 	}
 	t.Logf("%d locks acquired", len(locks))
 	t.Logf("%d nodes, %v: %s; settled %v later\n%s", nodes, length, j.counts(), took, table(h))
@@ -242,7 +248,10 @@ func (c *cluster) letter(q wire.QueueStatus, m *wire.StoredEvent) history.Letter
 	if e.New != nil {
 		err = json.Unmarshal([]byte(e.New.Text), &e)
 	}
-	if l.ID = cmp.Or(e.ID, e.Key); err != nil || l.ID == "" {
+	if m.Size > 0 { // the page had no room for its payload
+		e.ID, err = m.ID, nil
+	}
+	if l.ID = cmp.Or(e.ID, e.Key); err != nil || l.ID == "" || m.Reason == events.ReasonLost {
 		c.t.Errorf("a dead letter of %s/%s is %q: %v", q.Kind, q.Name, text, err)
 	}
 	if at := m.Attributes[cron.AttrScheduled]; at != "" {

@@ -9,64 +9,35 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
+	"runtime"
 	"syscall"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // clockVariable names the file that holds a daemon's clock offset, in seconds.
 const clockVariable = "CHAOS_CLOCK"
 
-// offsetSource is added to package time. It maps the offset file into memory.
-const offsetSource = `package time
+// skewable says whether testdata/skew supports this processor.
+const skewable = runtime.GOARCH == "amd64"
 
-import ("syscall"; "unsafe")
-
-var chaosOffset = func() *int64 {
-	path, ok := syscall.Getenv("` + clockVariable + `")
-	if !ok {
-		return new(int64)
-	}
-	fd, _ := syscall.Open(path, syscall.O_RDONLY, 0)
-	defer syscall.Close(fd)
-	page, err := syscall.Mmap(fd, 0, 8, syscall.PROT_READ, syscall.MAP_SHARED)
-	if err != nil {
-		return new(int64)
-	}
-	return (*int64)(unsafe.Pointer(&page[0]))
-}()
-`
-
-// buildSkewable builds a daemon whose wall clock the test can move. Time namespaces leave
-// the wall clock alone and libfaketime misses Go programs, so the build patches time.Now.
-// That also reaches libraries, and code that bypasses package internal/clock.
+// buildSkewable builds a daemon whose wall clock the test can move. Only its main package differs
+// from the real one, so the build cache has the rest.
 func buildSkewable(dir string) error {
-	root, err := exec.Command("go", "env", "GOROOT").Output()
-	if err != nil {
-		return fmt.Errorf("find GOROOT: %w", err)
+	if !skewable {
+		return testenv.Build(dir, "cmd/covey")
 	}
-	pkg := filepath.Join(strings.TrimSpace(string(root)), "src", "time")
-	source, err := os.ReadFile(filepath.Join(pkg, "time.go"))
+	added, err := filepath.Abs("../../cmd/covey/chaos.go")
+	source, path := filepath.Join(dir, "chaos.go"), filepath.Join(dir, "overlay.json")
+	overlay, _ := json.Marshal(map[string]any{"Replace": map[string]string{added: source}}) // plain strings
+	err = errors.Join(err, os.WriteFile(path, overlay, 0o600),
+		os.WriteFile(source, []byte(`package main; import _ "github.com/covey-dev/covey/test/chaos/testdata/skew"`), 0o600))
 	if err != nil {
 		return err
 	}
-	const anchor = "\tmono -= startNano\n"
-	before, after, ok := strings.Cut(string(source), anchor)
-	if !ok {
-		return fmt.Errorf("time.Now no longer contains %q", anchor)
-	}
-	replace := map[string]string{}
-	for name, text := range map[string]string{"time.go": before + anchor + "\tsec += *chaosOffset\n" + after, "chaos.go": offsetSource} {
-		replace[filepath.Join(pkg, name)] = filepath.Join(dir, name)
-		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
-	}
-	overlay, _ := json.Marshal(map[string]any{"Replace": replace}) // plain strings
-	path := filepath.Join(dir, "overlay.json")
-	if err := errors.Join(err, os.WriteFile(path, overlay, 0o600)); err != nil {
-		return err
-	}
-	// The first build compiles everything again.
-	build := exec.Command("go", "build", "-overlay", path, "-ldflags=-s -w", "-o", dir, "../../cmd/covey")
+	build := exec.Command("go", "build", "-trimpath", "-overlay", path, "-ldflags=-s -w -checklinkname=0", "-o", dir, "../../cmd/covey")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the daemon: %w: %s", err, out)
 	}
@@ -85,7 +56,7 @@ func (m *machine) setClock(offset time.Duration) error {
 // skew moves one node's clock by ten days, in either direction. Half of the time the node
 // also restarts with that clock.
 func skew(s *nemesis) (func(), string) {
-	if !s.cluster.skewed.TryLock() {
+	if !skewable || !s.cluster.skewed.TryLock() {
 		return nil, ""
 	}
 	m, offset := s.victim(), time.Duration(2*s.rand.IntN(2)-1)*240*time.Hour
@@ -102,6 +73,10 @@ func skew(s *nemesis) (func(), string) {
 
 // checkSkewable proves that setClock moves a daemon's clock.
 func (c *cluster) checkSkewable(m *machine) error {
+	if !skewable {
+		c.t.Logf("no clock is moved on %s", runtime.GOARCH)
+		return nil
+	}
 	if err := m.setClock(48 * time.Hour); err != nil {
 		return err
 	}

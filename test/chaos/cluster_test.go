@@ -31,9 +31,12 @@ type cluster struct {
 	bin, logs string
 	nodes     []*machine
 	token     string
+	admin     *client.Client
+	// voters is how many there should be. Only the operator changes it.
+	voters int
 	// skewed is held while a clock is wrong, so that the majority's stay right.
 	skewed sync.Mutex
-	// damaging is held while a node is damaged. It guards spoiledBlobs.
+	// damaging is held while a node is damaged or replaced. It guards spoiledBlobs.
 	damaging     sync.Mutex
 	spoiledBlobs map[string]bool
 }
@@ -42,7 +45,7 @@ type cluster struct {
 func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: newNetwork(t, netip.AddrFrom4([4]byte{10, 99, 0, 1})), journal: j, bin: t.TempDir(), logs: logs}
-	c.spoiledBlobs = map[string]bool{}
+	c.voters, c.spoiledBlobs = 3, map[string]bool{}
 	if err := errors.Join(buildSkewable(c.bin), testenv.Build(c.bin, "test/chaos/subscriber")); err != nil {
 		t.Fatal(err)
 	}
@@ -58,6 +61,7 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	if c.token, err = corenode.ReadAdminToken(first.dir); err != nil {
 		t.Fatal(err)
 	}
+	c.admin = c.client(c.nodes...)
 	join, err := c.client(first).CreateJoinToken(t.Context(), wire.JoinTokenRequest{Uses: n})
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +78,7 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	return c
 }
 
-// awaitHealthy waits until every node is ready and sees all others and three voters.
+// awaitHealthy waits until every node is ready and sees all others and all voters.
 func (c *cluster) awaitHealthy() {
 	c.t.Helper()
 	clients := make([]*client.Client, len(c.nodes))
@@ -92,7 +96,7 @@ func (c *cluster) awaitHealthy() {
 			if err != nil {
 				return err
 			}
-			if !s.Quorum || s.Leader == "" || s.Voters != 3 || s.FaultTolerance == 0 || s.Alive != len(c.nodes) {
+			if !s.Quorum || s.Leader == "" || s.Voters != c.voters || s.FaultTolerance == 0 || s.Alive != len(c.nodes) {
 				return fmt.Errorf("%s sees %d voters, %d alive, leader %q, groups %+v", m.name, s.Voters, s.Alive, s.Leader, s.Groups)
 			}
 		}

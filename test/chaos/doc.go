@@ -1,6 +1,7 @@
 // Package chaos tests the event system under faults. Real nodes accept events from
 // every kind of source while the test kills, suspends and partitions them, fills their
-// disks, damages their files, moves their clocks and forces leadership transfers.
+// disks, damages their files, moves their clocks and forces leadership transfers. Meanwhile an
+// operator drains, deletes and joins nodes, and a disk is destroyed whenever the status allows it.
 //
 // Once the cluster has recovered and its queues
 // are empty, package history compares the acknowledged publishes with the deliveries.

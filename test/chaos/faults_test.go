@@ -67,6 +67,8 @@ type fault struct {
 type nemesis struct {
 	cluster *cluster
 	rand    *rand.Rand
+	// brief chooses the quicker way of an operation, so that a short run has room for it.
+	brief bool
 }
 
 // faults returns all faults, or those named in COVEY_CHAOS_FAULTS.
@@ -83,13 +85,36 @@ func faults(t *testing.T) []fault {
 		{"full", 12 * time.Second, full},
 		{"transfer", 0, transfer},
 	}
-	if chosen := os.Getenv("COVEY_CHAOS_FAULTS"); chosen != "" {
-		all = slices.DeleteFunc(all, func(f fault) bool { return !slices.Contains(strings.Split(chosen, ","), f.name) })
-	}
-	if len(all) == 0 {
-		t.Fatal("no fault has such a name")
+	if all = chosen(all); len(all) == 0 {
+		t.Fatal("COVEY_CHAOS_FAULTS names no fault besides operations")
 	}
 	return all
+}
+
+// chosen filters faults by COVEY_CHAOS_FAULTS.
+func chosen(all []fault) []fault {
+	names := os.Getenv("COVEY_CHAOS_FAULTS")
+	return slices.DeleteFunc(all, func(f fault) bool { return names != "" && !slices.Contains(strings.Split(names, ","), f.name) })
+}
+
+// operate runs operations until ctx is done. It first destroys and deletes a node, however long that takes.
+func (s *nemesis) operate(ctx context.Context) {
+	all := chosen(operations())
+	for _, f := range all[:min(2, len(all))] {
+		s.brief = true
+		s.cluster.persist("wait to "+f.name, func(context.Context) error {
+			undo, what := f.begin(s)
+			if undo == nil {
+				return errors.New("not possible now")
+			}
+			s.cluster.journal.fault(f.name, what, 0)
+			undo()
+			return nil
+		})
+	}
+	if s.brief = false; len(all) > 0 {
+		s.inject(ctx, all[0], all)
+	}
 }
 
 // inject injects faults one at a time, with pauses, until ctx is done. It undoes them

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"runtime"
+	"strings"
 	"sync"
 	"time"
 
@@ -28,8 +30,8 @@ type ledger struct {
 	acknowledged []string
 }
 
-// ledgers returns one ledger each for the events group, the blob store and the control
-// group.
+// ledgers returns one ledger each for the events group, the blob store, deploys and the
+// control group.
 func (c *cluster) ledgers(cl *client.Client) []*ledger {
 	const app, name = "default", "ledger"
 	for _, kind := range []string{"table", "bucket"} {
@@ -48,7 +50,7 @@ func (c *cluster) ledgers(cl *client.Client) []*ledger {
 			return value, err
 		},
 	}, {
-		name: "objects", size: 80 << 10, pause: 2 * time.Second,
+		name: "objects", size: 80 << 10, pause: 500 * time.Millisecond,
 		write: func(ctx context.Context, key string, value []byte) error {
 			open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(value)), nil }
 			return cl.PutObject(ctx, app, name, key, "", open, int64(len(value)))
@@ -56,6 +58,24 @@ func (c *cluster) ledgers(cl *client.Client) []*ledger {
 		read: func(ctx context.Context, key string) ([]byte, error) {
 			var value bytes.Buffer
 			err := cl.GetObject(ctx, app, name, key, &value)
+			return value.Bytes(), err
+		},
+	}, {
+		name: "versions", size: 10 << 10, pause: 5 * time.Second,
+		write: func(ctx context.Context, key string, value []byte) error {
+			up, err := cl.Upload(ctx, func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(value)), nil }, int64(len(value)))
+			if err == nil { // the code is never run
+				spec := wire.FunctionSpec{Artifacts: []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: uint64(up.Size)}}}
+				_, err = cl.Deploy(ctx, app, key, wire.DeployRequest{FunctionSpec: spec, NoCheck: true})
+			}
+			return err
+		},
+		read: func(ctx context.Context, key string) ([]byte, error) {
+			var value bytes.Buffer
+			err := cl.Download(ctx, &wire.Version{App: app, Function: key, Number: 1}, "", &value)
+			if errors.Is(err, client.ErrNotFound) { // a plain read may be stale, so only the audit decides
+				err = errors.New(err.Error())
+			}
 			return value.Bytes(), err
 		},
 	}, {
@@ -97,7 +117,7 @@ func (l *ledger) verify(c *cluster, key string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), publishTimeout)
 	defer cancel()
 	got, err := l.read(ctx, key)
-	if errors.Is(err, client.ErrNotFound) || err == nil && !bytes.Equal(got, l.value(key)) {
+	if errors.Is(err, client.ErrNotFound) || strings.Contains(fmt.Sprint(err), "the data is lost") || err == nil && !bytes.Equal(got, l.value(key)) {
 		c.t.Errorf("%s: %s was acknowledged, but is lost or wrong: %d bytes, %v", time.Now().Format(clock), key, len(got), err)
 		return nil
 	}

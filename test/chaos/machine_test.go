@@ -35,12 +35,16 @@ type machine struct {
 	done sync.WaitGroup
 	// damaged is set from the damage to a file until the repair.
 	damaged atomic.Bool
+	// deleted is set from the start of the node's deletion until its replacement.
+	deleted atomic.Bool
 
 	mu      sync.Mutex
 	up      bool          // guarded by mu; the daemon should be running
 	proc    *exec.Cmd     // guarded by mu; the latest process, which may have exited
 	gone    chan struct{} // guarded by mu; closed when proc exits
 	crashes []string      // guarded by mu
+	// replacing is guarded by mu. While it is set, other faults neither start nor stop the daemon.
+	replacing bool
 }
 
 const (
@@ -49,6 +53,8 @@ const (
 	diskBytes = 4 << 30
 	// diskWatchdog is the exit code of a daemon that detected a hung or damaged disk.
 	diskWatchdog = 70
+	// exitDeleted is that of a deleted node, which the service manager does not restart.
+	exitDeleted = 78
 	// restartPause is the service manager's restart delay, as in
 	// scripts/packaging/covey.service.
 	restartPause = 2 * time.Second
@@ -69,7 +75,7 @@ func newMachine(c *cluster, number int) *machine {
 	}
 	err := errors.Join(os.Mkdir(m.dir, 0o700), m.setClock(0))
 	if err == nil {
-		err = unix.Mount("tmpfs", m.dir, "tmpfs", 0, fmt.Sprintf("mode=700,size=%d", diskBytes))
+		err = m.mountDisk()
 	}
 	if err == nil {
 		t.Cleanup(func() { _ = unix.Unmount(m.dir, unix.MNT_DETACH) }) // instances keep the mount briefly
@@ -82,6 +88,9 @@ func newMachine(c *cluster, number int) *machine {
 		t.Fatalf("prepare %s: %v", name, err)
 	}
 	t.Cleanup(func() {
+		m.mu.Lock()
+		m.replacing = false
+		m.mu.Unlock()
 		m.end(syscall.SIGKILL)
 		m.done.Wait()
 		c.net.leave(name)
@@ -90,13 +99,48 @@ func newMachine(c *cluster, number int) *machine {
 	return m
 }
 
+func (m *machine) mountDisk() error {
+	return unix.Mount("tmpfs", m.dir, "tmpfs", 0, fmt.Sprintf("mode=700,size=%d", diskBytes))
+}
+
+// destroy kills the daemon and replaces its disk with an empty one. Only join starts it again.
+func (m *machine) destroy() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.up, m.replacing = false, true
+	_ = m.proc.Process.Kill() // it may have exited already
+	<-m.gone
+	return errors.Join(unix.Unmount(m.dir, unix.MNT_DETACH), m.mountDisk())
+}
+
+// join starts a destroyed machine as a new node. It is not restarted until joined is called.
+func (m *machine) join(token string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.deleted.Store(false)
+	return m.launchLocked("--join", token)
+}
+
+// joined ends a replacement.
+func (m *machine) joined() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.up, m.replacing = true, false
+	select {
+	case <-m.gone:
+		return m.launchLocked()
+	default:
+		return nil
+	}
+}
+
 func (m *machine) api() string { return fmt.Sprintf("%s:%d", m.addr, apiPort) }
 
 // start starts the daemon with flags that bootstrap or join a cluster.
 func (m *machine) start(flags ...string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.up {
+	if m.up || m.replacing {
 		return fmt.Errorf("start %s: %w", m.name, errRuns)
 	}
 	m.up = true
@@ -144,6 +188,10 @@ func (m *machine) crashed(cmd *exec.Cmd, err error, from int64) bool {
 		return false
 	}
 	m.journal.note("%s ended by itself: %v", m.name, err)
+	if cmd.ProcessState.ExitCode() == exitDeleted && m.deleted.Load() {
+		m.up = false
+		return false
+	}
 	if !m.excused(cmd.ProcessState.ExitCode(), from) {
 		m.crashes = append(m.crashes, fmt.Sprintf("%s %s ended by itself: %v", time.Now().Format(clock), m.name, err))
 	}
@@ -177,9 +225,9 @@ func (m *machine) restart(crashed *exec.Cmd) {
 func (m *machine) end(signal syscall.Signal) {
 	m.mu.Lock()
 	m.up = false
-	cmd, gone := m.proc, m.gone
+	cmd, gone, replacing := m.proc, m.gone, m.replacing
 	m.mu.Unlock()
-	if cmd == nil {
+	if cmd == nil || replacing {
 		return
 	}
 	_ = cmd.Process.Signal(signal) // it may have exited already
@@ -217,6 +265,8 @@ func (m *machine) fillDisk() error {
 }
 
 func (m *machine) resizeDisk(size int64) error {
+	m.mu.Lock() // against destroy
+	defer m.mu.Unlock()
 	if err := unix.Mount("", m.dir, "", unix.MS_REMOUNT, fmt.Sprintf("size=%d", size)); err != nil {
 		return fmt.Errorf("resize the disk of %s: %w", m.name, err)
 	}

@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
+	"strings"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -18,12 +21,14 @@ type event struct {
 	Key string `json:"-"` // only of ordered sources
 	// Even is the field that some subscribers filter on.
 	Even bool `json:"even"`
+	// Padding moves the payload to the blob store.
+	Padding string `json:"padding,omitempty"`
 }
 
 func (e *event) text() string {
 	text, err := json.Marshal(e)
 	if err != nil {
-		panic(err) // two plain fields
+		panic(err) // plain fields
 	}
 	return string(text)
 }
@@ -87,6 +92,9 @@ func (s *source) trigger(subscriber string) wire.TriggerSpec {
 const minBackoffMS, maxBackoffMS = 100, 2000
 
 func publish(ctx context.Context, p *publisher, e *event) error {
+	if p.rand.IntN(100) == 0 && !slices.ContainsFunc(p.source.subscribers, choosy) { // a pattern cannot see a large payload
+		e.Padding = strings.Repeat(".", events.MaxInlineBody)
+	}
 	_, err := p.client.Publish(ctx, "default", p.source.kind, p.source.name, wire.Publication{
 		Event: wire.Event{ID: e.ID, Key: e.Key, ContentType: "application/json", Text: e.text()},
 	})
