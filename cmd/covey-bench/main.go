@@ -193,6 +193,7 @@ func (b *bench) steps() []step {
 		{name: "images", nodes: 1, run: b.images},
 		{name: "scan", nodes: 1, run: b.scan},
 		{name: "growth", nodes: 1, run: b.growth},
+		{name: "repair", nodes: 1, run: b.repair},
 		{name: "events alone", nodes: 1, run: func(ctx context.Context) error { return b.accepted(ctx, "on one node") }},
 		{name: "starts", run: b.starts},
 		{name: "cluster spread", run: b.spread},
