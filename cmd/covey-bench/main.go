@@ -54,6 +54,7 @@ type plan struct {
 	grownBacklog int
 	imageBytes   int64
 	advisories   int
+	objects      int // to repair
 }
 
 func (o options) plan() plan {
@@ -62,7 +63,7 @@ func (o options) plan() plan {
 			timeout: 2 * time.Minute, rounds: 3, each: 250 * time.Millisecond, eachPath: time.Second, bytes: []int{100}, callers: []int{64},
 			colds: 6, starts: o.sized(40), kills: 1, observers: o.sized(10), idleWindow: 2 * time.Second,
 			events: 100, backlog: o.sized(20_000), kafkaEvents: o.sized(100_000), grown: []int{3}, grownBacklog: o.sized(20_000),
-			imageBytes: 64 << 20, advisories: 20_000,
+			imageBytes: 64 << 20, advisories: 20_000, objects: o.sized(5000),
 		}
 	}
 	return plan{
@@ -70,7 +71,7 @@ func (o options) plan() plan {
 		bytes: []int{100, 10 << 10, 1 << 20}, callers: []int{1, 16, 64},
 		colds: 40, starts: o.sized(64), kills: 20, observers: o.sized(100), idleWindow: 10 * time.Second,
 		events: 1000, backlog: o.sized(1_000_000), kafkaEvents: o.sized(1_000_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
-		imageBytes: 1 << 30, advisories: 250_000,
+		imageBytes: 1 << 30, advisories: 250_000, objects: o.sized(30_000),
 	}
 }
 

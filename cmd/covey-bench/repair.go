@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// repairBytes is the size of each object, and repairObjects their number.
-	repairBytes, repairObjects = 100_000, 30_000
+	// repairBytes is the size of each object.
+	repairBytes = 100_000
 	// repairCopiers is how many files a node copies at once.
 	repairCopiers = 8
 )
@@ -27,7 +27,7 @@ const (
 // repair measures how fast the objects of one node get their second copy on a node that joins. The
 // references copy the same files to the same disk, with an fsync each.
 func (b *bench) repair(ctx context.Context) error {
-	on, objects := b.cluster, b.sized(repairObjects)
+	on, objects := b.cluster, b.plan.objects
 	if err := on.createQueue(ctx, "unused"); err != nil { // this waits for the events group
 		return err
 	}
@@ -67,6 +67,7 @@ func (b *bench) repair(ctx context.Context) error {
 		return err
 	}
 	err = await(ctx, b.plan.timeout, func() error {
+		pause(ctx, 250*time.Millisecond) // asking costs CPU too
 		s, err := on.client.Status(ctx)
 		if err == nil && (s.Data == nil || s.Data.Copies < 2 || s.Data.UnderReplicated > 0) {
 			err = errors.New(s.Data.String())
