@@ -77,8 +77,11 @@ func (n *Node) openQuotas(context.Context) (err error) {
 	return err
 }
 
-// admitWrite forwards to the quotas, which are created after the broker.
+// admitWrite forwards to the retirer and the quotas, which are created after the broker.
 func (n *Node) admitWrite(ctx context.Context, txn *eventspb.Txn) (func(), error) {
+	if err := n.retirer.Admit(txn); err != nil {
+		return nil, err
+	}
 	return n.quotas.Admit(ctx, txn)
 }
 

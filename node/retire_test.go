@@ -231,7 +231,7 @@ func TestDeletionWaitsForCallsAndBlobsAndCanBeCanceled(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	err := cl.RemoveNode(ctx, "node-1", false, func(r wire.Removal) {
-		if r.Done || r.Progress == "waiting for 1 running calls" {
+		if r.Done || r.Progress == "waiting for running calls: 1 left" {
 			interrupt()
 		}
 	})

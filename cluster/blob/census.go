@@ -228,6 +228,10 @@ func (s *Store) take(ctx context.Context, c, last *census) error {
 	named = slices.Compact(named)
 	c.Blobs, c.roster = len(named), s.roster(ctx)
 	held := s.inventories(ctx, c.roster, named)
+	for node, p := range c.roster.nodes {
+		p.responds = held[node] != nil // otherwise the census would outlast the node's recovery
+		c.roster.nodes[node] = p
+	}
 	risked := named
 	if c.roster.remote {
 		if risked, err = s.notInRemote(ctx, named); err != nil {

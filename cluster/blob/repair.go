@@ -13,7 +13,7 @@ import (
 const (
 	// fetchBatch is the number of blobs that repair gives a node at a time, and fetchConcurrency
 	// how many of them the node copies at once.
-	fetchBatch, fetchConcurrency = 256, 8
+	fetchBatch, fetchConcurrency = 256, 16
 	// fetchSlice is how long a node goes on starting the copies of a batch. fetchTimeout leaves
 	// the last ones time for 4 GiB at 50 Mbit/s.
 	fetchSlice, fetchTimeout = time.Second, 12 * time.Minute

@@ -21,7 +21,7 @@ const (
 	// repairBytes is the size of each object.
 	repairBytes = 100_000
 	// repairCopiers is how many files a node copies at once.
-	repairCopiers = 8
+	repairCopiers = 16
 )
 
 // repair measures how fast the objects of one node get their second copy on a node that joins. The

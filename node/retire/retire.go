@@ -8,7 +8,7 @@
 //  3. Wait for the calls that run there.
 //  4. Wait until repair has copied its blobs to the nodes that stay.
 //  5. Have it refuse its clients' calls, and wait for those that it has forwarded.
-//  6. Move its votes, and remove it.
+//  6. Count the blobs once more, move its votes, and remove it.
 package retire
 
 import (
@@ -26,6 +26,8 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -61,8 +63,9 @@ type Retirer struct {
 	cfg  Config
 	work *query.Query[bool, work]
 	// asked is when another node first asked about this one's deletion, or nil.
-	asked  atomic.Pointer[time.Time]
-	closed atomic.Bool
+	asked atomic.Pointer[time.Time]
+	// closed refuses calls. sealed follows once they have finished, and refuses objects.
+	closed, sealed atomic.Bool
 }
 
 // work is what a node still does.
@@ -82,12 +85,22 @@ func New(cfg Config) *Retirer {
 // Closed reports whether this node must refuse calls because its deletion is imminent. It does not block.
 func (r *Retirer) Closed() bool { return r.closed.Load() }
 
+// Admit refuses to commit an object on a node whose deletion is imminent. The first pieces of a long
+// upload may be on this node alone, and no census sees them before the commit.
+func (r *Retirer) Admit(txn *eventspb.Txn) error {
+	if r.sealed.Load() && slices.ContainsFunc(txn.GetPuts(), func(p *eventspb.Put) bool { return len(p.GetBlobs()) > 0 }) {
+		return errdefs.New(events.ErrUnavailable, "this node is being deleted; write through another")
+	}
+	return nil
+}
+
 // Follow reports whether this node is leaving, and reopens it if not. Call it when the state changes.
 func (r *Retirer) Follow(view *state.View) (leaving bool) {
 	self := view.Member(r.cfg.Cluster.ID())
 	if self != nil && !self.Leaving {
 		r.asked.Store(nil)
 		r.closed.Store(false)
+		r.sealed.Store(false)
 	}
 	return self == nil || self.Leaving
 }
@@ -100,7 +113,11 @@ func (r *Retirer) ownWork(_ context.Context, closing bool) (work, error) {
 			r.closed.Store(true)
 		}
 	}
-	return work{Closed: r.closed.Load(), Running: r.cfg.Running(), Entered: r.cfg.Entered()}, nil
+	w := work{Closed: r.closed.Load(), Running: r.cfg.Running(), Entered: r.cfg.Entered()}
+	if w.Closed && w.Running+w.Entered == 0 {
+		r.sealed.Store(true)
+	}
+	return w, nil
 }
 
 // Drain starts or stops draining a node. If it is the only voter, another node takes over where
@@ -235,24 +252,10 @@ func (r *Retirer) checkLoss(ctx context.Context, view *state.View, m *state.Memb
 // empty returns what a running node still does or holds, or "" once it can be removed.
 func (r *Retirer) empty(ctx context.Context, node state.NodeID, busy work) (progress string, _ error) {
 	if busy.Running > 0 {
-		return fmt.Sprintf("waiting for %d running calls", busy.Running), nil
+		return fmt.Sprintf("waiting for running calls: %d left", busy.Running), nil
 	}
-	for _, detail := range []clusterstore.Detail{clusterstore.Summary, clusterstore.Exact} {
-		census, err := r.cfg.Blobs.Copies(ctx, detail)
-		left, counted := census.Stranded[string(node)]
-		switch {
-		case err != nil:
-			return "", err
-		case !counted && detail == clusterstore.Exact:
-			return "waiting for it to list its blobs to the leader", nil
-		case left > 0 && census.Failure != "":
-			return fmt.Sprintf("moving blobs: %d left; %s", left, census.Failure), nil
-		case left > 0 && len(census.Full) > 0:
-			return fmt.Sprintf("moving blobs: %d left; free some disk space on %s, or join another node", left,
-				strings.Join(r.cfg.Cluster.View().NodeNames(census.Full), " and ")), nil
-		case left > 0:
-			return fmt.Sprintf("moving blobs: %d left", left), nil
-		}
+	if progress, err := r.moving(ctx, node, clusterstore.Summary); progress != "" || err != nil {
+		return progress, err
 	}
 	switch busy, err := r.work.Ask(ctx, node, true); {
 	case err != nil:
@@ -260,7 +263,26 @@ func (r *Retirer) empty(ctx context.Context, node state.NodeID, busy work) (prog
 	case !busy.Closed:
 		return "waiting for load balancers to notice", nil
 	case busy.Running+busy.Entered > 0:
-		return fmt.Sprintf("waiting for %d calls that it has passed on", max(busy.Running, busy.Entered)), nil
+		return fmt.Sprintf("waiting for the calls that it has passed on: %d left", max(busy.Running, busy.Entered)), nil
 	}
-	return "", nil
+	return r.moving(ctx, node, clusterstore.Exact) // it can commit nothing that this would miss
+}
+
+// moving describes the blobs that still depend on a node, or returns "" if none does.
+func (r *Retirer) moving(ctx context.Context, node state.NodeID, detail clusterstore.Detail) (progress string, _ error) {
+	census, err := r.cfg.Blobs.Copies(ctx, detail)
+	left, counted := census.Stranded[string(node)]
+	switch progress = fmt.Sprintf("moving blobs: %d left", left); {
+	case err != nil:
+		return "", err
+	case !counted:
+		return "waiting for the leader to count its blobs", nil
+	case left == 0:
+		return "", nil
+	case census.Failure != "":
+		progress += "; " + census.Failure
+	case len(census.Full) > 0:
+		progress += "; free some disk space on " + strings.Join(r.cfg.Cluster.View().NodeNames(census.Full), " and ") + ", or join another node"
+	}
+	return progress, nil
 }

@@ -284,7 +284,7 @@ func (g nodeCommands) awaitCalls(ctx context.Context, c *client.Client, node str
 			g.say("node %s runs no calls", node)
 			return nil
 		default:
-			left = fmt.Sprintf("runs %d calls", nodes[at].InFlight+nodes[at].Queued)
+			left = fmt.Sprintf("has running calls: %d", nodes[at].InFlight+nodes[at].Queued)
 		}
 		if !time.Now().Before(end) {
 			return fmt.Errorf("node %s still %s; drain it again to keep waiting", node, left)
