@@ -417,6 +417,7 @@ func (k *kafkaRig) backedStream(t *testing.T) {
 			call = nextCall(t, calls)
 		}
 		call.Node = ""
+		delete(call.Attributes, "fencing-token") // Kafka has none
 		seen = append(seen, call)
 		k.succeed(t, "trigger delete compare --yes")
 	}
