@@ -2,15 +2,19 @@ package cluster
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
@@ -201,4 +205,30 @@ func salvageInto(ctx context.Context, stateDir string, group raftgroup.RecoverCo
 	position, _ := local.Position()
 	salvaged, err := raftgroup.Salvage(ctx, group, raftgroup.Index(position), damage)
 	return salvaged, local.View(), errors.Join(err, local.Halted(), local.Close())
+}
+
+// Survivors connects a stopped node to the other members of a view. The caller must call end.
+func Survivors(cfg Config, view *state.View) (conn func(context.Context, state.NodeID) (*grpc.ClientConn, error), end func() error, _ error) {
+	creds, err := pki.OpenCredentials(filepath.Join(cfg.DataDir, keysDir))
+	if err != nil {
+		return nil, nil, err
+	}
+	l, err := cfg.listenPeer()
+	if err != nil {
+		return nil, nil, fmt.Errorf("bind peer port: %w", err)
+	}
+	mux, err := raftgroup.NewMux(raftgroup.MuxConfig{
+		Listener: l, TLS: func() *tls.Config { return creds.TLS(time.Now) }, Dial: cfg.Dial, Logger: zerolog.Nop(),
+		Identify: func(leaf *x509.Certificate) (raftgroup.NodeID, error) {
+			node, err := creds.Identify(leaf)
+			return raftgroup.NodeID(node), err
+		},
+	})
+	if err != nil {
+		return nil, nil, errors.Join(err, l.Close())
+	}
+	conns := newConnections(func(ctx context.Context, id state.NodeID) (net.Conn, error) {
+		return mux.Dial(ctx, view.Member(id).PeerAddress, rpcProto, raftgroup.NodeID(id))
+	})
+	return conns.ready, func() error { return errors.Join(conns.Close(), mux.Close()) }, nil
 }

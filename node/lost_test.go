@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -21,13 +22,17 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
+func blobPath(n *nodetest.Node, digest string) string {
+	hex := strings.TrimPrefix(digest, blob.DigestPrefix)
+	return filepath.Join(n.Config.DataDir, "blobs", "objects", hex[:2], hex)
+}
+
 // erase deletes some blobs from the disks of some nodes.
 func erase(t *testing.T, nodes []*nodetest.Node, digests ...string) {
 	t.Helper()
 	for _, n := range nodes {
 		for _, digest := range digests {
-			hex := strings.TrimPrefix(digest, blob.DigestPrefix)
-			testenv.Poll(t, func() error { return os.Remove(filepath.Join(n.Config.DataDir, "blobs", "objects", hex[:2], hex)) })
+			testenv.Poll(t, func() error { return os.Remove(blobPath(n, digest)) })
 		}
 	}
 }
@@ -79,7 +84,7 @@ func TestLostDataIsNamedAndDiscardedOnlyOnceNoNodeMayHaveIt(t *testing.T) {
 		err := cl.RemoveNode(ctx, "node-3", false, nil)
 		if err == nil {
 			t.Fatal("deleted the node with the only copies")
-		} else if errors.Is(err, client.ErrConflict) && strings.Contains(err.Error(), `object "gone" in bucket/files of app default`) {
+		} else if errors.Is(err, client.ErrConflict) && strings.Contains(err.Error(), "object gone in bucket/files of app default") {
 			return nil
 		}
 		return err
@@ -157,6 +162,31 @@ func TestLostDataIsNamedAndDiscardedOnlyOnceNoNodeMayHaveIt(t *testing.T) {
 	}
 }
 
+func TestRecoveryCopiesWhatOnlyTheRetiredNodesHave(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 2)
+	voter, standby, cl := c.Nodes[0], c.Nodes[1], c.Client(c.Nodes[0])
+	defer cl.Close()
+	awaitStatus(t, cl, "have a standby", func(s *wire.Status) bool { return s.Standbys == 1 })
+	storeObjects(t, cl, "saved", "gone")
+	voter.Stop()
+	erase(t, c.Nodes[:1], digestOf("saved"))
+	erase(t, c.Nodes, digestOf("gone"))
+	for _, dryRun := range []bool{true, false} {
+		report, err := node.Recover(t.Context(), voter.Config, dryRun)
+		if err != nil || report.Copied != 1 || len(report.Running) != 1 {
+			t.Fatalf("got %+v, %v", report, err)
+		}
+		wantLost(t, "in the recovery", &report.Lost, nil, "object bucket/files gone")
+	}
+	voter.Start()
+	if err := standby.AwaitExit(); !errors.Is(err, cluster.ErrRemoved) {
+		t.Errorf("the standby ended with %v", err)
+	}
+	awaitStatus(t, cl, "count", func(s *wire.Status) bool { return s.Data.Lost == 1 })
+	readObjects(t, cl, "saved")
+}
+
 // The objects are written straight to the event store and the disks, because real ones of the
 // smallest size that takes a blob would need 200 GB.
 func TestSoakStatusAnswersAtOnceWithAMillionObjects(t *testing.T) {
@@ -174,7 +204,7 @@ func TestSoakStatusAnswersAtOnceWithAMillionObjects(t *testing.T) {
 	for i := range objects {
 		var first string
 		for _, n := range c.Nodes {
-			path := filepath.Join(n.Config.DataDir, "blobs", "objects", digest(i)[:2], digest(i))
+			path := blobPath(n, digest(i))
 			write := func() error { return os.Link(first, path) }
 			if first == "" {
 				first, write = path, func() error { return os.WriteFile(path, fmt.Append(nil, i), 0o555) }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -245,6 +246,11 @@ func TestDeletionWaitsForCallsAndBlobsAndCanBeCanceled(t *testing.T) {
 	}
 	awaitStatus(t, next, "cancel the deletion", func(s *wire.Status) bool { return !leaving(s) })
 
+	// The only copy that would remain is damaged.
+	awaitStatus(t, next, "copy the objects", func(s *wire.Status) bool { return s.Data.UnderReplicated == 0 })
+	if path := blobPath(c.Nodes[1], digestOf("a")); errors.Join(os.Chmod(path, 0o600), testenv.FlipBit(path, 5, 0)) != nil {
+		t.Fatal("cannot damage", path)
+	}
 	release := sync.OnceFunc(func() { close(finish) })
 	if err := next.RemoveNode(t.Context(), "node-1", false, func(wire.Removal) { release() }); err != nil {
 		t.Fatal(err)

@@ -92,6 +92,15 @@ func (s *Store) markRemote(d Digest, size int64) bool {
 	return true
 }
 
+// unmarkRemote makes the migration look at d again, and keeps it from eviction until then.
+func (s *Store) unmarkRemote(d Digest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := s.entries[d]; e != nil {
+		e.remote = false
+	}
+}
+
 // evict deletes the least recently used blobs until the cache fits Config.CacheMax and has shrunk
 // by at least need bytes. It spares Config.Keep, and every blob that the remote store may lack.
 func (s *Store) evict(need int64) {
@@ -207,15 +216,8 @@ func (s *Store) Migrate(ctx context.Context) error {
 }
 
 // pending returns the local blobs that are not known to be in the remote store, in random order.
-func (s *Store) pending() (digests []Digest) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for d, e := range s.entries {
-		if !e.remote {
-			digests = append(digests, d)
-		}
-	}
-	return digests
+func (s *Store) pending() []Digest {
+	return s.digests(func(_ Digest, e *entry) bool { return !e.remote })
 }
 
 // markListed marks the local blobs that the remote store lists under prefix.

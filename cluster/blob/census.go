@@ -25,7 +25,7 @@ const (
 	probeTimeout = 3 * time.Second
 	// cheapCensus is the number of blobs up to which every caller gets a new census.
 	cheapCensus = 10_000
-	// remoteCensusAge is how long a census lasts that found everything in the remote store, whose
+	// remoteCensusAge is how long a large census lasts that found everything in the remote store, whose
 	// listings cost money.
 	remoteCensusAge = time.Hour
 	// absentMax limits the digests that a census names.
@@ -45,12 +45,14 @@ type Inventory struct {
 
 // ServeList is the server side of Transport.List. It reads the directories from the given shard
 // on, so it omits files that were deleted behind the store's back.
-func (s *Store) ServeList(shard int) (Inventory, error) {
+func (s *Store) ServeList(shard int) Inventory {
 	inv := Inventory{Next: max(shard, 0), Epoch: s.epoch.Load(), Full: s.full()}
 	for ; inv.Next < shardCount && len(inv.Digests) < listPage; inv.Next++ {
 		files, err := s.fs.ReadDir(filepath.Dir(s.path(Digest{byte(inv.Next)})))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return Inventory{}, fmt.Errorf("list blobs: %w", err)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // one bad directory must not hide the others
+			inShard := s.digests(func(d Digest, _ *entry) bool { return int(d[0]) == inv.Next })
+			inv.Digests = append(inv.Digests, slices.DeleteFunc(inShard, func(d Digest) bool { return !s.onDisk(d) })...)
+			continue
 		}
 		for _, file := range files {
 			if d, ok := parseHex(file.Name()); ok && s.present(d) {
@@ -58,7 +60,7 @@ func (s *Store) ServeList(shard int) (Inventory, error) {
 			}
 		}
 	}
-	return inv, nil
+	return inv
 }
 
 // Census counts the replicas of the referenced blobs on the nodes that respond.
@@ -79,14 +81,16 @@ type Census struct {
 	// Stranded counts, for each leaving node that responded, its blobs that have too few replicas
 	// on the nodes that stay.
 	Stranded map[string]int `json:",omitempty"`
+	// Heirs lists the nodes that will have the only replica of a blob once those have left.
+	Heirs []string `json:",omitempty"`
 	// Unreachable lists the members that did not respond, and Full those that take no replicas.
 	Unreachable, Full []string `json:",omitempty"`
 	// Outdated means that nodes have changed since, and that a new census is under way.
 	Outdated bool
 	// Copied counts the replicas that repair has made since nothing was short. Failure is why
-	// it last failed, if it still does.
-	Copied  int
-	Failure string `json:",omitempty"`
+	// it still fails on the node Failing, if it does.
+	Copied           int
+	Failing, Failure string `json:",omitempty"`
 }
 
 // census is a Census with what repair needs.
@@ -129,6 +133,11 @@ func (s *Store) Census(ctx context.Context, fresh bool) (_ Census, err error) {
 	switch {
 	case !fresh && c == nil && large:
 		return Census{Outdated: true}, nil
+	case !fresh && !large && c != nil && c.settled && time.Since(c.begun) > s.cfg.RepairEvery:
+		if again, err := s.count(ctx); err == nil { // an outage of the remote store loses nothing
+			c = again
+			s.Wake()
+		}
 	case fresh, c == nil, !large && !c.settled:
 		if c, err = s.count(ctx); err != nil {
 			return Census{}, err
@@ -182,7 +191,7 @@ func (s *Store) roster(ctx context.Context) roster {
 
 func (s *Store) list(ctx context.Context, node string, shard int) (Inventory, error) {
 	if node == s.cfg.Self {
-		return s.ServeList(shard)
+		return s.ServeList(shard), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
 	defer cancel()
@@ -326,6 +335,8 @@ type holder struct {
 	presence
 	id  string
 	has []bool
+	// failing means that its last repairs failed.
+	failing bool
 }
 
 func (s *Store) newTally(c, last *census, held map[string][]bool) *tally {
@@ -350,7 +361,7 @@ func (s *Store) newTally(c, last *census, held map[string][]bool) *tally {
 			}
 			continue
 		}
-		t.holders = append(t.holders, holder{p, node, held[node]})
+		t.holders = append(t.holders, holder{p, node, held[node], s.failing(node)})
 		if p.full {
 			c.Full = append(c.Full, node)
 		}
@@ -368,15 +379,17 @@ func (s *Store) newTally(c, last *census, held map[string][]bool) *tally {
 
 // add counts the blob at an index of the holders' lists.
 func (t *tally) add(at int, d Digest) {
-	var copies, staying int
-	var zone string
+	var copies, staying, room int
+	var zone, heir string
 	spread := false
 	for i := range t.holders {
 		if h := &t.holders[i]; h.has[at] {
 			spread = spread || copies > 0 && h.Zone != zone
 			if copies, zone = copies+1, h.Zone; !h.Leaving {
-				staying++
+				staying, heir = staying+1, h.id
 			}
+		} else if !h.Leaving && !h.full && !h.failing {
+			room++
 		}
 	}
 	if copies == 0 {
@@ -384,14 +397,22 @@ func (t *tally) add(at int, d Digest) {
 		return
 	}
 	t.Tolerance, t.ZoneMayFail = min(t.Tolerance, copies-1), t.ZoneMayFail && spread
-	stranded := copies > staying && (t.roster.remote || staying < max(1, min(ownerCount, t.targets)))
+	stranded := copies > staying && (t.roster.remote || staying < max(1, min(ownerCount, staying+room)))
+	if copies > staying && staying == 1 && !t.roster.remote && !slices.Contains(t.Heirs, heir) {
+		t.Heirs = append(t.Heirs, heir)
+	}
 	for i := 0; stranded && i < len(t.holders); i++ {
 		if h := &t.holders[i]; h.Leaving && h.has[at] {
 			t.Stranded[h.id]++
 		}
 	}
-	if t.roster.remote {
-		return // migration is its repair
+	if t.roster.remote { // its holders must migrate it, even if they have done so before
+		for _, h := range t.holders {
+			if h.has[at] {
+				t.assign(h.id, d, 0)
+			}
+		}
+		return
 	}
 	if copies < t.Wanted {
 		if t.Short++; t.last.short[d] || len(t.last.short) == absentMax {
@@ -408,6 +429,15 @@ func (t *tally) add(at int, d Digest) {
 
 // workMax limits each list of blobs that a node should fetch. A later census finds the rest.
 const workMax = 100_000
+
+func (t *tally) assign(node string, d Digest, copies int) {
+	if t.work[node] == nil {
+		t.work[node] = new([ownerCount + 1][]Digest)
+	}
+	if list := &t.work[node][copies]; len(*list) < workMax {
+		*list = append(*list, d)
+	}
+}
 
 // plan gives a blob to its owners that lack it. Unless it is urgent, an owner that has only just
 // become unreachable keeps its place, so that a restart moves nothing.
@@ -426,11 +456,8 @@ func (t *tally) plan(at int, d Digest, copies int, urgent bool) {
 		case p.full:
 			continue
 		default:
-			if t.work[node] == nil {
-				t.work[node] = new([ownerCount + 1][]Digest)
-			}
-			if list := &t.work[node][copies]; len(*list) < workMax {
-				*list = append(*list, d)
+			if t.assign(node, d, copies); t.holders[i].failing {
+				continue // it keeps trying, but another node stands in
 			}
 		}
 		if owners++; owners == ownerCount {

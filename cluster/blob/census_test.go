@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -283,4 +284,64 @@ func TestRemoteStoreCountsAsEnoughCopies(t *testing.T) {
 	if got := c.count("a"); got.Stranded["a"] != 0 || got.Tolerance < 2 || got.Short > 0 {
 		t.Errorf("after the migration: %+v", got)
 	}
+}
+
+func TestAnotherNodeStandsInForOneThatCannotStore(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c", "d", "e")
+		d := mustPut(t, c.stores["a"], content(1, 300))
+		c.reference(d)
+		c.members["a"] = Member{Leaving: true}
+		// A file takes the place of one node's directory, and another's are gone.
+		shard := filepath.Dir(c.stores["d"].path(d))
+		if err := errors.Join(os.WriteFile(shard, nil, 0o600), os.RemoveAll(c.dirs["c"])); err != nil {
+			t.Fatal(err)
+		}
+		c.repair("a")
+		after(time.Second)
+		if got := c.count("a"); got.Stranded["a"] != 0 || got.Failing != "d" || len(got.Unreachable) > 0 || !c.stores["c"].onDisk(d) {
+			t.Errorf("got %+v", got)
+		}
+		c.wantOn("after the repair", d, "a", "b", "c", "e")
+	})
+}
+
+func TestFullNodesDoNotHoldUpOneThatLeaves(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "a", "b", "c")
+	d := mustPut(t, c.stores["a"], content(1, 300))
+	c.reference(d)
+	c.members["a"] = Member{Leaving: true}
+	for i, node := range []string{"c", "b"} {
+		c.erase(d, node)
+		c.open(node, func(cfg *Config) { cfg.FS, cfg.Watermark = newFaultFS(), 1<<60 })
+		if got := c.count("a"); got.Stranded["a"] != i || len(got.Heirs) != 1-i {
+			t.Errorf("once %s is full too: %+v", node, got)
+		}
+	}
+}
+
+func TestCachedBlobThatTheRemoteStoreLostIsUploadedAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, b := newCluster(t, "a"), newBucket()
+		s := b.use(c, "a")
+		d := mustPut(t, s, content(1, 500))
+		c.reference(d)
+		c.count("a")
+		var doomed string
+		if err := b.List(t.Context(), remoteDir, func(name string, _ int64) bool { doomed = name; return false }); err != nil {
+			t.Fatal(err)
+		}
+		_ = b.Delete(t.Context(), doomed)
+		after(time.Minute)
+		if got := c.count("a"); got.Tolerance != 0 {
+			t.Errorf("with the only copy in a cache: %+v", got)
+		}
+		s.ServeFetch(t.Context(), s.census.Load().work["a"][0])
+		if err := s.Migrate(t.Context()); err != nil || c.count("a").Tolerance == 0 {
+			t.Errorf("after the repair: %+v, %v", c.count("a"), err)
+		}
+	})
 }

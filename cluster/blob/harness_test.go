@@ -204,7 +204,7 @@ func (w *wire) List(_ context.Context, node string, shard int) (Inventory, error
 	if err != nil {
 		return Inventory{}, err
 	}
-	return s.ServeList(shard)
+	return s.ServeList(shard), nil
 }
 
 func (w *wire) Fetch(ctx context.Context, node string, digests []Digest) (Fetched, error) {

@@ -2,9 +2,12 @@ package blob
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/covey-dev/covey/internal/backoff"
@@ -98,7 +101,7 @@ func (s *Store) assign(ctx context.Context, c *census, workers *sync.WaitGroup) 
 			s.repairs[node] = new(repair)
 		}
 		r := s.repairs[node]
-		if r.todo, busy = slices.Concat(lists[:]...), busy || r.failure == ""; !r.running {
+		if r.todo, busy = slices.Concat(lists[:]...), busy || r.failure == "" && !c.roster.remote; !r.running {
 			r.running = true
 			workers.Go(func() { s.drive(ctx, node, r) })
 		}
@@ -127,6 +130,7 @@ func (s *Store) drive(ctx context.Context, node string, r *repair) {
 			}
 			s.mu.Lock()
 			if got.Failure != "" && r.failure == "" && ctx.Err() == nil {
+				progress = true // another node can stand in
 				s.log.Warn().Str("peer", node).Str("reason", got.Failure).Msg("failed to repair blobs")
 			}
 			r.copied, r.failure, progress = r.copied+got.Copied, got.Failure, progress || got.Copied > 0
@@ -148,13 +152,20 @@ func (s *Store) fetchOn(ctx context.Context, node string, digests []Digest) (Fet
 	return s.cfg.Transport.Fetch(ctx, node, digests)
 }
 
+// failing reports whether a node's last batch of repairs has failed.
+func (s *Store) failing(node string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.repairs[node] != nil && s.repairs[node].failure != ""
+}
+
 // withProgress adds the state of the repair to a census.
 func (s *Store) withProgress(c Census) Census {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for node, r := range s.repairs {
 		if c.Copied += r.copied; r.failure != "" {
-			c.Failure = fmt.Sprintf("node %s: %.300s", node, r.failure)
+			c.Failing, c.Failure = node, fmt.Sprintf("%.300s", r.failure)
 		}
 	}
 	return c
@@ -170,7 +181,7 @@ type Fetched struct {
 }
 
 // ServeFetch is the server side of Transport.Fetch. It copies several blobs at once, and starts no
-// more after a second or once the disk is full.
+// more after a second or once the disk is full. With a remote store, it has them migrated instead.
 func (s *Store) ServeFetch(ctx context.Context, digests []Digest) (done Fetched) {
 	var mu sync.Mutex
 	begun := time.Now()
@@ -189,12 +200,13 @@ func (s *Store) ServeFetch(ctx context.Context, digests []Digest) (done Fetched)
 		copiers.Go(func() {
 			for d, ok := next(); ok; d, ok = next() {
 				if s.onDisk(d) {
+					s.unmarkRemote(d)
 					continue
 				}
 				err := s.load(ctx, d)
 				mu.Lock()
 				if err != nil {
-					done.Failure = err.Error()
+					done.Failure = briefly(err)
 				} else {
 					done.Copied++
 					s.metrics.repaired.Inc()
@@ -205,6 +217,15 @@ func (s *Store) ServeFetch(ctx context.Context, digests []Digest) (done Fetched)
 	}
 	copiers.Wait()
 	return done
+}
+
+// briefly describes an error in one line, and without the name of a staging file.
+func briefly(err error) string {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno.Error()
+	}
+	line, _, _ := strings.Cut(err.Error(), "\n")
+	return line
 }
 
 // full reports whether more replicas would take the space that new data needs.

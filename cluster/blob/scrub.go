@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"os"
 	"time"
@@ -31,19 +32,12 @@ func (s *Store) scrubLoop(ctx context.Context) {
 // Scrub verifies every local blob, reading at Config.ScrubRate, and returns the number
 // of corrupt ones. It quarantines them, and repair replaces them.
 func (s *Store) Scrub(ctx context.Context) (corrupt int, err error) {
-	s.mu.Lock()
-	digests := make([]Digest, 0, len(s.entries))
-	for d := range s.entries {
-		digests = append(digests, d)
-	}
-	s.mu.Unlock()
-
 	var errs []error
-	for _, d := range digests {
+	for _, d := range s.digests(func(Digest, *entry) bool { return true }) {
 		if ctx.Err() != nil {
 			return corrupt, ctx.Err()
 		}
-		ok, err := s.scrubOne(ctx, d)
+		ok, err := s.scrubOne(ctx, d, s.cfg.ScrubRate)
 		errs = append(errs, err)
 		if !ok {
 			corrupt++
@@ -52,8 +46,20 @@ func (s *Store) Scrub(ctx context.Context) (corrupt int, err error) {
 	return corrupt, errors.Join(errs...)
 }
 
-// scrubOne reports whether d is intact or has been deleted.
-func (s *Store) scrubOne(ctx context.Context, d Digest) (ok bool, err error) {
+// Verify is like Scrub at full speed, for the blobs that have not been written or scrubbed since
+// a time. It starts no more after a second, and returns how many are left.
+func (s *Store) Verify(ctx context.Context, since time.Time) (left int, _ error) {
+	due := s.digests(func(_ Digest, e *entry) bool { return e.checked.Before(since) })
+	for begun := time.Now(); len(due) > 0 && time.Since(begun) < fetchSlice; due = due[1:] {
+		if _, err := s.scrubOne(ctx, due[0], math.MaxInt64); err != nil {
+			return len(due), err
+		}
+	}
+	return len(due), nil
+}
+
+// scrubOne reports whether d is intact or has been deleted. rate is in bytes per second.
+func (s *Store) scrubOne(ctx context.Context, d Digest, rate int64) (ok bool, err error) {
 	s.mu.Lock()
 	e := s.entries[d]
 	s.mu.Unlock()
@@ -69,9 +75,12 @@ func (s *Store) scrubOne(ctx context.Context, d Digest) (ok bool, err error) {
 	}
 	defer func() { _ = f.Close() }()
 	dropCache(f)
-	err = checkFile(ctx, throttled(ctx, f, s.cfg.ScrubRate), d)
+	err = checkFile(ctx, throttled(ctx, f, rate), d)
 	switch {
 	case err == nil:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		e.checked = time.Now()
 		return true, nil
 	case ctx.Err() != nil:
 		return true, ctx.Err()

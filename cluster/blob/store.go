@@ -88,6 +88,8 @@ type entry struct {
 	unreferenced time.Time
 	// remote is set once this process has seen the blob in the remote store.
 	remote bool
+	// checked is when this process last wrote or read the whole file.
+	checked time.Time
 	// used is the time of the last use, in Unix nanoseconds.
 	used int64
 }
@@ -118,12 +120,7 @@ func Open(cfg Config) (*Store, error) {
 	s.flights.init()
 	s.buffers.New = func() any { return new(make([]byte, cfg.ChunkSize)) }
 	s.epoch.Store(rand.Uint64())
-	for _, dir := range []string{objectsDir, stagingDir, quarantineDir} {
-		if err := s.fs.MkdirAll(s.dir(dir)); err != nil {
-			return nil, fmt.Errorf("open blob store: %w", err)
-		}
-	}
-	if err := s.fs.SyncDir(cfg.Dir); err != nil {
+	if err := s.makeDirs(); err != nil {
 		return nil, fmt.Errorf("open blob store: %w", err)
 	}
 	if err := errors.Join(s.sweep(), s.index()); err != nil {
@@ -134,6 +131,15 @@ func Open(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("open blob store: %w", err)
 	}
 	return s, nil
+}
+
+func (s *Store) makeDirs() error {
+	for _, dir := range []string{objectsDir, stagingDir, quarantineDir} {
+		if err := s.fs.MkdirAll(s.dir(dir)); err != nil {
+			return err
+		}
+	}
+	return s.fs.SyncDir(s.cfg.Dir)
 }
 
 // Close cancels transfers. Files returned by Open remain
@@ -213,6 +219,18 @@ func (s *Store) Len() (count int, bytes int64) {
 		bytes += e.size
 	}
 	return len(s.entries), bytes
+}
+
+// digests returns the local blobs that match, in random order. It calls match under the mutex.
+func (s *Store) digests(match func(Digest, *entry) bool) (found []Digest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for d, e := range s.entries {
+		if match(d, e) {
+			found = append(found, d)
+		}
+	}
+	return found
 }
 
 func (s *Store) dir(name string) string { return filepath.Join(s.cfg.Dir, name) }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"io/fs"
 	"path/filepath"
 	"time"
 
@@ -45,12 +46,22 @@ func (s *Store) newTempBlob(want, keepFree int64) (*tempBlob, error) {
 	if want > s.cfg.SizeMax {
 		return nil, fmt.Errorf("stage blob of %d bytes: %w", want, errdefs.ErrTooLarge)
 	}
-	if err := s.checkSpace(want, keepFree); err != nil {
-		return nil, err
+	create := func() (File, error) {
+		if err := s.checkSpace(want, keepFree); err != nil {
+			return nil, err
+		}
+		f, err := s.fs.Create(s.dir(stagingDir))
+		if err != nil {
+			return nil, fmt.Errorf("stage blob: %w", diskError(err))
+		}
+		return f, nil
 	}
-	f, err := s.fs.Create(s.dir(stagingDir))
+	f, err := create()
+	if errors.Is(err, fs.ErrNotExist) && s.makeDirs() == nil { // they were deleted behind the store's back
+		f, err = create()
+	}
 	if err != nil {
-		return nil, fmt.Errorf("stage blob: %w", diskError(err))
+		return nil, err
 	}
 	return &tempBlob{store: s, file: f, hash: sha256.New(), checked: want, keepFree: keepFree}, nil
 }
@@ -157,7 +168,7 @@ func (s *Store) publish(d Digest, from string, sums checksums) error {
 		// it.
 		return errors.Join(err, s.fs.Remove(s.path(d)))
 	}
-	e := &entry{size: sums.size}
+	e := &entry{size: sums.size, checked: time.Now()}
 	e.sums.Store(&sums)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,7 +34,7 @@ func TestGroupOutlivesAReleasedNode(t *testing.T) {
 					w.settle(votersWanted(size), size-votersWanted(size))
 					w.propose("before=1")
 					gone := w.pick(part)
-					if left, err := w.nodes[size-1].group.Release(t.Context(), gone.id); err != nil || left.Spare() < 0 {
+					if left, err := w.nodes[size-1].group.Release(t.Context(), gone.id, false); err != nil || left.Spare() < 0 {
 						t.Fatalf("%+v are left, %v", left, err)
 					}
 					gone.kill()

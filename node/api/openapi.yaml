@@ -4073,6 +4073,10 @@ components:
         id: {type: string}
         name: {type: string}
         progress: {description: '`progress` says what the deletion is waiting for.', type: string}
+        warnings:
+          description: '`warnings` say what stops working without the node.'
+          items: {type: string}
+          type: array
       required: [id, name, done]
       type: object
     ReplayRequest:

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/keys"
 	"github.com/covey-dev/covey/node/lost"
@@ -96,63 +97,70 @@ func (o RestoreOptions) keyring(encrypted io.Reader) (pki.Keyring, error) {
 // Recovered describes a recovery.
 type Recovered struct {
 	*cluster.RecoverReport
-	// Lost lists the data that this node's disk lacks, and the remaining members that may have it.
+	// Lost lists the data that no running node has, and the remaining members that may have it.
 	// LostError says why there is no list, if so.
 	Lost      wire.LostReport
 	LostError string `json:",omitempty"`
+	// Running lists the IDs of the other members that respond. Copied counts the blobs that come
+	// from the retired ones among them.
+	Running []string
+	Copied  int
 }
 
 // Recover makes this node the only voter after the others are permanently lost; see
-// cluster.Recover. The daemon must be stopped.
+// cluster.Recover. The daemon must be stopped. First it copies the blobs that only the nodes have
+// which it retires, as far as they are running.
 func Recover(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config, dryRun bool) (*Recovered, error) {
-	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
-	defer cancel()
-	// Check both groups before changing either.
-	report, err := recoverGroups(ctx, cfg, true)
-	if err == nil && !dryRun {
-		report, err = recoverGroups(ctx, cfg, false)
-	}
-	if err != nil {
-		return nil, err
-	}
-	out := &Recovered{RecoverReport: report}
-	if report.View != nil {
-		if out.Lost, err = findLost(ctx, cfg.DataDir, blobs, report); err != nil {
+	// Check both groups, and copy what is known to be needed, before changing either.
+	out := &Recovered{}
+	for _, trial := range slices.Compact([]bool{true, dryRun}) {
+		var err error
+		if out.RecoverReport, err = recoverGroups(ctx, cfg, trial); err != nil {
+			return nil, err
+		} else if out.View == nil {
+			continue
+		}
+		out.LostError = ""
+		if err := out.rescue(ctx, cfg, blobs, dryRun); err != nil && trial && !dryRun && len(out.Running) > 0 {
+			return nil, errdefs.WithRemedy(err, "nothing was changed; fix that, or stop the other nodes to give up their data")
+		} else if err != nil {
 			out.LostError = err.Error()
 		}
 	}
 	return out, nil
 }
 
-// findLost names the data that a stopped node references but lacks.
-func findLost(ctx context.Context, dataDir string, blobs clusterstore.Config, report *cluster.RecoverReport) (out wire.LostReport, _ error) {
-	events, err := broker.OpenStore(cluster.GroupDir(dataDir, broker.GroupName))
+// rescue copies the blobs that it can, and names the data that is left.
+func (r *Recovered) rescue(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config, dryRun bool) error {
+	events, err := broker.OpenStore(cluster.GroupDir(cfg.DataDir, broker.GroupName))
 	if err != nil {
-		return out, err
+		return err
 	}
 	defer events.Close()
 	named, err := events.Blobs("", math.MaxInt)
 	if err != nil {
-		return out, err
+		return err
 	}
-	absent, err := clusterstore.Absent(blobs, report.View, named)
-	if err != nil {
-		return out, err
+	got, err := clusterstore.Rescue(ctx, cfg, blobs, r.RecoverReport, named, dryRun)
+	if r.Running, r.Copied = got.Running, r.Copied+got.Copied; err != nil {
+		return err
 	}
-	out, err = lost.Names(ctx, report.View, func(_ context.Context, req *eventspb.ReferrersRequest) (*eventspb.ReferrersResponse, error) {
+	r.Lost, err = lost.Names(ctx, r.View, func(_ context.Context, req *eventspb.ReferrersRequest) (*eventspb.ReferrersResponse, error) {
 		return events.Referrers(req)
-	}, absent)
+	}, got.Absent)
 	var others []string
-	for _, m := range report.View.Members() {
-		if m.ID != state.NodeID(report.New[0].ID) && !slices.Contains(report.Removed, m.ID) {
+	for _, m := range r.View.Members() {
+		if m.ID != state.NodeID(r.New[0].ID) && !slices.Contains(r.Removed, m.ID) && !slices.Contains(r.Running, string(m.ID)) {
 			others = append(others, string(m.ID))
 		}
 	}
-	out.Unreachable = report.View.NodeNames(others)
-	return out, err
+	r.Lost.Unreachable = r.View.NodeNames(others)
+	return err
 }
 
 func recoverGroups(ctx context.Context, cfg cluster.Config, dryRun bool) (*cluster.RecoverReport, error) {
+	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
+	defer cancel()
 	report, err := cluster.Recover(ctx, cfg, dryRun)
 	if err != nil {
 		return nil, err

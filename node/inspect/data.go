@@ -35,8 +35,11 @@ func (c copies) addTo(s *wire.Status, view *state.View) (problems []wire.Alert) 
 	for _, m := range view.Members() {
 		if m.Leaving {
 			name := view.NodeNames([]string{string(m.ID)})[0]
-			add(wire.Warning, fmt.Sprintf("if that was interrupted, run `covey node delete %s` again, or `covey node resume %[1]s`", name),
-				"%s is being deleted, with %d blobs left to move", name, c.Stranded[string(m.ID)])
+			text := name + " is being deleted"
+			if left := c.Stranded[string(m.ID)]; left > 0 {
+				text += fmt.Sprintf(", with %d blobs left to move", left)
+			}
+			add(wire.Warning, fmt.Sprintf("if that was interrupted, run `covey node delete %s` again, or `covey node resume %[1]s`", name), "%s", text)
 		}
 	}
 	quorums := s.FaultTolerance
@@ -59,9 +62,9 @@ func (c copies) addTo(s *wire.Status, view *state.View) (problems []wire.Alert) 
 		add(wire.Critical, "start the nodes that are down; `covey lost list` names the data", "%d blobs are unavailable: no reachable node has a copy", c.Unavailable)
 	}
 	switch short := fmt.Sprintf("%d of %d blobs have fewer than %d copies", c.Short, c.Blobs, c.Wanted); {
-	case c.Short == 0, c.Lasting == 0 && c.Tolerance >= quorums: // writes in progress
 	case c.Failure != "":
-		add(wire.Warning, "see that node's log", "%s, and repair fails on %s", short, c.Failure)
+		add(wire.Warning, "check its disk and its log", "%s cannot copy blobs: %s", names([]string{c.Failing}), c.Failure)
+	case c.Short == 0, c.Lasting == 0 && c.Tolerance >= quorums: // writes in progress
 	case len(c.Full) > 0:
 		add(wire.Warning, "free some disk space there, or join another node", "%s, and there is no room on %s", short, names(c.Full))
 	case view.MemberCount()-len(c.Unreachable) < c.Wanted:

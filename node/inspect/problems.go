@@ -41,10 +41,10 @@ func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire
 	var down []string
 	for _, m := range view.Members() {
 		if !in.cluster.Alive(m.ID) {
-			down = append(down, m.Name)
+			down = append(down, string(m.ID))
 		}
 	}
-	slices.Sort(down)
+	down = view.NodeNames(down)
 	restart, orRecover := "start the voters that are down", "; if they are gone for good, see `covey recover --help`"
 	if len(down) == 0 {
 		restart, orRecover = "no node is known to be down, so run `covey doctor` and look for a broken link or disk", ""

@@ -6,12 +6,13 @@
 //  1. Refuse if the others would have no quorum, or if the node is down and data would be lost.
 //  2. Mark the node as leaving. It gets no more calls, leases or replicas, and loses its leadership.
 //  3. Wait for the calls that run there.
-//  4. Wait until repair has copied its blobs to the nodes that stay.
+//  4. Wait until repair has copied its blobs to the nodes that stay. If that leaves one copy, read it.
 //  5. Have it refuse its clients' calls, and wait for those that it has forwarded.
 //  6. Count the blobs once more, move its votes, and remove it.
 package retire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,8 @@ const (
 	// settleTime is how long the voters of a cluster with no node down may take to look healthy,
 	// as after a join or an election.
 	settleTime = 15 * time.Second
+	// verifyTimeout allows for reading the largest blob.
+	verifyTimeout = 5 * time.Minute
 	// namesShown limits the lost data that a refusal lists.
 	namesShown = 20
 )
@@ -60,10 +63,13 @@ type Config struct {
 
 // Retirer drains and deletes nodes, and answers for this one. It is safe for concurrent use.
 type Retirer struct {
-	cfg  Config
-	work *query.Query[bool, work]
-	// asked is when another node first asked about this one's deletion, or nil.
-	asked atomic.Pointer[time.Time]
+	cfg    Config
+	work   *query.Query[bool, work]
+	verify *query.Query[struct{}, int]
+	// since is when this node saw that a deletion had begun, or nil if none has.
+	since atomic.Pointer[time.Time]
+	// served is when this node last worked on another's deletion.
+	served atomic.Pointer[time.Time]
 	// closed refuses calls. sealed follows once they have finished, and refuses objects.
 	closed, sealed atomic.Bool
 }
@@ -79,6 +85,10 @@ type work struct {
 func New(cfg Config) *Retirer {
 	r := &Retirer{cfg: cfg}
 	r.work = query.New(cfg.Cluster, "Retire", query.Timeout, r.ownWork)
+	r.verify = query.New(cfg.Cluster, "Verify", verifyTimeout, func(ctx context.Context, _ struct{}) (int, error) {
+		r.Follow(cfg.Cluster.View())
+		return cfg.Blobs.Verify(ctx, *cmp.Or(r.since.Load(), new(time.Time)))
+	})
 	return r
 }
 
@@ -97,8 +107,12 @@ func (r *Retirer) Admit(txn *eventspb.Txn) error {
 // Follow reports whether this node is leaving, and reopens it if not. Call it when the state changes.
 func (r *Retirer) Follow(view *state.View) (leaving bool) {
 	self := view.Member(r.cfg.Cluster.ID())
+	if slices.ContainsFunc(view.Members(), func(m *state.Member) bool { return m.Leaving }) {
+		r.since.CompareAndSwap(nil, new(time.Now()))
+	} else {
+		r.since.Store(nil)
+	}
 	if self != nil && !self.Leaving {
-		r.asked.Store(nil)
 		r.closed.Store(false)
 		r.sealed.Store(false)
 	}
@@ -108,8 +122,7 @@ func (r *Retirer) Follow(view *state.View) (leaving bool) {
 // ownWork reports this node's work, after closing it if asked to.
 func (r *Retirer) ownWork(_ context.Context, closing bool) (work, error) {
 	if r.Follow(r.cfg.Cluster.View()) {
-		r.asked.CompareAndSwap(nil, new(time.Now()))
-		if asked := r.asked.Load(); closing && asked != nil && time.Since(*asked) >= r.cfg.Notice() {
+		if since := r.since.Load(); closing && since != nil && time.Since(*since) >= r.cfg.Notice() {
 			r.closed.Store(true)
 		}
 	}
@@ -150,25 +163,31 @@ func (r *Retirer) Delete(ctx context.Context, node state.NodeID, force bool) (wi
 			err = failed
 		}
 	}
+	if errors.Is(err, cluster.ErrRemoved) { // the client must try another node
+		err = errdefs.New(errdefs.ErrNoLeader, "the node that served this request has been deleted; repeat it through another")
+	}
 	return last, err
 }
 
 // step takes a deletion as far as it can go now.
 func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out wire.Removal, err error) {
 	c := r.cfg.Cluster
+	if out.ID = string(node); node != c.ID() {
+		r.served.Store(new(time.Now()))
+	}
 	view, err := c.Consistent(ctx)
-	out.ID = string(node)
-	if node == c.ID() && errors.Is(err, cluster.ErrRemoved) || c.View().Removed(node) {
+	switch {
+	case node == c.ID() && errors.Is(err, cluster.ErrRemoved) || c.View().Removed(node):
 		out.Done = true
 		return out, nil
-	} else if err != nil {
+	case err != nil:
 		return out, err
 	}
 	m := view.Member(node)
 	if m == nil {
 		return out, cluster.ErrUnknownNode
 	}
-	out.Name = m.Name
+	out.Name, out.Warnings = m.Name, dependents(view, m)
 	busy, silent := r.work.Ask(ctx, node, false)
 	switch {
 	case silent != nil && c.Alive(node) && !force:
@@ -182,7 +201,9 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out 
 		return out, err
 	}
 	if err == nil && silent == nil {
-		out.Progress, err = r.empty(ctx, node, busy)
+		if out.Progress, err = r.empty(ctx, node, busy); err != nil {
+			out.Progress, err = "waiting, because "+err.Error(), nil
+		}
 	}
 	if err != nil || out.Progress != "" {
 		return out, err
@@ -196,6 +217,24 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out 
 		}
 	}
 	return out, err
+}
+
+// dependents describes what only a node can do.
+func dependents(view *state.View, m *state.Member) (warnings []string) {
+	if schedule := view.Backups().GetSchedule(); schedule.GetNode() == string(m.ID) {
+		warnings = append(warnings, fmt.Sprintf("the scheduled backups are on its disk, in %s; copy them, and run `covey backup schedule create` again", schedule.GetDestination()))
+	}
+	members := view.Members()
+	for _, f := range view.Functions("") {
+		only := func(v *state.Version) bool {
+			return f.Aliased(v.Key.Number) && m.Eligible(v.Config) &&
+				!slices.ContainsFunc(members, func(other *state.Member) bool { return other != m && !other.Leaving && other.Eligible(v.Config) })
+		}
+		if len(members) > 1 && len(warnings) < namesShown && slices.ContainsFunc(f.Versions, only) {
+			warnings = append(warnings, fmt.Sprintf("no other node can run %s/%s; join one with the same runtimes and labels", f.App, f.Name))
+		}
+	}
+	return warnings
 }
 
 // begin marks a node as leaving, unless the others could not do without it.
@@ -257,6 +296,9 @@ func (r *Retirer) empty(ctx context.Context, node state.NodeID, busy work) (prog
 	if progress, err := r.moving(ctx, node, clusterstore.Summary); progress != "" || err != nil {
 		return progress, err
 	}
+	if served := r.served.Load(); node == r.cfg.Cluster.ID() && served != nil && time.Since(*served) < 2*replyAfter {
+		return "waiting for the other deletions that it serves", nil
+	}
 	switch busy, err := r.work.Ask(ctx, node, true); {
 	case err != nil:
 		return "it does not respond", nil
@@ -275,14 +317,34 @@ func (r *Retirer) moving(ctx context.Context, node state.NodeID, detail clusters
 	switch progress = fmt.Sprintf("moving blobs: %d left", left); {
 	case err != nil:
 		return "", err
+	case !counted && detail == clusterstore.Summary:
+		return r.moving(ctx, node, clusterstore.Exact)
 	case !counted:
-		return "waiting for the leader to count its blobs", nil
+		return "it does not list its blobs to the leader; see its log, or stop it and repeat the command", nil
 	case left == 0:
-		return "", nil
+		if progress, err = r.verifying(ctx, census.Heirs); progress != "" || len(census.Heirs) == 0 || detail == clusterstore.Summary {
+			return progress, err
+		}
+		// It may have just found damage.
+		if census, err = r.cfg.Blobs.Copies(ctx, detail); census.Stranded[string(node)] > 0 {
+			progress = "replacing damaged copies"
+		}
+		return progress, err
 	case census.Failure != "":
-		progress += "; " + census.Failure
+		progress += "; on " + r.cfg.Cluster.View().NodeNames([]string{census.Failing})[0] + ": " + census.Failure
 	case len(census.Full) > 0:
 		progress += "; free some disk space on " + strings.Join(r.cfg.Cluster.View().NodeNames(census.Full), " and ") + ", or join another node"
 	}
 	return progress, nil
+}
+
+// verifying has the nodes that will hold a last copy read their blobs, because a census counts damaged
+// files too. It returns "" once they have.
+func (r *Retirer) verifying(ctx context.Context, heirs []string) (progress string, _ error) {
+	for _, heir := range heirs {
+		if left, err := r.verify.Ask(ctx, state.NodeID(heir), struct{}{}); left > 0 || err != nil {
+			return fmt.Sprintf("verifying the blobs on %s: %d left", r.cfg.Cluster.View().NodeNames([]string{heir})[0], left), err
+		}
+	}
+	return "", nil
 }

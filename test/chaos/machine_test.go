@@ -252,12 +252,12 @@ func (m *machine) signal(s syscall.Signal) {
 // fillDisk removes the disk's free space without changing its contents.
 func (m *machine) fillDisk() error {
 	var err error
-	for range 10 { // the daemon may write between the two calls
+	for try := range int64(20) { // the daemon may write between the two calls, so later tries leave it a little room
 		var st unix.Statfs_t
 		if err = unix.Statfs(m.dir, &st); err != nil {
 			return fmt.Errorf("fill the disk of %s: %w", m.name, err)
 		}
-		if err = m.resizeDisk(int64(st.Blocks-st.Bfree) * st.Bsize); err == nil {
+		if err = m.resizeDisk(int64(st.Blocks-st.Bfree)*st.Bsize + try*try<<16); err == nil {
 			return nil
 		}
 	}

@@ -100,21 +100,3 @@ func (s *Store) Missing(ctx context.Context, digests []string) (missing []string
 	}
 	return missing
 }
-
-// Absent returns the blobs that a stopped node's disk lacks, of those that a state and an event
-// store reference. It returns none if the cluster has an S3 store.
-func Absent(cfg Config, view *state.View, eventBlobs []string) ([]blob.Digest, error) {
-	if view.BlobStore() != nil {
-		return nil, nil
-	}
-	store, err := blob.Open(cfg.offline())
-	if err != nil {
-		return nil, err
-	}
-	defer store.Close()
-	named := slices.Collect(view.Digests())
-	for _, hex := range eventBlobs {
-		named = append(named, blob.DigestPrefix+hex)
-	}
-	return store.Missing(context.Background(), slices.Collect(parseDigests(slices.Values(named)))), nil
-}

@@ -124,12 +124,12 @@ func (s *server) Has(_ context.Context, req *blobpb.HasRequest) (*blobpb.HasRepl
 
 // List implements blobpb.BlobsServer.
 func (s *server) List(_ context.Context, req *blobpb.ListRequest) (*blobpb.ListReply, error) {
-	inv, err := s.store.ServeList(int(req.GetShard()))
+	inv := s.store.ServeList(int(req.GetShard()))
 	reply := &blobpb.ListReply{Next: int32(inv.Next), Epoch: inv.Epoch, Full: inv.Full}
 	for _, d := range inv.Digests {
 		reply.Digests = append(reply.Digests, d[:]...)
 	}
-	return reply, errorCodec().ToStatus(err)
+	return reply, nil
 }
 
 // Fetch implements blobpb.BlobsServer.

@@ -265,7 +265,8 @@ voters are permanently lost: changes that only they stored are discarded, and th
 IDs can never rejoin.
 
 Stop the surviving node with the longest log and run the command there. Without --yes,
-it is a dry run. Either way it lists the objects, messages and code that this node lacks.
+it is a dry run. The standbys are retired too. Keep all other nodes running: the command
+copies the data that only they have, and lists the objects, messages and code that are lost.
 
 On a cluster's only node, it also rebuilds damaged Raft files from the readable data,
 and reports which log entries are lost.`,
@@ -286,7 +287,10 @@ and reports which log entries are lost.`,
 			t := newTable("log", fmt.Sprintf("%d to %d, term %d, snapshot at %d", report.First, report.Last, report.Term, report.Snapshot))
 			t.row("commands replayed", report.Replayed)
 			for _, id := range report.Removed {
-				t.row("retired node ID", id)
+				t.row("retired node", describeRetired(report, id))
+			}
+			if report.Copied > 0 {
+				t.row("blobs from them", report.Copied)
 			}
 			for _, s := range report.Salvaged {
 				t.row("damage", s.Damage)

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -87,7 +89,19 @@ func (s *session) showLost(report *wire.LostReport) error {
 	return s.printTable(t, report)
 }
 
-// showRecoveryLoss prints the data that a recovered node lacks.
+// describeRetired names a node that a recovery retires, and says whether it has responded.
+func describeRetired(report *backup.Recovered, id state.NodeID) string {
+	name := ""
+	if report.View != nil && report.View.Member(id) != nil {
+		name = report.View.Member(id).Name + ", "
+	}
+	if slices.Contains(report.Running, string(id)) {
+		return name + string(id) + ", running"
+	}
+	return name + string(id)
+}
+
+// showRecoveryLoss prints the data that no running node has.
 func (s *session) showRecoveryLoss(report *backup.Recovered, dataDir string) error {
 	if report.LostError != "" {
 		s.say("cannot tell which data this node lacks: %s; run `covey lost list` once it has started", report.LostError)
@@ -95,11 +109,11 @@ func (s *session) showRecoveryLoss(report *backup.Recovered, dataDir string) err
 	if len(report.Lost.Items) == 0 {
 		return nil
 	}
-	fmt.Fprintln(s.env.Stdout, "\nThis node has no copy of:")
+	fmt.Fprintln(s.env.Stdout, "\nNo running node has a copy of:")
 	if others := report.Lost.Unreachable; len(others) > 0 {
 		defer s.say("%s may still have it", strings.Join(others, " or "))
 	}
-	defer s.say("if another node's disk is readable, copy its blobs/objects into %s before you start this node; otherwise see `covey lost --help`",
+	defer s.say("if another node's disk is readable, start that node before the recovery, or copy its blobs/objects into %s; otherwise see `covey lost --help`",
 		filepath.Join(dataDir, "blobs"))
 	return s.showLost(&report.Lost)
 }

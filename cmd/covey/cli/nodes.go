@@ -344,6 +344,11 @@ copy of any code, object or payload, it lists that data and needs --force.`,
 			var last wire.Removal
 			progress := g.progress()
 			err := c.RemoveNode(cmd.Context(), args[0], force, func(r wire.Removal) {
+				for _, warning := range r.Warnings {
+					if !slices.Contains(last.Warnings, warning) {
+						g.say("warning: %s", warning)
+					}
+				}
 				if last = r; !r.Done {
 					progress("node " + args[0] + ": " + r.Progress)
 				}

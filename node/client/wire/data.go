@@ -2,6 +2,7 @@ package wire
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 )
 
@@ -60,11 +61,11 @@ type LostData struct {
 	Remedy string `json:"remedy,omitempty"`
 }
 
-// String returns a phrase such as `object "cat.jpg" in bucket/photos of app shop`.
+// String returns a phrase such as "object cat.jpg in bucket/photos of app shop".
 func (d LostData) String() string {
 	text := d.Kind
 	if d.Name != "" {
-		text += fmt.Sprintf(" %q", d.Name)
+		text += " " + strings.Trim(strconv.Quote(d.Name), `"`) // a key may have control characters
 	}
 	if d.In != "" {
 		text += " in " + d.In
@@ -95,4 +96,6 @@ type Removal struct {
 	Done bool `json:"done"`
 	// Progress says what the deletion is waiting for.
 	Progress string `json:"progress,omitempty"`
+	// Warnings say what stops working without the node.
+	Warnings []string `json:"warnings,omitempty"`
 }
