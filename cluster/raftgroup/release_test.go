@@ -66,7 +66,7 @@ func TestNodeThatTheQuorumNeedsIsNotReleased(t *testing.T) {
 				w.nodes = w.others(dead)
 			}
 			leader, needed := w.leader(), w.pick(tc.released)
-			if left, err := needed.group.Release(t.Context(), needed.id); err != nil || left.Spare() >= 0 {
+			if left, err := needed.group.Release(t.Context(), needed.id, false); err != nil || left.Spare() >= 0 {
 				t.Errorf("%+v: %+v are left, %v", tc, left, err)
 			}
 			if w.leader() != leader || leader.group.RoleOf(needed.id) != Voter {
