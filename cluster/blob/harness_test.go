@@ -108,12 +108,6 @@ func (c *cluster) open(node string, change ...func(*Config)) *Store {
 	return s
 }
 
-func (c *cluster) isDown(node string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.down[node]
-}
-
 func (c *cluster) setDown(down bool, nodes ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

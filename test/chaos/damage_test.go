@@ -17,7 +17,7 @@ import (
 // one node is damaged at a time, so undoing the fault waits for the repair.
 func damage(s *nemesis) (func(), string) {
 	c := s.cluster
-	if !c.damaging.TryLock() {
+	if c.claimDisk() == nil { // a node that has just been replaced has no vote yet
 		return nil, ""
 	}
 	m := s.victim()

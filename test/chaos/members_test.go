@@ -43,18 +43,27 @@ func (c *cluster) persist(what string, do func(context.Context) error) {
 	}
 }
 
+// claimDisk locks c.damaging and returns the status, if that says that a node may fail. Otherwise it
+// returns nil. The lock is needed because the status cannot know of damage that no node has read yet.
+func (c *cluster) claimDisk() *wire.Status {
+	if !c.damaging.TryLock() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	if status, err := c.admin.Status(ctx); err == nil && status.FaultTolerance > 0 {
+		return status
+	}
+	c.damaging.Unlock()
+	return nil
+}
+
 // destroy takes the status at its word: if a node may fail, it destroys any one with its disk. The
 // machine then joins as a new node, before or after the old one is deleted. That never needs --force.
 func destroy(s *nemesis) (func(), string) {
 	c, m := s.cluster, s.victim()
-	if !c.damaging.TryLock() { // the status cannot know of damage that no node has read yet
-		return nil, ""
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	status, err := c.admin.Status(ctx)
-	if err != nil || status.FaultTolerance == 0 {
-		c.damaging.Unlock()
+	status := c.claimDisk()
+	if status == nil {
 		return nil, ""
 	}
 	s.check(m.destroy())
