@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -223,9 +222,10 @@ func (s *Store) ServeFetch(ctx context.Context, digests []Digest) (done Fetched)
 func briefly(err error) string {
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno.Error()
+	} else if unusable(err) { // it has a line for each node
+		return "no other node sends an intact copy"
 	}
-	line, _, _ := strings.Cut(err.Error(), "\n")
-	return line
+	return err.Error()
 }
 
 // full reports whether more replicas would take the space that new data needs.
