@@ -62,7 +62,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 func (s *Scheduler) attempt(ctx context.Context, seen *clusterpb.Backups, now time.Time) {
 	schedule := seen.GetSchedule()
 	file := &clusterpb.BackupFile{
-		Name: fmt.Sprintf("covey-%s-%s.tar", now.UTC().Format("20060102T150405Z"), strings.ToLower(rand.Text()[:8])),
+		Name: fmt.Sprintf("covey-%s-%s.tar", now.UTC().Format("20060102T150405.000Z"), strings.ToLower(rand.Text()[:8])),
 		Node: string(s.cluster.ID()), StartedUnixMs: now.UnixMilli(),
 	}
 	if s.update(ctx, func(row *clusterpb.Backups) error {
