@@ -69,7 +69,9 @@ func target(t *testing.T, folder, handler string) plugintest.Target {
 	}
 	return plugintest.ProcessTarget(plugintest.Process{
 		Command: python.Command(interpreter, install(t)),
-		Setup:   &plugins.Setup{Code: code, Handler: handler, Env: frame.Attributes{{Name: "TZ", Value: "UTC"}}},
+		// In a shared /tmp, another test's new folder looks like the module's, and workers then share no memory.
+		Env:   []string{"TMPDIR=" + t.TempDir()},
+		Setup: &plugins.Setup{Code: code, Handler: handler, Env: frame.Attributes{{Name: "TZ", Value: "UTC"}}},
 	})
 }
 
