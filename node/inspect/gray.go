@@ -54,7 +54,7 @@ func (in *Inspector) slowDisk() bool {
 func (in *Inspector) silentNodes(nodes []query.Result[nodeStatus]) []wire.Alert {
 	var names []string
 	for _, r := range nodes {
-		if r.Err != nil && !errors.Is(r.Err, query.ErrDown) {
+		if r.Err != nil && !errors.Is(r.Err, query.ErrDown) && in.cluster.Alive(r.Member.ID) { // it may have gone down during the query
 			names = append(names, r.Member.Name)
 		}
 	}
