@@ -66,8 +66,9 @@ type Retirer struct {
 	cfg    Config
 	work   *query.Query[bool, work]
 	verify *query.Query[struct{}, int]
-	// since is when this node saw that a deletion had begun, or nil if none has.
-	since atomic.Pointer[time.Time]
+	// anyLeaving and selfLeaving are when this node saw the deletion of any node begin, and its
+	// own. They are nil without one.
+	anyLeaving, selfLeaving atomic.Pointer[time.Time]
 	// served is when this node last worked on another's deletion.
 	served atomic.Pointer[time.Time]
 	// closed refuses calls. sealed follows once they have finished, and refuses objects.
@@ -87,7 +88,7 @@ func New(cfg Config) *Retirer {
 	r.work = query.New(cfg.Cluster, "Retire", query.Timeout, r.ownWork)
 	r.verify = query.New(cfg.Cluster, "Verify", verifyTimeout, func(ctx context.Context, _ struct{}) (int, error) {
 		r.Follow(cfg.Cluster.View())
-		return cfg.Blobs.Verify(ctx, *cmp.Or(r.since.Load(), new(time.Time)))
+		return cfg.Blobs.Verify(ctx, *cmp.Or(r.anyLeaving.Load(), new(time.Time)))
 	})
 	return r
 }
@@ -108,21 +109,26 @@ func (r *Retirer) Admit(txn *eventspb.Txn) error {
 func (r *Retirer) Follow(view *state.View) (leaving bool) {
 	self := view.Member(r.cfg.Cluster.ID())
 	if slices.ContainsFunc(view.Members(), func(m *state.Member) bool { return m.Leaving }) {
-		r.since.CompareAndSwap(nil, new(time.Now()))
+		r.anyLeaving.CompareAndSwap(nil, new(time.Now()))
 	} else {
-		r.since.Store(nil)
+		r.anyLeaving.Store(nil)
 	}
-	if self != nil && !self.Leaving {
-		r.closed.Store(false)
-		r.sealed.Store(false)
+	if self == nil { // it has been removed, or has no state yet
+		return true
+	} else if self.Leaving {
+		r.selfLeaving.CompareAndSwap(nil, new(time.Now()))
+		return true
 	}
-	return self == nil || self.Leaving
+	r.selfLeaving.Store(nil)
+	r.closed.Store(false)
+	r.sealed.Store(false)
+	return false
 }
 
 // ownWork reports this node's work, after closing it if asked to.
 func (r *Retirer) ownWork(_ context.Context, closing bool) (work, error) {
 	if r.Follow(r.cfg.Cluster.View()) {
-		if since := r.since.Load(); closing && since != nil && time.Since(*since) >= r.cfg.Notice() {
+		if since := r.selfLeaving.Load(); closing && since != nil && time.Since(*since) >= r.cfg.Notice() {
 			r.closed.Store(true)
 		}
 	}
@@ -188,19 +194,19 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out 
 		return out, cluster.ErrUnknownNode
 	}
 	out.Name, out.Warnings = m.Name, dependents(view, m)
-	busy, silent := r.work.Ask(ctx, node, false)
+	busy, askErr := r.work.Ask(ctx, node, false)
 	switch {
-	case silent != nil && c.Alive(node) && !force:
+	case askErr != nil && c.Alive(node) && !force:
 		out.Progress = "it does not respond, but is not known to be down; --force does not wait for it"
 		return out, nil
-	case silent != nil:
+	case askErr != nil:
 		err = r.checkLoss(ctx, view, m, force)
 	}
 	if err == nil && !m.Leaving {
 		out.Progress, err = "draining", r.begin(ctx, view, m)
 		return out, err
 	}
-	if err == nil && silent == nil {
+	if err == nil && askErr == nil {
 		if out.Progress, err = r.empty(ctx, node, busy); err != nil {
 			out.Progress, err = "waiting, because "+err.Error(), nil
 		}
@@ -222,7 +228,7 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out 
 // dependents describes what only a node can do.
 func dependents(view *state.View, m *state.Member) (warnings []string) {
 	if schedule := view.Backups().GetSchedule(); schedule.GetNode() == string(m.ID) {
-		warnings = append(warnings, fmt.Sprintf("the scheduled backups are on its disk, in %s; copy them, and run `covey backup schedule create` again", schedule.GetDestination()))
+		warnings = append(warnings, fmt.Sprintf("it writes the scheduled backups, to %s; copy any that are on its disk, and run `covey backup schedule create` again", schedule.GetDestination()))
 	}
 	members := view.Members()
 	for _, f := range view.Functions("") {
