@@ -178,8 +178,8 @@ func (c *cluster) id(n *node) string {
 	return id
 }
 
-// awaitHealthy waits until every running node sees the given number of voters, a
-// leader, a quorum and all other running nodes.
+// awaitHealthy waits until every running node sees all other running nodes, a quorum,
+// and in both Raft groups a leader and the given number of voters.
 func (c *cluster) awaitHealthy(voters int, most time.Duration) {
 	c.t.Helper()
 	await(c.t, most, "cluster is whole", func() error {
@@ -198,6 +198,9 @@ func (c *cluster) awaitHealthy(voters int, most time.Duration) {
 			}
 			if !s.Quorum || s.Leader == "" || s.Voters != voters || s.Alive < len(up) {
 				return fmt.Errorf("%s sees %d voters, %d of %d alive, leader %q, quorum %v", n.name, s.Voters, s.Alive, len(up), s.Leader, s.Quorum)
+			}
+			if err := nodetest.CheckVoters(s, voters); err != nil {
+				return fmt.Errorf("%s: %w", n.name, err)
 			}
 		}
 		return nil

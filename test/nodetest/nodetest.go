@@ -9,16 +9,17 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -144,21 +145,28 @@ func (c *Cluster) Leader() *Node {
 	return leader
 }
 
-// AwaitVoters waits for the given number of voters.
+// AwaitVoters waits until both Raft groups have a leader and the given number of voters.
 func (c *Cluster) AwaitVoters(want int) {
 	c.t.Helper()
+	cl := c.Client(c.running())
+	defer cl.Close()
 	testenv.Poll(c.t, func() error {
-		voters := 0
-		for _, m := range c.running().Cluster().View().Members() {
-			if m.Role == clusterpb.Role_ROLE_VOTER {
-				voters++
-			}
+		s, err := cl.Status(c.t.Context())
+		if err != nil {
+			return err
 		}
-		if voters != want {
-			return fmt.Errorf("%d voters, want %d", voters, want)
-		}
-		return nil
+		return CheckVoters(s, want)
 	})
+}
+
+// CheckVoters returns an error unless both Raft groups have a leader and the given
+// number of voters. The events group promotes a node later than the control group, so
+// s.Voters alone does not show that a node may fail.
+func CheckVoters(s *wire.Status, want int) error {
+	if s.Voters != want || slices.ContainsFunc(s.Groups, func(g wire.GroupStatus) bool { return g.Leader == "" || g.Voters != want }) {
+		return fmt.Errorf("%d voters, want %d; groups: %+v", s.Voters, want, s.Groups)
+	}
+	return nil
 }
 
 // Client returns an admin client for the given nodes, or for all nodes by default.
