@@ -11,7 +11,21 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-type actorKey struct{}
+type (
+	actorKey  struct{}
+	originKey struct{}
+)
+
+// WithOrigin returns the context of a request that another node has forwarded to this one.
+func WithOrigin(ctx context.Context, node state.NodeID) context.Context {
+	return context.WithValue(ctx, originKey{}, node)
+}
+
+// Origin returns the node that forwarded a request, or "".
+func Origin(ctx context.Context) state.NodeID {
+	node, _ := ctx.Value(originKey{}).(state.NodeID)
+	return node
+}
 
 // WithActor returns a context whose proposals the audit log attributes to a caller.
 // [Cluster.Propose] calls actor once for each command.

@@ -245,7 +245,7 @@ func (c *Cluster) servers() []raftgroup.Server {
 			addr = c.peerAddress
 		}
 		servers = append(servers, raftgroup.Server{
-			ID: raftgroup.NodeID(m.ID), Addr: addr, Avoid: m.Draining || addr == "",
+			ID: raftgroup.NodeID(m.ID), Addr: addr, Avoid: m.Draining || m.NeverVote || addr == "", NeverVote: m.NeverVote,
 			Prefer: m.Role == clusterpb.Role_ROLE_VOTER, WrongClock: c.clock.suspect(m.ID), Zone: m.Labels["zone"],
 		})
 	}

@@ -45,7 +45,7 @@ func TestAddressChangeOfAllNodesHealsThroughPeersFile(t *testing.T) {
 					return nil
 				})
 				fleet.AwaitSettled()
-				if err := clustertest.PutLimits(t.Context(), b, "app", 7); err != nil {
+				if err := clustertest.PutValue(t.Context(), b, "app", 7); err != nil {
 					t.Error(err)
 				}
 			})
@@ -65,7 +65,7 @@ func TestAddressChangeOfAbsentNodeSurvivesRestart(t *testing.T) {
 	want := savedPeers(t, a)
 	a.Start()
 	a.AwaitReady()
-	if err := clustertest.PutLimits(t.Context(), a, "app", 7); err != nil { // trigger a peer update
+	if err := clustertest.PutValue(t.Context(), a, "app", 7); err != nil { // trigger a peer update
 		t.Fatal(err)
 	}
 	a.Stop()

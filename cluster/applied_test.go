@@ -26,7 +26,7 @@ func TestAwaitAppliedWaitsForReachableMembersOnly(t *testing.T) {
 		})
 		write := func(limit uint32) {
 			t.Helper()
-			if err := clustertest.PutLimits(t.Context(), leader, "x", limit); err != nil {
+			if err := clustertest.PutValue(t.Context(), leader, "x", limit); err != nil {
 				t.Fatal(err)
 			}
 			began := time.Now()
@@ -34,7 +34,7 @@ func TestAwaitAppliedWaitsForReachableMembersOnly(t *testing.T) {
 				t.Fatalf("%v are behind after %v", behind, time.Since(began))
 			}
 			for i, n := range fleet.Up() {
-				if got := clustertest.LimitOf(n.Cluster().View(), "x"); got != limit {
+				if got := clustertest.ValueOf(n.Cluster().View(), "x"); got != limit {
 					t.Errorf("node %d has limit %d, want %d", i, got, limit)
 				}
 			}
@@ -57,7 +57,7 @@ func TestQueryReportsEachMembersReplyOrError(t *testing.T) {
 		var queries sync.Map
 		fleet := clustertest.New(t)
 		fleet.OnOpen(func(c *cluster.Cluster) {
-			queries.Store(c.ID(), query.New(c, "Repeat", query.Timeout, func(ctx context.Context, n int) (string, error) {
+			queries.Store(c.ID(), query.New(c, "Repeat", query.Member, query.Timeout, func(ctx context.Context, n int) (string, error) {
 				if n < 0 {
 					<-ctx.Done()
 					return "late", ctx.Err()

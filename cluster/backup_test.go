@@ -24,7 +24,7 @@ func TestBackupBecomesANewCluster(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 		defer cancel()
 		old := fleet.Nodes()[1]
-		if err := clustertest.PutLimits(ctx, old, "kept", 9); err != nil {
+		if err := clustertest.PutValue(ctx, old, "kept", 9); err != nil {
 			t.Fatal(err)
 		}
 		var b bytes.Buffer
@@ -32,7 +32,7 @@ func TestBackupBecomesANewCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if clustertest.LimitOf(view, "kept") != 9 {
+		if clustertest.ValueOf(view, "kept") != 9 {
 			t.Error("backup is older than an acknowledged write")
 		}
 		key, err := os.ReadFile(filepath.Join(fleet.Nodes()[0].Dir(), "keys", "ca.key"))
@@ -56,7 +56,7 @@ func TestBackupBecomesANewCluster(t *testing.T) {
 		if n.Cluster().ClusterID() == old.Cluster().ClusterID() || result.ClusterID != n.Cluster().ClusterID() {
 			t.Error("restored cluster has the old id")
 		}
-		if got := clustertest.LimitOf(n.Cluster().View(), "kept"); got != 9 {
+		if got := clustertest.ValueOf(n.Cluster().View(), "kept"); got != 9 {
 			t.Errorf("restored state reads %d, want 9", got)
 		}
 		if got := n.Cluster().View().MemberCount(); got != 1 {
@@ -68,7 +68,7 @@ func TestBackupBecomesANewCluster(t *testing.T) {
 		n.Start()
 		fresh.AwaitSettled()
 		fresh.AwaitSameState()
-		if got := clustertest.LimitOf(fresh.Nodes()[1].Cluster().View(), "kept"); got != 9 {
+		if got := clustertest.ValueOf(fresh.Nodes()[1].Cluster().View(), "kept"); got != 9 {
 			t.Errorf("second node of the restored cluster reads %d, want 9", got)
 		}
 	})
@@ -82,7 +82,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 		fleet := clustertest.Start(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 		defer cancel()
-		if err := clustertest.PutLimits(ctx, fleet.Nodes()[0], "kept", 4); err != nil {
+		if err := clustertest.PutValue(ctx, fleet.Nodes()[0], "kept", 4); err != nil {
 			t.Fatal(err)
 		}
 		fleet.AwaitSameState()
@@ -114,14 +114,14 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 		if survivor.Cluster().ID() != id || survivor.Cluster().ClusterID() != cid {
 			t.Error("survivor is another node or cluster now")
 		}
-		if err := clustertest.PutLimits(ctx, survivor, "new", 1); err != nil {
+		if err := clustertest.PutValue(ctx, survivor, "new", 1); err != nil {
 			t.Fatalf("write after the recovery: %v", err)
 		}
 		view, err := survivor.Cluster().Consistent(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if clustertest.LimitOf(view, "kept") != 4 {
+		if clustertest.ValueOf(view, "kept") != 4 {
 			t.Error("recovery lost the state")
 		}
 		testenv.Eventually(t, "retire the lost nodes", func() error {
@@ -170,7 +170,7 @@ func TestLeavingVoterIsReplaced(t *testing.T) {
 		if !other.Cluster().View().Removed(id) {
 			t.Error("node that left is still a member")
 		}
-		if err := clustertest.PutLimits(ctx, other, "after", 1); err != nil {
+		if err := clustertest.PutValue(ctx, other, "after", 1); err != nil {
 			t.Error(err)
 		}
 	})
@@ -183,7 +183,7 @@ func TestSalvageReplaysTheSnapshotAndTheLog(t *testing.T) {
 		// The second round needs the snapshot that the first one wrote.
 		apps := []string{"first", "second"}
 		for round, app := range apps {
-			testenv.Eventually(t, "write", func() error { return clustertest.PutLimits(t.Context(), n, app, 4) })
+			testenv.Eventually(t, "write", func() error { return clustertest.PutValue(t.Context(), n, app, 4) })
 			n.Kill()
 			if err := errors.Join(os.Truncate(cluster.GroupMark(n.Dir(), "control"), 3), os.RemoveAll(filepath.Join(n.Dir(), "state"))); err != nil {
 				t.Fatal(err)
@@ -193,7 +193,7 @@ func TestSalvageReplaysTheSnapshotAndTheLog(t *testing.T) {
 			}
 			n.Start()
 			for _, kept := range apps[:round+1] {
-				if clustertest.LimitOf(n.Cluster().View(), kept) != 4 {
+				if clustertest.ValueOf(n.Cluster().View(), kept) != 4 {
 					t.Errorf("the %s salvage lost the %s write", app, kept)
 				}
 			}

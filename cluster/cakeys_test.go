@@ -67,7 +67,7 @@ func TestOnlyVotersHaveCAKeys(t *testing.T) {
 		if err := leader.Cluster().SetDraining(ctx, voter.Cluster().ID(), false); err != nil {
 			t.Fatal(err)
 		}
-		token, err := voter.Cluster().CreateJoinToken(ctx, time.Hour, 1)
+		token, err := leader.Cluster().CreateJoinToken(ctx, time.Hour, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,7 +104,7 @@ func TestCertificatesRenewThemselves(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		defer cancel()
-		if err := clustertest.PutLimits(ctx, fleet.Nodes()[1], "renewed", 1); err != nil {
+		if err := clustertest.PutValue(ctx, fleet.Nodes()[1], "renewed", 1); err != nil {
 			t.Error(err)
 		}
 	})
@@ -125,7 +125,7 @@ func TestClusterReturnsAfterTwoMonthsOff(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		defer cancel()
-		if err := clustertest.PutLimits(ctx, fleet.Nodes()[1], "back", 1); err != nil {
+		if err := clustertest.PutValue(ctx, fleet.Nodes()[1], "back", 1); err != nil {
 			t.Fatal(err)
 		}
 		fleet.AwaitSameState()

@@ -89,7 +89,7 @@ func TestOriginalOutlivesItsClone(t *testing.T) {
 		fleet.AwaitSettled()
 		leader, original := fleet.Nodes()[0], fleet.Nodes()[1]
 		clone := cloneOf(t, fleet, original)
-		testenv.Eventually(t, "write", func() error { return clustertest.PutLimits(t.Context(), leader, "app", 6) })
+		testenv.Eventually(t, "write", func() error { return clustertest.PutValue(t.Context(), leader, "app", 6) })
 		written := leader.Cluster().Group().Stats().Last
 		testenv.Eventually(t, "replicate the write", func() error {
 			if last := original.Cluster().Group().Stats().Last; last < written {
@@ -119,7 +119,7 @@ func TestOriginalOutlivesItsClone(t *testing.T) {
 			if id, _ := original.Cluster().Group().Leader(); id == "" {
 				return errors.New("it has no leader")
 			}
-			return clustertest.PutLimits(t.Context(), original, "app", 7)
+			return clustertest.PutValue(t.Context(), original, "app", 7)
 		})
 	})
 }

@@ -39,8 +39,9 @@ type Cluster struct {
 	reads   *readBatch
 	applied *query.Query[state.Index, struct{}]
 	sighted *query.Query[string, raftgroup.Sighting]
-	members *grpc.Server // Serves cluster members.
-	joiners *grpc.Server // Serves joining machines.
+	roles   map[string]query.Role // By gRPC method. Read-only once Run has started.
+	members *grpc.Server          // Serves cluster members.
+	joiners *grpc.Server          // Serves joining machines.
 
 	groups sync.Map                      // Every *raftgroup.Group on this node, by name.
 	moved  bool                          // The state had another address for this node at the start.
@@ -80,6 +81,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c := &Cluster{
 		cfg:          cfg,
 		clock:        newWallClock(cfg.Clock),
+		roles:        map[string]query.Role{},
 		clones:       make(chan *clusterpb.IdentityClaim, 4),
 		reconcile:    make(chan struct{}, 1),
 		peersChanged: make(chan struct{}, 1),
@@ -224,11 +226,15 @@ func (c *Cluster) openGroup() (func() error, error) {
 
 // openRPC prepares the gRPC servers; Run serves them.
 func (c *Cluster) openRPC() (func() error, error) {
-	c.members = newRPCServer(c.admit, true)
-	c.joiners = newRPCServer(c.admit, false)
+	c.members = newRPCServer(c.authorize)
+	c.joiners = newRPCServer(func(context.Context, string) error { return nil })
 	clusterpb.RegisterControlServiceServer(c.members, &controlServer{c: c})
-	c.applied = query.New(c, "Applied", AppliedTimeout, c.answerApplied)
-	c.sighted = query.New(c, "Sighting", query.Timeout, c.answerSighting)
+	c.Require(query.Voter, clusterpb.ControlService_StoreCAKeys_FullMethodName)
+	c.Require(query.Member, clusterpb.ControlService_Propose_FullMethodName, clusterpb.ControlService_ReadIndex_FullMethodName,
+		clusterpb.ControlService_Follow_FullMethodName, clusterpb.ControlService_Sign_FullMethodName,
+		clusterpb.ControlService_Check_FullMethodName, clusterpb.ControlService_Hello_FullMethodName)
+	c.applied = query.New(c, "Applied", query.Member, AppliedTimeout, c.answerApplied)
+	c.sighted = query.New(c, "Sighting", query.Member, query.Timeout, c.answerSighting)
 	clusterpb.RegisterJoinServiceServer(c.joiners, &joinServer{c: c})
 	return func() error {
 		c.members.Stop()
@@ -243,6 +249,9 @@ func (c *Cluster) openRPC() (func() error, error) {
 func (c *Cluster) Run(ctx context.Context) error {
 	if !c.running.CompareAndSwap(false, true) {
 		return errors.New("run cluster: Run was already called")
+	}
+	if err := c.checkRoles(); err != nil {
+		return fmt.Errorf("run cluster: %w", err)
 	}
 	rpc, err := c.mux.Listen(rpcProto, raftgroup.MembersOnly)
 	if err != nil {
@@ -382,7 +391,7 @@ func (c *Cluster) LeaderWork(work func(context.Context)) {
 }
 
 // RegisterService adds a gRPC service for other members. Handlers identify the caller
-// with PeerID. Call RegisterService before Run.
+// with PeerID. Call RegisterService, and Require for each method, before Run.
 func (c *Cluster) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	c.members.RegisterService(desc, impl)
 }

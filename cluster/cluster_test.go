@@ -20,10 +20,10 @@ func TestThreeNodesFormAClusterAndAgree(t *testing.T) {
 	defer cancel()
 	for i, n := range fleet.Nodes() {
 		app := fmt.Sprintf("app-%d", i)
-		if err := clustertest.PutLimits(ctx, n, app, uint32(i+1)); err != nil {
+		if err := clustertest.PutValue(ctx, n, app, uint32(i+1)); err != nil {
 			t.Fatalf("write through node %d: %v", i, err)
 		}
-		if got := clustertest.LimitOf(n.Cluster().View(), app); got != uint32(i+1) {
+		if got := clustertest.ValueOf(n.Cluster().View(), app); got != uint32(i+1) {
 			t.Errorf("node %d does not see its own write: %d", i, got)
 		}
 		for j, other := range fleet.Nodes() {
@@ -31,7 +31,7 @@ func TestThreeNodesFormAClusterAndAgree(t *testing.T) {
 			if err != nil {
 				t.Fatalf("consistent read on node %d: %v", j, err)
 			}
-			if got := clustertest.LimitOf(view, app); got != uint32(i+1) {
+			if got := clustertest.ValueOf(view, app); got != uint32(i+1) {
 				t.Errorf("node %d does not see the write of node %d", j, i)
 			}
 		}

@@ -126,8 +126,9 @@ type NodeInfo struct {
 	// Network and Addresses are described in state.Member.
 	Network   clusterpb.NetworkMode
 	Addresses []string
-	// Labels are set by the operator and matched by node selectors.
-	Labels map[string]string
+	// Labels and NeverVote count only when the node joins; see state.Member.
+	Labels    map[string]string
+	NeverVote bool
 }
 
 // Timings holds the cluster's intervals and timeouts.

@@ -64,6 +64,10 @@ var (
 	// ErrDenied means that the calling node is not authorized.
 	ErrDenied = errors.New("node is not authorized")
 
+	// ErrNotVoter means that the leader refused a command from this node, which changed nothing.
+	// A management request meets it if the node loses its vote while it serves the request.
+	ErrNotVoter = errdefs.New(errdefs.ErrNoLeader, "only a voter can make this change, and this node is not one now")
+
 	// ErrTooNew means that the cluster's state requires a newer release. The node
 	// serves reads from its last state until it is upgraded.
 	ErrTooNew = errors.New("cluster runs a newer release than this node")

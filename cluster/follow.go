@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -81,38 +82,42 @@ func (c *Cluster) needsFeed() bool {
 	return leader == "" || c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Observer
 }
 
-// pickSource returns a Raft member to follow, other than last if possible. It avoids
-// the leader, which is the busiest.
+// pickSource returns a node to follow, other than last if possible. It prefers a live voter that
+// does not lead, since the leader is the busiest.
 func (c *Cluster) pickSource(last state.NodeID) state.NodeID {
-	leader := c.Leader()
-	var best, rest []state.NodeID
-	for _, m := range c.View().Members() {
+	view, leader := c.View(), c.Leader()
+	var followers, leading, silent, rest []state.NodeID
+	for _, m := range view.Members() {
 		switch {
 		case m.ID == c.id.ID || m.ID == last:
-		case m.Role != clusterpb.Role_ROLE_VOTER && m.Role != clusterpb.Role_ROLE_STANDBY:
+		case m.Role != clusterpb.Role_ROLE_VOTER:
+			rest = append(rest, m.ID)
+		case !c.seenAlive(m.ID):
+			silent = append(silent, m.ID)
 		case m.ID == leader:
-			rest = append(rest, m.ID)
-		case c.seenAlive(m.ID):
-			best = append(best, m.ID)
+			leading = append(leading, m.ID)
 		default:
-			rest = append(rest, m.ID)
+			followers = append(followers, m.ID)
 		}
 	}
-	if len(best) == 0 {
-		best = rest
-	}
-	if len(best) == 0 {
-		// The local state is empty or very old.
-		for _, p := range c.dir.peers() {
-			if p.ID != c.id.ID && p.ID != last {
-				best = append(best, p.ID)
-			}
+	for _, p := range c.dir.peers() { // the local state may be empty or very old
+		if p.ID != c.id.ID && p.ID != last && view.Member(p.ID) == nil {
+			rest = append(rest, p.ID)
 		}
 	}
-	if len(best) == 0 {
-		return last
+	if last == "" && view.MemberCount() == 0 && len(rest) > 0 {
+		return rest[0] // a join lists the voters first
 	}
-	return best[rand.IntN(len(best))]
+	order := [][]state.NodeID{followers, leading, silent, rest}
+	if last != "" && rand.IntN(3) == 0 { // the voters may have been replaced
+		order = [][]state.NodeID{rest, followers, leading, silent}
+	}
+	for _, nodes := range order {
+		if len(nodes) > 0 {
+			return nodes[rand.IntN(len(nodes))]
+		}
+	}
+	return last
 }
 
 // seenAlive reports whether gossip considers node alive.
@@ -141,8 +146,12 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 	}))
 	defer c.feedAwaited.Store(nil)
 
+	client := clusterpb.NewControlServiceClient(conn)
+	if err := c.checkSource(ctx, source, client); err != nil {
+		return err
+	}
 	position, _ := c.fsm.Position()
-	stream, err := clusterpb.NewControlServiceClient(conn).Follow(ctx, &clusterpb.FollowRequest{
+	stream, err := client.Follow(ctx, &clusterpb.FollowRequest{
 		After: uint64(position), Epoch: *c.epoch.Load(),
 	})
 	if err != nil {
@@ -167,8 +176,8 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 		} else if leaderless++; leaderless >= maxMissedHeartbeats {
 			return fmt.Errorf("source %s has no leader: %w", source, ErrNoLeader)
 		}
-		if !c.needsFeed() {
-			return nil
+		if !c.needsFeed() || step.GetSnapshot() == nil && step.GetEntries() == nil && !c.HasRole(source, query.Voter) {
+			return nil // the source of an idle feed must still be a voter, or prove itself again
 		}
 	}
 }

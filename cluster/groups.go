@@ -46,7 +46,12 @@ func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	cfg.Ask = func(ctx context.Context, id raftgroup.NodeID) (raftgroup.Sighting, error) {
 		return c.sighted.Ask(ctx, state.NodeID(id), name)
 	}
-	cfg.OnOpen = func(g *raftgroup.Group) { c.groups.Store(name, g) }
+	cfg.Votes, cfg.BeforeChange = c.votesIn(name), c.beforeEventsChange
+	cfg.OnOpen = func(g *raftgroup.Group) {
+		if c.groups.Store(name, g); name != controlGroup {
+			g.LeaderWork(func(ctx context.Context) { c.reconcileEventsVoters(ctx, g) })
+		}
+	}
 	return cfg
 }
 

@@ -128,6 +128,7 @@ func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey) (*clust
 			Os: cfg.Info.OS, Arch: cfg.Info.Arch, Cpus: uint32(cfg.Info.CPUs), MemoryBytes: cfg.Info.MemoryBytes,
 			Runtimes: cfg.Info.Runtimes, SandboxLevel: uint32(cfg.Info.SandboxLevel), FeatureLevel: state.FeatureLevel,
 			Network: cfg.Info.Network, Addresses: cfg.Info.Addresses, Versions: cfg.Info.Versions,
+			Labels: cfg.Info.Labels, NeverVote: cfg.Info.NeverVote,
 		},
 	}, nil
 }

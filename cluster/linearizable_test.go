@@ -169,7 +169,7 @@ func (h *history) write(t *testing.T, ctx context.Context, client int, n *cluste
 	op, call := registerOp{write: true, value: value}, time.Now()
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	switch err := clustertest.PutLimits(ctx, n, "register", value); {
+	switch err := clustertest.PutValue(ctx, n, "register", value); {
 	case err == nil:
 		h.add(client, op, call, 0, true)
 	case errors.Is(err, errdefs.ErrOutcomeUnknown), ctx.Err() != nil && !errors.Is(err, cluster.ErrNoLeader):
@@ -187,7 +187,7 @@ func (h *history) read(t *testing.T, ctx context.Context, client int, n *cluster
 	view, err := n.Cluster().Consistent(ctx)
 	switch {
 	case err == nil:
-		h.add(client, registerOp{}, call, clustertest.LimitOf(view, "register"), true)
+		h.add(client, registerOp{}, call, clustertest.ValueOf(view, "register"), true)
 	case ctx.Err() == nil && !errors.Is(err, cluster.ErrNoLeader):
 		t.Errorf("read: %v", err)
 	}

@@ -39,14 +39,14 @@ func (c *Cluster) gossipMeta() *clusterpb.GossipMeta {
 	}
 }
 
-// memberMatches reports whether the stored record m matches d.
+// memberMatches reports whether the stored record m matches d, as far as a node may change it.
 func memberMatches(m *state.Member, d *clusterpb.Member) bool {
 	return m.Name == d.GetName() && m.APIAddress == d.GetApiAddress() && m.PeerAddress == d.GetPeerAddress() &&
 		m.GossipAddress == d.GetGossipAddress() && m.OS == d.GetOs() && m.Arch == d.GetArch() &&
 		m.CPUs == int(d.GetCpus()) && m.MemoryBytes == d.GetMemoryBytes() &&
 		slices.Equal(m.Runtimes, d.GetRuntimes()) && m.SandboxLevel == int(d.GetSandboxLevel()) &&
 		m.Network == d.GetNetwork() && slices.Equal(m.Addresses, d.GetAddresses()) &&
-		m.FeatureLevel == d.GetFeatureLevel() && maps.Equal(m.Labels, d.GetLabels()) && maps.Equal(m.Versions, d.GetVersions())
+		m.FeatureLevel == d.GetFeatureLevel() && maps.Equal(m.Versions, d.GetVersions())
 }
 
 // syncMember keeps this node's member record up to date, since a restart can change its

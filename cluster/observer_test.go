@@ -35,18 +35,18 @@ func TestObserversFollowAndServe(t *testing.T) {
 			return fmt.Errorf("%d observers and %d standbys", len(fleet.Observers()), standbys)
 		})
 
-		if err := clustertest.PutLimits(ctx, observer, "x", 1); err != nil {
+		if err := clustertest.PutValue(ctx, observer, "x", 1); err != nil {
 			t.Fatalf("write through the observer: %v", err)
 		}
 		view, err := observer.Cluster().Consistent(ctx)
-		if err != nil || clustertest.LimitOf(view, "x") != 1 {
+		if err != nil || clustertest.ValueOf(view, "x") != 1 {
 			t.Fatalf("consistent read on the observer: %v", err)
 		}
 		fleet.AwaitSameState()
 
 		// It catches up on writes made while it was down.
 		observer.Kill()
-		if err := clustertest.PutLimits(ctx, fleet.Leader(), "x", 2); err != nil {
+		if err := clustertest.PutValue(ctx, fleet.Leader(), "x", 2); err != nil {
 			t.Fatal(err)
 		}
 		observer.Start()
@@ -62,12 +62,12 @@ func TestObserversFollowAndServe(t *testing.T) {
 		observer.Kill()
 		observer.Start()
 		observer.AwaitReady()
-		if got := clustertest.LimitOf(observer.Cluster().View(), "x"); got != 2 {
+		if got := clustertest.ValueOf(observer.Cluster().View(), "x"); got != 2 {
 			t.Errorf("observer without a quorum reads %d, want 2", got)
 		}
 		short, cancelShort := context.WithTimeout(ctx, 500*time.Millisecond)
 		defer cancelShort()
-		if err := clustertest.PutLimits(short, observer, "x", 3); err == nil {
+		if err := clustertest.PutValue(short, observer, "x", 3); err == nil {
 			t.Error("observer wrote without a quorum")
 		}
 	})
@@ -98,7 +98,7 @@ func TestLostVoterIsReplaced(t *testing.T) {
 			return nil
 		})
 		fleet.AwaitSettled()
-		if err := clustertest.PutLimits(ctx, leader, "while-off", 1); err != nil {
+		if err := clustertest.PutValue(ctx, leader, "while-off", 1); err != nil {
 			t.Fatal(err)
 		}
 		lost.Start()

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/test/testenv"
@@ -123,7 +124,10 @@ func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {
 		fleet := clustertest.New(t)
-		fleet.OnOpen(func(c *cluster.Cluster) { c.RegisterService(whoDesc(), who{}) })
+		fleet.OnOpen(func(c *cluster.Cluster) {
+			c.RegisterService(whoDesc(), who{})
+			c.Require(query.Member, "/test.Who/Who")
+		})
 		fleet.Bootstrap()
 		fleet.Join()
 		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
@@ -231,7 +235,7 @@ func TestLeadershipFlaps(t *testing.T) {
 				defer cancel()
 				return old.Cluster().TransferLeadership(short)
 			})
-			if err := clustertest.PutLimits(ctx, fleet.Nodes()[round%3], "flap", uint32(round+1)); err != nil {
+			if err := clustertest.PutValue(ctx, fleet.Nodes()[round%3], "flap", uint32(round+1)); err != nil {
 				t.Fatalf("round %d: %v", round, err)
 			}
 		}

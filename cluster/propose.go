@@ -24,8 +24,9 @@ import (
 const hintsMax = 2
 
 // Propose commits a command and returns its result once it is visible in this node's
-// View. It works on any node: it forwards to the leader and retries with the same
-// command ID until ctx is done, or for Timings.Propose if ctx has no deadline.
+// View. It forwards to the leader and retries with the same command ID until ctx is done,
+// or for Timings.Propose if ctx has no deadline. On a non-voter it returns ErrNotVoter,
+// except for the commands of [state.View.FromNonVoter].
 //
 // A command that the state machine refuses is not an error; see state.Refused.
 // ErrNoLeader, errdefs.ErrOverloaded and errdefs.ErrDiskFull mean that nothing changed. After
@@ -38,10 +39,13 @@ func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clu
 		defer cancel()
 	}
 	command = c.complete(attribute(ctx, command))
+	command.Node = string(cmp.Or(Origin(ctx), c.id.ID))
 	ctx, cancel := c.group.WhileLed(ctx)
 	defer cancel()
 	result, err := c.proposeUntil(ctx, command)
-	if err != nil {
+	if errors.Is(err, ErrDenied) && !errors.Is(err, errdefs.ErrOutcomeUnknown) {
+		return nil, ErrNotVoter
+	} else if err != nil {
 		return nil, fmt.Errorf("propose: %w", err)
 	}
 	if err := c.awaitPosition(ctx, state.Index(result.GetIndex())); err != nil {
@@ -186,6 +190,9 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 	data, err := state.Encode(command)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errdefs.ErrTooLarge, err)
+	}
+	if err := state.CheckEntry(data); err != nil { // every node would halt
+		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	propose := c.group.Propose
 	if state.IsSystemWrite(command) {

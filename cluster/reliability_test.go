@@ -25,7 +25,7 @@ func TestRebootOfAllNodesEndsInOneCluster(t *testing.T) {
 		defer cancel()
 		for round := range testenv.Size(2, 50) {
 			app := fmt.Sprintf("round-%d", round)
-			if err := clustertest.PutLimits(ctx, fleet.Nodes()[round%3], app, 7); err != nil {
+			if err := clustertest.PutValue(ctx, fleet.Nodes()[round%3], app, 7); err != nil {
 				t.Fatalf("round %d: write: %v", round, err)
 			}
 			for _, n := range fleet.Nodes() {
@@ -45,7 +45,7 @@ func TestRebootOfAllNodesEndsInOneCluster(t *testing.T) {
 				if err != nil {
 					t.Fatalf("round %d: read: %v", round, err)
 				}
-				if view.ClusterID() != before || clustertest.LimitOf(view, app) != 7 {
+				if view.ClusterID() != before || clustertest.ValueOf(view, app) != 7 {
 					t.Fatalf("round %d: node %d lost the cluster or the write", round, n.Number)
 				}
 			}
@@ -70,7 +70,7 @@ func TestAddressChangeAfterKill(t *testing.T) {
 			if victim.Cluster().ID() != id || victim.Cluster().PeerAddress() == address {
 				t.Fatalf("node came back as %s on %s", victim.Cluster().ID(), victim.Cluster().PeerAddress())
 			}
-			if err := clustertest.PutLimits(ctx, victim, "back", uint32(i+1)); err != nil {
+			if err := clustertest.PutValue(ctx, victim, "back", uint32(i+1)); err != nil {
 				t.Fatalf("write through the returned node: %v", err)
 			}
 			testenv.Eventually(t, "record the new address", func() error {
@@ -101,7 +101,7 @@ func TestNoQuorumStillServes(t *testing.T) {
 		fleet := clustertest.Start(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 		defer cancel()
-		if err := clustertest.PutLimits(ctx, fleet.Nodes()[0], "kept", 5); err != nil {
+		if err := clustertest.PutValue(ctx, fleet.Nodes()[0], "kept", 5); err != nil {
 			t.Fatal(err)
 		}
 		fleet.AwaitSameState()
@@ -110,12 +110,12 @@ func TestNoQuorumStillServes(t *testing.T) {
 		fleet.Nodes()[1].Kill()
 		check := func(when string) {
 			t.Helper()
-			if got := clustertest.LimitOf(last.Cluster().View(), "kept"); got != 5 {
+			if got := clustertest.ValueOf(last.Cluster().View(), "kept"); got != 5 {
 				t.Errorf("%s: node reads %d, want 5", when, got)
 			}
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			err := clustertest.PutLimits(short, last, "new", 1)
+			err := clustertest.PutValue(short, last, "new", 1)
 			if !errors.Is(err, cluster.ErrNoLeader) && !errors.Is(err, errdefs.ErrOutcomeUnknown) {
 				t.Errorf("%s: write without quorum: %v", when, err)
 			}
@@ -140,7 +140,7 @@ func TestStaleLeaderServesNoConsistentRead(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 		defer cancel()
 		old := fleet.Leader()
-		if err := clustertest.PutLimits(ctx, old, "x", 1); err != nil {
+		if err := clustertest.PutValue(ctx, old, "x", 1); err != nil {
 			t.Fatal(err)
 		}
 		fleet.Isolate(old)
@@ -155,18 +155,18 @@ func TestStaleLeaderServesNoConsistentRead(t *testing.T) {
 		testenv.Eventually(t, "write without the old leader", func() error {
 			short, cancel := context.WithTimeout(ctx, 2*time.Second)
 			defer cancel()
-			return clustertest.PutLimits(short, others[0], "x", 2)
+			return clustertest.PutValue(short, others[0], "x", 2)
 		})
 		short, cancelShort := context.WithTimeout(ctx, time.Second)
 		defer cancelShort()
-		if view, err := old.Cluster().Consistent(short); err == nil && clustertest.LimitOf(view, "x") != 2 {
-			t.Errorf("isolated leader read %d as consistent, want 2", clustertest.LimitOf(view, "x"))
+		if view, err := old.Cluster().Consistent(short); err == nil && clustertest.ValueOf(view, "x") != 2 {
+			t.Errorf("isolated leader read %d as consistent, want 2", clustertest.ValueOf(view, "x"))
 		} else if err != nil && !errors.Is(err, cluster.ErrNoLeader) {
 			t.Errorf("isolated leader: %v, want ErrNoLeader", err)
 		}
 		fleet.Heal(old)
 		testenv.Eventually(t, "catch up after the cut", func() error {
-			if got := clustertest.LimitOf(old.Cluster().View(), "x"); got != 2 {
+			if got := clustertest.ValueOf(old.Cluster().View(), "x"); got != 2 {
 				return fmt.Errorf("healed leader reads %d", got)
 			}
 			return nil
@@ -195,11 +195,11 @@ func TestAsymmetricPartition(t *testing.T) {
 		testenv.Eventually(t, "write through the cut node", func() error {
 			short, cancel := context.WithTimeout(ctx, 3*time.Second)
 			defer cancel()
-			return clustertest.PutLimits(short, follower, "x", 3)
+			return clustertest.PutValue(short, follower, "x", 3)
 		})
 		testenv.Eventually(t, "see the write behind the cut", func() error {
 			for _, n := range fleet.Nodes() {
-				if got := clustertest.LimitOf(n.Cluster().View(), "x"); got != 3 {
+				if got := clustertest.ValueOf(n.Cluster().View(), "x"); got != 3 {
 					return fmt.Errorf("node %d reads %d", n.Number, got)
 				}
 			}
@@ -231,7 +231,7 @@ func TestLeaderWithSkewedClockStepsDown(t *testing.T) {
 		defer cancel()
 		// Its writes carry the leader's time.
 		before := fleet.Leader().Cluster().View().Time()
-		if err := clustertest.PutLimits(ctx, old, "late", 1); err != nil {
+		if err := clustertest.PutValue(ctx, old, "late", 1); err != nil {
 			t.Fatal(err)
 		}
 		if after := old.Cluster().View().Time(); after.Before(before) {
@@ -264,7 +264,7 @@ func TestRemovedNodeIsCutOff(t *testing.T) {
 		if _, err := leader.Cluster().Dial(ctx, id, "covey-rpc"); !errors.Is(err, cluster.ErrRemoved) {
 			t.Errorf("dial of a removed node: %v, want ErrRemoved", err)
 		}
-		if err := clustertest.PutLimits(ctx, leader, "after", 1); err != nil {
+		if err := clustertest.PutValue(ctx, leader, "after", 1); err != nil {
 			t.Errorf("write after the removal: %v", err)
 		}
 		victim.Kill()

@@ -86,19 +86,8 @@ func PeerID(ctx context.Context) (state.NodeID, bool) {
 	return info.node, ok && info.node != ""
 }
 
-// newRPCServer returns a gRPC server for the peer port. It authorizes every call,
-// because a connection can outlive the removal of its node.
-func newRPCServer(admit func(state.NodeID) error, members bool) *grpc.Server {
-	check := func(ctx context.Context) error {
-		if !members {
-			return nil
-		}
-		node, ok := PeerID(ctx)
-		if !ok {
-			return fmt.Errorf("identify caller: %w", ErrDenied)
-		}
-		return admit(node)
-	}
+// newRPCServer returns a gRPC server for the peer port. check authorizes each call by its method.
+func newRPCServer(check func(ctx context.Context, method string) error) *grpc.Server {
 	return grpc.NewServer(
 		grpc.Creds(peerCredentials{}),
 		grpc.MaxRecvMsgSize(messageMax), grpc.MaxSendMsgSize(messageMax),
@@ -109,15 +98,15 @@ func newRPCServer(admit func(state.NodeID) error, members bool) *grpc.Server {
 		grpc.MaxConcurrentStreams(1024),
 		// Otherwise a handler could write to the data directory after Close.
 		grpc.WaitForHandlers(true),
-		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
-			if err := check(ctx); err != nil {
+		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
+			if err := check(ctx, info.FullMethod); err != nil {
 				return nil, toStatus(err)
 			}
 			res, err := h(ctx, req)
 			return res, toStatus(err)
 		}),
-		grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
-			if err := check(s.Context()); err != nil {
+		grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, h grpc.StreamHandler) error {
+			if err := check(s.Context(), info.FullMethod); err != nil {
 				return toStatus(err)
 			}
 			return toStatus(h(srv, s))

@@ -8,7 +8,9 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
 // controlServer serves other members. The gRPC interceptors authorize callers and
@@ -22,6 +24,15 @@ type controlServer struct {
 func (s *controlServer) Propose(ctx context.Context, req *clusterpb.ProposeRequest) (*clusterpb.ProposeResponse, error) {
 	if req.GetCommand() == nil {
 		return nil, fmt.Errorf("propose for a peer: no command: %w", ErrDenied)
+	}
+	// Only the leader is sure to know the caller's role.
+	if node, _ := PeerID(ctx); !s.c.IsLeader() {
+		leader, _ := s.c.group.Leader()
+		return nil, &rpcerr.NotLeaderError{Leader: string(leader)}
+	} else if !s.c.HasRole(node, query.Voter) {
+		if err := s.c.View().FromNonVoter(node, req.GetCommand()); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrDenied, err)
+		}
 	}
 	result, err := s.c.proposeHere(ctx, req.GetCommand())
 	if err != nil {
@@ -56,13 +67,8 @@ func (s *controlServer) Sign(ctx context.Context, req *clusterpb.SignRequest) (*
 	return &clusterpb.SignResponse{Certificate: certificate}, nil
 }
 
-// StoreCAKeys implements clusterpb.ControlServiceServer. It accepts keys only from a
-// voter.
-func (s *controlServer) StoreCAKeys(ctx context.Context, req *clusterpb.StoreCAKeysRequest) (*clusterpb.StoreCAKeysResponse, error) {
-	node, _ := PeerID(ctx)
-	if m := s.c.View().Member(node); m == nil || m.Role != clusterpb.Role_ROLE_VOTER {
-		return nil, fmt.Errorf("store CA keys: sender %s is not a voter: %w", node, ErrDenied)
-	}
+// StoreCAKeys implements clusterpb.ControlServiceServer.
+func (s *controlServer) StoreCAKeys(_ context.Context, req *clusterpb.StoreCAKeysRequest) (*clusterpb.StoreCAKeysResponse, error) {
 	keys, err := pki.ParseCAKeys(req.GetAuthorityKey(), req.GetKek())
 	if err != nil {
 		return nil, err
@@ -74,12 +80,13 @@ func (s *controlServer) StoreCAKeys(ctx context.Context, req *clusterpb.StoreCAK
 }
 
 // Check implements clusterpb.ControlServiceServer.
-func (s *controlServer) Check(context.Context, *clusterpb.CheckRequest) (*clusterpb.CheckResponse, error) {
+func (s *controlServer) Check(_ context.Context, req *clusterpb.CheckRequest) (*clusterpb.CheckResponse, error) {
 	position, _ := s.c.fsm.Position()
 	return &clusterpb.CheckResponse{
 		TimeUnixNs:   s.c.cfg.Clock.Now().UnixNano(),
 		FeatureLevel: state.FeatureLevel,
 		Index:        uint64(position),
+		Proof:        s.c.creds.Authority().Prove(s.c.id.ID, req.GetChallenge()),
 	}, nil
 }
 

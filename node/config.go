@@ -48,8 +48,10 @@ type Config struct {
 	Name string
 
 	// Labels, such as disk=ssd, are matched by the node selectors of functions.
-	// Changing them needs a restart.
 	Labels map[string]string
+	// NeverVote keeps the node from voting, and so from the cluster's keys. Like Labels, it counts
+	// when the node joins. Only an admin can change them later.
+	NeverVote bool
 
 	// API, Peer and Gossip are the addresses to listen on, "host:port". An
 	// empty host means all interfaces; port 0 lets the system choose.
@@ -219,6 +221,9 @@ func (c *Config) Validate() error {
 	}
 	if _, err := runtimes.Select(c.Runtimes); err != nil {
 		bad("runtimes", "%v", err)
+	}
+	if c.NeverVote && c.Init {
+		bad("never-vote", "the first node of a cluster is its only voter")
 	}
 	if len(c.Labels) > state.MaxNodeLabels {
 		bad("node-label", "%d labels, at most %d are allowed", len(c.Labels), state.MaxNodeLabels)

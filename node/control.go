@@ -69,8 +69,8 @@ func ReadAdminToken(dataDir string) (string, error) {
 }
 
 // LocalTokenFile holds an admin token that only this node accepts, within the data
-// directory. It is not replicated and cannot be revoked, so the machine's root user is never
-// locked out. To replace it, delete the file and restart the node.
+// directory. It is not replicated and cannot be revoked, so a voter's root user is never
+// locked out. On a non-voter it can only read and invoke. To replace it, delete the file and restart the node.
 const LocalTokenFile = "local.token"
 
 // openCredentials loads the local token, or creates it if it is missing or damaged.

@@ -98,17 +98,6 @@ func TestAccessKeysWorkOnNodesThatHoldNoSecrets(t *testing.T) {
 		return nil
 	})
 
-	// The standby may open other secrets, but never that of an access key.
-	testenv.Poll(t, func() error {
-		sealed, err := standby.Vault().Seal(t.Context(), "test:a", []byte("secret"))
-		if err != nil {
-			return err
-		}
-		if secret, err := standby.Vault().Open(t.Context(), "test:a", sealed); string(secret) != "secret" {
-			return fmt.Errorf("opened %q: %w", secret, err)
-		}
-		return nil
-	})
 	key := standby.Cluster().View().Token(state.TokenID(fresh.ID))
 	if _, err := standby.Vault().Open(t.Context(), auth.SealName(key.ID), key.Sealed); err == nil {
 		t.Error("a voter revealed an access key to the standby")

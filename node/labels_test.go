@@ -17,9 +17,11 @@ func TestWorkFollowsTheLabelsOfNodes(t *testing.T) {
 	first, second := c.Nodes[0], c.Nodes[1]
 	label := func(n *nodetest.Node, labels map[string]string) {
 		t.Helper()
-		n.Stop()
-		n.Config.Labels = labels
-		n.Start()
+		cl := c.Client(n)
+		defer cl.Close()
+		if err := cl.UpdateNode(t.Context(), n.Config.Name, wire.NodeUpdate{SetLabels: labels}); err != nil {
+			t.Fatal(err)
+		}
 	}
 	awaitLabel := func(name, want string) {
 		t.Helper()

@@ -36,6 +36,7 @@ import (
 	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
+	"github.com/covey-dev/covey/node/api/forward"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
@@ -305,7 +306,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	c.Info = cluster.NodeInfo{
 		OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.NumCPU(),
 		MemoryBytes: uint64(n.memory()), Runtimes: n.runtimes.Names(), SandboxLevel: int(n.sandbox.Level()),
-		Labels: n.cfg.Labels, Network: n.networkMode(), Addresses: n.ownAddresses(), Versions: n.runtimes.Versions(),
+		Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote, Network: n.networkMode(), Addresses: n.ownAddresses(), Versions: n.runtimes.Versions(),
 	}
 	c.OnWarm, c.OnPeers, c.OnBadJoin = n.onWarm, n.onPeers, n.auditBadJoin
 	c.Exit = func(reason error) {
@@ -471,13 +472,13 @@ func (n *Node) openBlobs(ctx context.Context) (err error) {
 func (n *Node) openInspector(context.Context) error {
 	n.inspector = inspect.New(inspect.Config{
 		Name: n.cfg.Name, Build: n.cfg.Build, DataDir: n.cfg.DataDir, BlobCache: n.cfg.BlobCache,
-		Network: n.networkMode(), ACME: n.domains.acme != nil, Draining: n.draining.Load,
+		Network: n.networkMode(), ACME: n.domains.acme != nil, Draining: n.draining.Load, Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote,
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Connections: n.connected.Manager, Certificates: n.domains.certificates,
 		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(),
 		Records: n.records, History: n.history, Journal: n.journal, Access: n.access, Logger: n.log,
 	})
 	n.instances = deploy.NewInstances(deploy.Config{
-		Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, Nodes: n.inspector.Nodes, Draining: n.draining.Load, Logger: n.log,
+		Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, Nodes: n.inspector.Nodes, Draining: n.draining.Load, Lend: n.keys.vault.Lend, Logger: n.log,
 	})
 	return nil
 }
@@ -532,6 +533,11 @@ func (n *Node) openAPI(context.Context) error {
 			return err
 		}
 	}
+	voters, err := forward.New(n.cluster, n.audit.Client)
+	if err != nil {
+		return err
+	}
+	cfg.Forward, cfg.Forwarded = voters.Forward, voters.Listener
 	s, err := api.New(cfg)
 	if err != nil {
 		return err

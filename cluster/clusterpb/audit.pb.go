@@ -130,7 +130,9 @@ type AuditRecord struct {
 	Outcome string `protobuf:"bytes,8,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	Reason  string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
 	// How many earlier records of this actor a rate limit dropped.
-	Suppressed    uint64 `protobuf:"varint,10,opt,name=suppressed,proto3" json:"suppressed,omitempty"`
+	Suppressed uint64 `protobuf:"varint,10,opt,name=suppressed,proto3" json:"suppressed,omitempty"`
+	// The ID of the node at which the request entered the cluster.
+	Node          string `protobuf:"bytes,260,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -235,6 +237,13 @@ func (x *AuditRecord) GetSuppressed() uint64 {
 	return 0
 }
 
+func (x *AuditRecord) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
 // RecordAudit adds records that no other command produces, such as denials.
 type RecordAudit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -292,7 +301,7 @@ const file_cluster_clusterpb_audit_proto_rawDesc = "" +
 	"\x05admin\x18\x04 \x01(\bR\x05admin\x12\x18\n" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x06 \x01(\tR\trequestId\"\x9c\x02\n" +
+	"request_id\x18\x06 \x01(\tR\trequestId\"\xb1\x02\n" +
 	"\vAuditRecord\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -307,7 +316,8 @@ const file_cluster_clusterpb_audit_proto_rawDesc = "" +
 	"\n" +
 	"suppressed\x18\n" +
 	" \x01(\x04R\n" +
-	"suppressed\"F\n" +
+	"suppressed\x12\x13\n" +
+	"\x04node\x18\x84\x02 \x01(\tR\x04node\"F\n" +
 	"\vRecordAudit\x127\n" +
 	"\arecords\x18\x01 \x03(\v2\x1d.covey.cluster.v1.AuditRecordR\arecordsB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 

@@ -125,6 +125,8 @@ type Command struct {
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	// Who asked for the command. It is absent for the cluster's own work.
 	Actor *Actor `protobuf:"bytes,170,opt,name=actor,proto3" json:"actor,omitempty"`
+	// The node at which the request entered the cluster, or which issued the command by itself.
+	Node string `protobuf:"bytes,260,opt,name=node,proto3" json:"node,omitempty"`
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Command_BootstrapCluster
@@ -160,6 +162,8 @@ type Command struct {
 	//	*Command_Delete
 	//	*Command_BootstrapEvents
 	//	*Command_SetVoters
+	//	*Command_UpdateMember
+	//	*Command_SetEventsVoter
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -228,6 +232,13 @@ func (x *Command) GetActor() *Actor {
 		return x.Actor
 	}
 	return nil
+}
+
+func (x *Command) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
 }
 
 func (x *Command) GetOp() isCommand_Op {
@@ -534,6 +545,24 @@ func (x *Command) GetSetVoters() *SetVoters {
 	return nil
 }
 
+func (x *Command) GetUpdateMember() *UpdateMember {
+	if x != nil {
+		if x, ok := x.Op.(*Command_UpdateMember); ok {
+			return x.UpdateMember
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetEventsVoter() *SetEventsVoter {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetEventsVoter); ok {
+			return x.SetEventsVoter
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -673,6 +702,14 @@ type Command_SetVoters struct {
 	SetVoters *SetVoters `protobuf:"bytes,230,opt,name=set_voters,json=setVoters,proto3,oneof"`
 }
 
+type Command_UpdateMember struct {
+	UpdateMember *UpdateMember `protobuf:"bytes,261,opt,name=update_member,json=updateMember,proto3,oneof"`
+}
+
+type Command_SetEventsVoter struct {
+	SetEventsVoter *SetEventsVoter `protobuf:"bytes,262,opt,name=set_events_voter,json=setEventsVoter,proto3,oneof"`
+}
+
 func (*Command_BootstrapCluster) isCommand_Op() {}
 
 func (*Command_PutMember) isCommand_Op() {}
@@ -739,6 +776,10 @@ func (*Command_BootstrapEvents) isCommand_Op() {}
 
 func (*Command_SetVoters) isCommand_Op() {}
 
+func (*Command_UpdateMember) isCommand_Op() {}
+
+func (*Command_SetEventsVoter) isCommand_Op() {}
+
 // BootstrapCluster is the first command in a cluster's log.
 type BootstrapCluster struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -793,8 +834,7 @@ func (x *BootstrapCluster) GetFeatureLevel() uint32 {
 	return 0
 }
 
-// PutMember adds or updates a node. An update preserves the role, the draining flag and
-// the join time. New members start as observers.
+// PutMember adds a node as an observer, or updates what it reports about itself.
 type PutMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
@@ -930,6 +970,128 @@ func (x *SetVoters) GetVoters() uint32 {
 	return 0
 }
 
+// UpdateMember changes what an admin decides about a node.
+type UpdateMember struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	SetLabels     map[string]string      `protobuf:"bytes,2,rep,name=set_labels,json=setLabels,proto3" json:"set_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	RemoveLabels  []string               `protobuf:"bytes,3,rep,name=remove_labels,json=removeLabels,proto3" json:"remove_labels,omitempty"`
+	NeverVote     *bool                  `protobuf:"varint,4,opt,name=never_vote,json=neverVote,proto3,oneof" json:"never_vote,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateMember) Reset() {
+	*x = UpdateMember{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateMember) ProtoMessage() {}
+
+func (x *UpdateMember) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateMember.ProtoReflect.Descriptor instead.
+func (*UpdateMember) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *UpdateMember) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *UpdateMember) GetSetLabels() map[string]string {
+	if x != nil {
+		return x.SetLabels
+	}
+	return nil
+}
+
+func (x *UpdateMember) GetRemoveLabels() []string {
+	if x != nil {
+		return x.RemoveLabels
+	}
+	return nil
+}
+
+func (x *UpdateMember) GetNeverVote() bool {
+	if x != nil && x.NeverVote != nil {
+		return *x.NeverVote
+	}
+	return false
+}
+
+// SetEventsVoter records whether a member votes in the events group.
+type SetEventsVoter struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Votes         bool                   `protobuf:"varint,2,opt,name=votes,proto3" json:"votes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetEventsVoter) Reset() {
+	*x = SetEventsVoter{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetEventsVoter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetEventsVoter) ProtoMessage() {}
+
+func (x *SetEventsVoter) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetEventsVoter.ProtoReflect.Descriptor instead.
+func (*SetEventsVoter) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SetEventsVoter) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *SetEventsVoter) GetVotes() bool {
+	if x != nil {
+		return x.Votes
+	}
+	return false
+}
+
 // SetRole records a member's role in the control group.
 type SetRole struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -941,7 +1103,7 @@ type SetRole struct {
 
 func (x *SetRole) Reset() {
 	*x = SetRole{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1115,7 @@ func (x *SetRole) String() string {
 func (*SetRole) ProtoMessage() {}
 
 func (x *SetRole) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1128,7 @@ func (x *SetRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRole.ProtoReflect.Descriptor instead.
 func (*SetRole) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetRole) GetId() string {
@@ -996,7 +1158,7 @@ type SetDraining struct {
 
 func (x *SetDraining) Reset() {
 	*x = SetDraining{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1170,7 @@ func (x *SetDraining) String() string {
 func (*SetDraining) ProtoMessage() {}
 
 func (x *SetDraining) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1183,7 @@ func (x *SetDraining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDraining.ProtoReflect.Descriptor instead.
 func (*SetDraining) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetDraining) GetId() string {
@@ -1063,7 +1225,7 @@ type Deploy struct {
 
 func (x *Deploy) Reset() {
 	*x = Deploy{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1237,7 @@ func (x *Deploy) String() string {
 func (*Deploy) ProtoMessage() {}
 
 func (x *Deploy) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1250,7 @@ func (x *Deploy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deploy.ProtoReflect.Descriptor instead.
 func (*Deploy) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Deploy) GetApp() string {
@@ -1147,7 +1309,7 @@ type DeleteFunction struct {
 
 func (x *DeleteFunction) Reset() {
 	*x = DeleteFunction{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1321,7 @@ func (x *DeleteFunction) String() string {
 func (*DeleteFunction) ProtoMessage() {}
 
 func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1334,7 @@ func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFunction.ProtoReflect.Descriptor instead.
 func (*DeleteFunction) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteFunction) GetApp() string {
@@ -1206,7 +1368,7 @@ type DeleteVersion struct {
 
 func (x *DeleteVersion) Reset() {
 	*x = DeleteVersion{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1218,7 +1380,7 @@ func (x *DeleteVersion) String() string {
 func (*DeleteVersion) ProtoMessage() {}
 
 func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1231,7 +1393,7 @@ func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVersion.ProtoReflect.Descriptor instead.
 func (*DeleteVersion) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteVersion) GetVersion() *VersionRef {
@@ -1261,7 +1423,7 @@ type PutAlias struct {
 
 func (x *PutAlias) Reset() {
 	*x = PutAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1435,7 @@ func (x *PutAlias) String() string {
 func (*PutAlias) ProtoMessage() {}
 
 func (x *PutAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1448,7 @@ func (x *PutAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAlias.ProtoReflect.Descriptor instead.
 func (*PutAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PutAlias) GetApp() string {
@@ -1344,7 +1506,7 @@ type DeleteAlias struct {
 
 func (x *DeleteAlias) Reset() {
 	*x = DeleteAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1518,7 @@ func (x *DeleteAlias) String() string {
 func (*DeleteAlias) ProtoMessage() {}
 
 func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1531,7 @@ func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlias.ProtoReflect.Descriptor instead.
 func (*DeleteAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteAlias) GetApp() string {
@@ -1412,7 +1574,7 @@ type PutAssignments struct {
 
 func (x *PutAssignments) Reset() {
 	*x = PutAssignments{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1586,7 @@ func (x *PutAssignments) String() string {
 func (*PutAssignments) ProtoMessage() {}
 
 func (x *PutAssignments) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1599,7 @@ func (x *PutAssignments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAssignments.ProtoReflect.Descriptor instead.
 func (*PutAssignments) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PutAssignments) GetPut() []*Assignment {
@@ -1465,7 +1627,7 @@ type PutReservations struct {
 
 func (x *PutReservations) Reset() {
 	*x = PutReservations{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1639,7 @@ func (x *PutReservations) String() string {
 func (*PutReservations) ProtoMessage() {}
 
 func (x *PutReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1652,7 @@ func (x *PutReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutReservations.ProtoReflect.Descriptor instead.
 func (*PutReservations) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PutReservations) GetChanges() []*ReservationChange {
@@ -1512,7 +1674,7 @@ type ReservationChange struct {
 
 func (x *ReservationChange) Reset() {
 	*x = ReservationChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1686,7 @@ func (x *ReservationChange) String() string {
 func (*ReservationChange) ProtoMessage() {}
 
 func (x *ReservationChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1699,7 @@ func (x *ReservationChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservationChange.ProtoReflect.Descriptor instead.
 func (*ReservationChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReservationChange) GetApp() string {
@@ -1575,7 +1737,7 @@ type ShareChange struct {
 
 func (x *ShareChange) Reset() {
 	*x = ShareChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1749,7 @@ func (x *ShareChange) String() string {
 func (*ShareChange) ProtoMessage() {}
 
 func (x *ShareChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1762,7 @@ func (x *ShareChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareChange.ProtoReflect.Descriptor instead.
 func (*ShareChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ShareChange) GetNode() string {
@@ -1634,7 +1796,7 @@ type PutToken struct {
 
 func (x *PutToken) Reset() {
 	*x = PutToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1646,7 +1808,7 @@ func (x *PutToken) String() string {
 func (*PutToken) ProtoMessage() {}
 
 func (x *PutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1659,7 +1821,7 @@ func (x *PutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutToken.ProtoReflect.Descriptor instead.
 func (*PutToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PutToken) GetToken() *Token {
@@ -1679,7 +1841,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1853,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1866,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RevokeToken) GetId() string {
@@ -1724,7 +1886,7 @@ type TouchTokens struct {
 
 func (x *TouchTokens) Reset() {
 	*x = TouchTokens{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1898,7 @@ func (x *TouchTokens) String() string {
 func (*TouchTokens) ProtoMessage() {}
 
 func (x *TouchTokens) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1911,7 @@ func (x *TouchTokens) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchTokens.ProtoReflect.Descriptor instead.
 func (*TouchTokens) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TouchTokens) GetUses() []*TokenUse {
@@ -1770,7 +1932,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1944,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1957,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TokenUse) GetId() string {
@@ -1823,7 +1985,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1835,7 +1997,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1848,7 +2010,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -1878,7 +2040,7 @@ type PutLimits struct {
 
 func (x *PutLimits) Reset() {
 	*x = PutLimits{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +2052,7 @@ func (x *PutLimits) String() string {
 func (*PutLimits) ProtoMessage() {}
 
 func (x *PutLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +2065,7 @@ func (x *PutLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLimits.ProtoReflect.Descriptor instead.
 func (*PutLimits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PutLimits) GetApp() string {
@@ -1940,7 +2102,7 @@ type PutBudgetStatus struct {
 
 func (x *PutBudgetStatus) Reset() {
 	*x = PutBudgetStatus{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2114,7 @@ func (x *PutBudgetStatus) String() string {
 func (*PutBudgetStatus) ProtoMessage() {}
 
 func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2127,7 @@ func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBudgetStatus.ProtoReflect.Descriptor instead.
 func (*PutBudgetStatus) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PutBudgetStatus) GetApp() string {
@@ -2006,7 +2168,7 @@ type RecordUsage struct {
 
 func (x *RecordUsage) Reset() {
 	*x = RecordUsage{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2018,7 +2180,7 @@ func (x *RecordUsage) String() string {
 func (*RecordUsage) ProtoMessage() {}
 
 func (x *RecordUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2031,7 +2193,7 @@ func (x *RecordUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordUsage.ProtoReflect.Descriptor instead.
 func (*RecordUsage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecordUsage) GetNode() string {
@@ -2083,7 +2245,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2095,7 +2257,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2108,7 +2270,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Put) GetResource() *Resource {
@@ -2150,7 +2312,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2324,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2337,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Delete) GetResource() *Resource {
@@ -2216,7 +2378,7 @@ type UseSealingKey struct {
 
 func (x *UseSealingKey) Reset() {
 	*x = UseSealingKey{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2228,7 +2390,7 @@ func (x *UseSealingKey) String() string {
 func (*UseSealingKey) ProtoMessage() {}
 
 func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2241,7 +2403,7 @@ func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSealingKey.ProtoReflect.Descriptor instead.
 func (*UseSealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *UseSealingKey) GetFingerprint() []byte {
@@ -2264,7 +2426,7 @@ type Reseal struct {
 
 func (x *Reseal) Reset() {
 	*x = Reseal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2276,7 +2438,7 @@ func (x *Reseal) String() string {
 func (*Reseal) ProtoMessage() {}
 
 func (x *Reseal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2289,7 +2451,7 @@ func (x *Reseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reseal.ProtoReflect.Descriptor instead.
 func (*Reseal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Reseal) GetOld() [][]byte {
@@ -2316,7 +2478,7 @@ type RetireSealingKeys struct {
 
 func (x *RetireSealingKeys) Reset() {
 	*x = RetireSealingKeys{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2490,7 @@ func (x *RetireSealingKeys) String() string {
 func (*RetireSealingKeys) ProtoMessage() {}
 
 func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2503,7 @@ func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireSealingKeys.ProtoReflect.Descriptor instead.
 func (*RetireSealingKeys) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RetireSealingKeys) GetFingerprints() [][]byte {
@@ -2362,7 +2524,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2374,7 +2536,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2387,7 +2549,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2407,7 +2569,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2419,7 +2581,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2432,7 +2594,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2454,7 +2616,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2628,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2641,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2517,7 +2679,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +2691,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +2704,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2597,7 +2759,7 @@ type RecordCollection struct {
 
 func (x *RecordCollection) Reset() {
 	*x = RecordCollection{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2771,7 @@ func (x *RecordCollection) String() string {
 func (*RecordCollection) ProtoMessage() {}
 
 func (x *RecordCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2784,7 @@ func (x *RecordCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordCollection.ProtoReflect.Descriptor instead.
 func (*RecordCollection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RecordCollection) GetName() string {
@@ -2636,14 +2798,15 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\x95\x13\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xc1\x14\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
 	"timeUnixMs\x12\"\n" +
 	"\rtime_in_doubt\x18\t \x01(\bR\vtimeInDoubt\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12.\n" +
-	"\x05actor\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ActorR\x05actor\x12Q\n" +
+	"\x05actor\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ActorR\x05actor\x12\x13\n" +
+	"\x04node\x18\x84\x02 \x01(\tR\x04node\x12Q\n" +
 	"\x11bootstrap_cluster\x18\x10 \x01(\v2\".covey.cluster.v1.BootstrapClusterH\x00R\x10bootstrapCluster\x12<\n" +
 	"\n" +
 	"put_member\x18\x11 \x01(\v2\x1b.covey.cluster.v1.PutMemberH\x00R\tputMember\x12E\n" +
@@ -2679,7 +2842,9 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x06delete\x18) \x01(\v2\x18.covey.cluster.v1.DeleteH\x00R\x06delete\x12N\n" +
 	"\x10bootstrap_events\x18, \x01(\v2!.covey.cluster.v1.BootstrapEventsH\x00R\x0fbootstrapEvents\x12=\n" +
 	"\n" +
-	"set_voters\x18\xe6\x01 \x01(\v2\x1b.covey.cluster.v1.SetVotersH\x00R\tsetVotersB\x04\n" +
+	"set_voters\x18\xe6\x01 \x01(\v2\x1b.covey.cluster.v1.SetVotersH\x00R\tsetVoters\x12F\n" +
+	"\rupdate_member\x18\x85\x02 \x01(\v2\x1e.covey.cluster.v1.UpdateMemberH\x00R\fupdateMember\x12M\n" +
+	"\x10set_events_voter\x18\x86\x02 \x01(\v2 .covey.cluster.v1.SetEventsVoterH\x00R\x0esetEventsVoterB\x04\n" +
 	"\x02op\"V\n" +
 	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
@@ -2690,7 +2855,21 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\fRemoveMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"#\n" +
 	"\tSetVoters\x12\x16\n" +
-	"\x06voters\x18\x01 \x01(\rR\x06voters\"E\n" +
+	"\x06voters\x18\x01 \x01(\rR\x06voters\"\x82\x02\n" +
+	"\fUpdateMember\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12L\n" +
+	"\n" +
+	"set_labels\x18\x02 \x03(\v2-.covey.cluster.v1.UpdateMember.SetLabelsEntryR\tsetLabels\x12#\n" +
+	"\rremove_labels\x18\x03 \x03(\tR\fremoveLabels\x12\"\n" +
+	"\n" +
+	"never_vote\x18\x04 \x01(\bH\x00R\tneverVote\x88\x01\x01\x1a<\n" +
+	"\x0eSetLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
+	"\v_never_vote\"6\n" +
+	"\x0eSetEventsVoter\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05votes\x18\x02 \x01(\bR\x05votes\"E\n" +
 	"\aSetRole\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x16.covey.cluster.v1.RoleR\x04role\"S\n" +
@@ -2826,7 +3005,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -2834,111 +3013,117 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*PutMember)(nil),         // 3: covey.cluster.v1.PutMember
 	(*RemoveMember)(nil),      // 4: covey.cluster.v1.RemoveMember
 	(*SetVoters)(nil),         // 5: covey.cluster.v1.SetVoters
-	(*SetRole)(nil),           // 6: covey.cluster.v1.SetRole
-	(*SetDraining)(nil),       // 7: covey.cluster.v1.SetDraining
-	(*Deploy)(nil),            // 8: covey.cluster.v1.Deploy
-	(*DeleteFunction)(nil),    // 9: covey.cluster.v1.DeleteFunction
-	(*DeleteVersion)(nil),     // 10: covey.cluster.v1.DeleteVersion
-	(*PutAlias)(nil),          // 11: covey.cluster.v1.PutAlias
-	(*DeleteAlias)(nil),       // 12: covey.cluster.v1.DeleteAlias
-	(*PutAssignments)(nil),    // 13: covey.cluster.v1.PutAssignments
-	(*PutReservations)(nil),   // 14: covey.cluster.v1.PutReservations
-	(*ReservationChange)(nil), // 15: covey.cluster.v1.ReservationChange
-	(*ShareChange)(nil),       // 16: covey.cluster.v1.ShareChange
-	(*PutToken)(nil),          // 17: covey.cluster.v1.PutToken
-	(*RevokeToken)(nil),       // 18: covey.cluster.v1.RevokeToken
-	(*TouchTokens)(nil),       // 19: covey.cluster.v1.TouchTokens
-	(*TokenUse)(nil),          // 20: covey.cluster.v1.TokenUse
-	(*UseJoinToken)(nil),      // 21: covey.cluster.v1.UseJoinToken
-	(*PutLimits)(nil),         // 22: covey.cluster.v1.PutLimits
-	(*PutBudgetStatus)(nil),   // 23: covey.cluster.v1.PutBudgetStatus
-	(*RecordUsage)(nil),       // 24: covey.cluster.v1.RecordUsage
-	(*Put)(nil),               // 25: covey.cluster.v1.Put
-	(*Delete)(nil),            // 26: covey.cluster.v1.Delete
-	(*UseSealingKey)(nil),     // 27: covey.cluster.v1.UseSealingKey
-	(*Reseal)(nil),            // 28: covey.cluster.v1.Reseal
-	(*RetireSealingKeys)(nil), // 29: covey.cluster.v1.RetireSealingKeys
-	(*BootstrapEvents)(nil),   // 30: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 31: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 32: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 33: covey.cluster.v1.Result
-	(*RecordCollection)(nil),  // 34: covey.cluster.v1.RecordCollection
-	(*Actor)(nil),             // 35: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 36: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 37: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 38: covey.cluster.v1.AwsSdk
-	(*BlobStore)(nil),         // 39: covey.cluster.v1.BlobStore
-	(*Advisories)(nil),        // 40: covey.cluster.v1.Advisories
-	(*Member)(nil),            // 41: covey.cluster.v1.Member
-	(Role)(0),                 // 42: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 43: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 44: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 45: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 46: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 47: covey.cluster.v1.Token
-	(*Limits)(nil),            // 48: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 49: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 50: covey.cluster.v1.Usage
-	(*Resource)(nil),          // 51: covey.cluster.v1.Resource
+	(*UpdateMember)(nil),      // 6: covey.cluster.v1.UpdateMember
+	(*SetEventsVoter)(nil),    // 7: covey.cluster.v1.SetEventsVoter
+	(*SetRole)(nil),           // 8: covey.cluster.v1.SetRole
+	(*SetDraining)(nil),       // 9: covey.cluster.v1.SetDraining
+	(*Deploy)(nil),            // 10: covey.cluster.v1.Deploy
+	(*DeleteFunction)(nil),    // 11: covey.cluster.v1.DeleteFunction
+	(*DeleteVersion)(nil),     // 12: covey.cluster.v1.DeleteVersion
+	(*PutAlias)(nil),          // 13: covey.cluster.v1.PutAlias
+	(*DeleteAlias)(nil),       // 14: covey.cluster.v1.DeleteAlias
+	(*PutAssignments)(nil),    // 15: covey.cluster.v1.PutAssignments
+	(*PutReservations)(nil),   // 16: covey.cluster.v1.PutReservations
+	(*ReservationChange)(nil), // 17: covey.cluster.v1.ReservationChange
+	(*ShareChange)(nil),       // 18: covey.cluster.v1.ShareChange
+	(*PutToken)(nil),          // 19: covey.cluster.v1.PutToken
+	(*RevokeToken)(nil),       // 20: covey.cluster.v1.RevokeToken
+	(*TouchTokens)(nil),       // 21: covey.cluster.v1.TouchTokens
+	(*TokenUse)(nil),          // 22: covey.cluster.v1.TokenUse
+	(*UseJoinToken)(nil),      // 23: covey.cluster.v1.UseJoinToken
+	(*PutLimits)(nil),         // 24: covey.cluster.v1.PutLimits
+	(*PutBudgetStatus)(nil),   // 25: covey.cluster.v1.PutBudgetStatus
+	(*RecordUsage)(nil),       // 26: covey.cluster.v1.RecordUsage
+	(*Put)(nil),               // 27: covey.cluster.v1.Put
+	(*Delete)(nil),            // 28: covey.cluster.v1.Delete
+	(*UseSealingKey)(nil),     // 29: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 30: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 31: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 32: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 33: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 34: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 35: covey.cluster.v1.Result
+	(*RecordCollection)(nil),  // 36: covey.cluster.v1.RecordCollection
+	nil,                       // 37: covey.cluster.v1.UpdateMember.SetLabelsEntry
+	(*Actor)(nil),             // 38: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 39: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 40: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 41: covey.cluster.v1.AwsSdk
+	(*BlobStore)(nil),         // 42: covey.cluster.v1.BlobStore
+	(*Advisories)(nil),        // 43: covey.cluster.v1.Advisories
+	(*Member)(nil),            // 44: covey.cluster.v1.Member
+	(Role)(0),                 // 45: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 46: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 47: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 48: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 49: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 50: covey.cluster.v1.Token
+	(*Limits)(nil),            // 51: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 52: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 53: covey.cluster.v1.Usage
+	(*Resource)(nil),          // 54: covey.cluster.v1.Resource
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	35, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	38, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
-	6,  // 4: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
-	7,  // 5: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
-	8,  // 6: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
-	9,  // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
-	10, // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
-	11, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
-	12, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
-	13, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
-	17, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
-	18, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
-	21, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
-	19, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
-	22, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
-	23, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
-	24, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	36, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	31, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
-	14, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	37, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	38, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	39, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
-	34, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
-	40, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	27, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	28, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	29, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
-	25, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
-	26, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
-	30, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	8,  // 4: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
+	9,  // 5: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
+	10, // 6: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
+	11, // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
+	12, // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
+	13, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
+	14, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
+	15, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
+	19, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
+	20, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
+	23, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
+	21, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
+	24, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
+	25, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
+	26, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
+	39, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	33, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	16, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
+	40, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	41, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	42, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
+	36, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
+	43, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	29, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	30, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	31, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	27, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
+	28, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
+	32, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
 	5,  // 33: covey.cluster.v1.Command.set_voters:type_name -> covey.cluster.v1.SetVoters
-	41, // 34: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	42, // 35: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	43, // 36: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	44, // 37: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	45, // 38: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	46, // 39: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	44, // 40: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	15, // 41: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	16, // 42: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	47, // 43: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	20, // 44: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	48, // 45: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	49, // 46: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	50, // 47: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	51, // 48: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
-	51, // 49: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
-	0,  // 50: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	32, // 51: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	6,  // 34: covey.cluster.v1.Command.update_member:type_name -> covey.cluster.v1.UpdateMember
+	7,  // 35: covey.cluster.v1.Command.set_events_voter:type_name -> covey.cluster.v1.SetEventsVoter
+	44, // 36: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	37, // 37: covey.cluster.v1.UpdateMember.set_labels:type_name -> covey.cluster.v1.UpdateMember.SetLabelsEntry
+	45, // 38: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	46, // 39: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	47, // 40: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	48, // 41: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	49, // 42: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	47, // 43: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	17, // 44: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	18, // 45: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	50, // 46: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	22, // 47: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	51, // 48: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	52, // 49: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	53, // 50: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	54, // 51: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
+	54, // 52: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
+	0,  // 53: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	34, // 54: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -2984,14 +3169,17 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_Delete)(nil),
 		(*Command_BootstrapEvents)(nil),
 		(*Command_SetVoters)(nil),
+		(*Command_UpdateMember)(nil),
+		(*Command_SetEventsVoter)(nil),
 	}
+	file_cluster_clusterpb_command_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   34,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -925,7 +925,9 @@ func (*StoreCAKeysResponse) Descriptor() ([]byte, []int) {
 
 // CheckRequest asks another node for its clock.
 type CheckRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If set, a node that has the CA key proves it.
+	Challenge     []byte `protobuf:"bytes,260,opt,name=challenge,proto3" json:"challenge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -960,13 +962,22 @@ func (*CheckRequest) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{16}
 }
 
+func (x *CheckRequest) GetChallenge() []byte {
+	if x != nil {
+		return x.Challenge
+	}
+	return nil
+}
+
 // CheckResponse reports a node's clock and progress.
 type CheckResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	TimeUnixNs int64                  `protobuf:"varint,1,opt,name=time_unix_ns,json=timeUnixNs,proto3" json:"time_unix_ns,omitempty"`
 	// Highest feature level of the node's binary.
-	FeatureLevel  uint32 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	Index         uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	FeatureLevel uint32 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	Index        uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	// The CA key's signature of the challenge and the node's ID.
+	Proof         []byte `protobuf:"bytes,260,opt,name=proof,proto3" json:"proof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1020,6 +1031,13 @@ func (x *CheckResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *CheckResponse) GetProof() []byte {
+	if x != nil {
+		return x.Proof
+	}
+	return nil
 }
 
 // HelloRequest greets another process.
@@ -1636,13 +1654,15 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\x12StoreCAKeysRequest\x12#\n" +
 	"\rauthority_key\x18\x01 \x01(\fR\fauthorityKey\x12\x10\n" +
 	"\x03kek\x18\x02 \x01(\fR\x03kek\"\x15\n" +
-	"\x13StoreCAKeysResponse\"\x0e\n" +
-	"\fCheckRequest\"l\n" +
+	"\x13StoreCAKeysResponse\"-\n" +
+	"\fCheckRequest\x12\x1d\n" +
+	"\tchallenge\x18\x84\x02 \x01(\fR\tchallenge\"\x83\x01\n" +
 	"\rCheckResponse\x12 \n" +
 	"\ftime_unix_ns\x18\x01 \x01(\x03R\n" +
 	"timeUnixNs\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"E\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x15\n" +
+	"\x05proof\x18\x84\x02 \x01(\fR\x05proof\"E\n" +
 	"\fHelloRequest\x125\n" +
 	"\x05claim\x18\x01 \x01(\v2\x1f.covey.cluster.v1.IdentityClaimR\x05claim\"\xe0\x01\n" +
 	"\rIdentityClaim\x12\x18\n" +

@@ -273,9 +273,13 @@ type Member struct {
 	FeatureLevel uint32 `protobuf:"varint,14,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// State time of the first PutMember; set by the state machine.
 	JoinedUnixMs int64 `protobuf:"varint,15,opt,name=joined_unix_ms,json=joinedUnixMs,proto3" json:"joined_unix_ms,omitempty"`
-	// Operator-defined labels, matched by node selectors.
-	Labels  map[string]string `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Network NetworkMode       `protobuf:"varint,60,opt,name=network,proto3,enum=covey.cluster.v1.NetworkMode" json:"network,omitempty"`
+	// Labels for node selectors to match. After the first PutMember, only UpdateMember changes them.
+	Labels map[string]string `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The node must not vote in any group. It changes like the labels.
+	NeverVote bool `protobuf:"varint,260,opt,name=never_vote,json=neverVote,proto3" json:"never_vote,omitempty"`
+	// Set by SetEventsVoter only.
+	EventsVoter bool        `protobuf:"varint,261,opt,name=events_voter,json=eventsVoter,proto3" json:"events_voter,omitempty"`
+	Network     NetworkMode `protobuf:"varint,60,opt,name=network,proto3,enum=covey.cluster.v1.NetworkMode" json:"network,omitempty"`
 	// The machine's IP addresses at its last start, where functions must not reach its ports.
 	Addresses     []string `protobuf:"bytes,61,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -436,6 +440,20 @@ func (x *Member) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *Member) GetNeverVote() bool {
+	if x != nil {
+		return x.NeverVote
+	}
+	return false
+}
+
+func (x *Member) GetEventsVoter() bool {
+	if x != nil {
+		return x.EventsVoter
+	}
+	return false
 }
 
 func (x *Member) GetNetwork() NetworkMode {
@@ -2735,7 +2753,7 @@ var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\"\xb1\x06\n" +
+	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\"\xf5\x06\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2756,7 +2774,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aleaving\x18\x11 \x01(\bR\aleaving\x12#\n" +
 	"\rfeature_level\x18\x0e \x01(\rR\ffeatureLevel\x12$\n" +
 	"\x0ejoined_unix_ms\x18\x0f \x01(\x03R\fjoinedUnixMs\x12<\n" +
-	"\x06labels\x18\x10 \x03(\v2$.covey.cluster.v1.Member.LabelsEntryR\x06labels\x127\n" +
+	"\x06labels\x18\x10 \x03(\v2$.covey.cluster.v1.Member.LabelsEntryR\x06labels\x12\x1e\n" +
+	"\n" +
+	"never_vote\x18\x84\x02 \x01(\bR\tneverVote\x12\"\n" +
+	"\fevents_voter\x18\x85\x02 \x01(\bR\veventsVoter\x127\n" +
 	"\anetwork\x18< \x01(\x0e2\x1d.covey.cluster.v1.NetworkModeR\anetwork\x12\x1c\n" +
 	"\taddresses\x18= \x03(\tR\taddresses\x1a;\n" +
 	"\rVersionsEntry\x12\x10\n" +

@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -115,7 +117,7 @@ func (f *Fleet) Join() *Node {
 		}
 		ctx, cancel := context.WithTimeout(f.t.Context(), 5*time.Second)
 		defer cancel()
-		token, err = up[0].Cluster().CreateJoinToken(ctx, time.Hour, 1)
+		token, err = up[max(slices.IndexFunc(up, func(n *Node) bool { return n.Cluster().KEK() != nil }), 0)].Cluster().CreateJoinToken(ctx, time.Hour, 1)
 		return err
 	})
 	n := f.add()
@@ -301,22 +303,16 @@ func (f *Fleet) CutOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, tru
 // HealOneWay undoes CutOneWay.
 func (f *Fleet) HealOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, false) }
 
-// PutLimits commits, through n, a simple write that LimitOf can read back.
-func PutLimits(ctx context.Context, n *Node, app string, limit uint32) error {
-	result, err := n.Cluster().Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutLimits{
-		PutLimits: &clusterpb.PutLimits{App: app, Limits: &clusterpb.Limits{Functions: limit}},
-	}})
-	if err != nil {
-		return err
-	}
-	return state.Refused(result)
+// PutValue commits, through n, a simple write that ValueOf can read back. It changes a queue,
+// because a non-voter may do that too.
+func PutValue(ctx context.Context, n *Node, app string, value uint32) error {
+	cmd := state.Put(&clusterpb.Source{Kind: string(state.QueueSource), App: app, Name: "value", Tags: map[string]string{"value": fmt.Sprint(value)}})
+	cmd.Actor = &clusterpb.Actor{Id: "test"}
+	return n.Cluster().Submit(ctx, cmd)
 }
 
-// LimitOf returns the value that PutLimits wrote, or 0.
-func LimitOf(view *state.View, app string) uint32 {
-	a := view.App(state.AppName(app))
-	if a == nil || a.Limits == nil {
-		return 0
-	}
-	return a.Limits.GetFunctions()
+// ValueOf returns the value that PutValue wrote, or 0.
+func ValueOf(view *state.View, app string) uint32 {
+	value, _ := strconv.ParseUint(view.Source(state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: "value"}).GetTags()["value"], 10, 32)
+	return uint32(value)
 }

@@ -28,9 +28,22 @@ const (
 	chunkSize = 1 << 20
 )
 
+// Role is what a node must be to make a call. Each role includes those before it.
+type Role uint8
+
+const (
+	// Member is any node of the cluster.
+	Member Role = iota + 1
+	// EventsVoter votes in the events group.
+	EventsVoter
+	// Voter votes in the control group, and has the cluster's keys.
+	Voter
+)
+
 // Cluster is the part of a node's membership that queries use.
 type Cluster interface {
 	grpc.ServiceRegistrar
+	Require(role Role, methods ...string)
 	ID() state.NodeID
 	View() *state.View
 	Alive(node state.NodeID) bool
@@ -45,9 +58,9 @@ type Query[Req, Reply any] struct {
 }
 
 // New declares a query, and serves it with answer. Call it before the cluster runs, once for
-// each name. timeout bounds the wait for each member.
-func New[Req, Reply any](c Cluster, name string, timeout time.Duration, answer func(context.Context, Req) (Reply, error)) *Query[Req, Reply] {
-	return &Query[Req, Reply]{timeout: timeout, answer: answer, method: serve(c, name, func(ctx context.Context, req Req, send func([]byte) error) error {
+// each name. Only nodes with the role may ask it. timeout bounds the wait for each member.
+func New[Req, Reply any](c Cluster, name string, role Role, timeout time.Duration, answer func(context.Context, Req) (Reply, error)) *Query[Req, Reply] {
+	return &Query[Req, Reply]{timeout: timeout, answer: answer, method: serve(c, name, role, func(ctx context.Context, req Req, send func([]byte) error) error {
 		reply, err := answer(ctx, req)
 		if err != nil {
 			return err

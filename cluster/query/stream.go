@@ -21,8 +21,8 @@ type Stream[Req, Item any] struct {
 }
 
 // NewStream is like [New] for a stream. answer passes the items to send, one at a time.
-func NewStream[Req, Item any](c Cluster, name string, answer func(ctx context.Context, req Req, send func(Item) error) error) *Stream[Req, Item] {
-	return &Stream[Req, Item]{answer: answer, method: serve(c, name, func(ctx context.Context, req Req, send func([]byte) error) error {
+func NewStream[Req, Item any](c Cluster, name string, role Role, answer func(ctx context.Context, req Req, send func(Item) error) error) *Stream[Req, Item] {
+	return &Stream[Req, Item]{answer: answer, method: serve(c, name, role, func(ctx context.Context, req Req, send func([]byte) error) error {
 		return answer(ctx, req, func(item Item) error {
 			text, err := json.Marshal(item)
 			if err != nil {
@@ -53,7 +53,7 @@ type method[Req any] struct {
 	service string
 }
 
-func serve[Req any](c Cluster, name string, answer func(context.Context, Req, func([]byte) error) error) method[Req] {
+func serve[Req any](c Cluster, name string, role Role, answer func(context.Context, Req, func([]byte) error) error) method[Req] {
 	m := method[Req]{c, "covey.query." + name}
 	handler := func(_ any, stream grpc.ServerStream) error {
 		var in wrapperspb.BytesValue
@@ -67,6 +67,7 @@ func serve[Req any](c Cluster, name string, answer func(context.Context, Req, fu
 		return answer(stream.Context(), req, func(part []byte) error { return stream.SendMsg(wrapperspb.Bytes(part)) })
 	}
 	c.RegisterService(&grpc.ServiceDesc{ServiceName: m.service, Streams: []grpc.StreamDesc{{StreamName: "Ask", Handler: handler, ServerStreams: true}}}, nil)
+	c.Require(role, "/"+m.service+"/Ask")
 	return m
 }
 

@@ -195,6 +195,9 @@ type Config struct {
 	Ask func(context.Context, NodeID) (Sighting, error)
 	// Alive is a hint whether a node is up. It must not block, and is required with Ask.
 	Alive func(NodeID) bool
+	// Votes, if set, reports whether another source than this group's configuration knows a node to
+	// be a voter. Other nodes cannot send Raft's requests; see Group.Trusts. It must not block.
+	Votes func(NodeID) bool
 	// BeforeChange, if set, is called on the leader before a role change. An error
 	// postpones the change. It may block until its context is done.
 	BeforeChange func(context.Context, Change) error

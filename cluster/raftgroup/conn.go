@@ -159,3 +159,10 @@ func (l *listener) Close() error {
 
 // Addr implements net.Listener.
 func (l *listener) Addr() net.Addr { return l.mux.Addr() }
+
+// Disown keeps an accepted connection open when its listener closes, for a server that drains.
+func Disown(c net.Conn) {
+	if c, ok := c.(*peerConn); ok && c.onClose != nil {
+		c.onClose(c)
+	}
+}

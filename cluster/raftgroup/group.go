@@ -46,6 +46,7 @@ type Group struct {
 	waitsMu sync.RWMutex   // held to add to waits, and to close closing
 	waits   sync.WaitGroup // goroutines waiting on Raft futures
 
+	opened      atomic.Bool // set once raft is
 	abstains    atomic.Bool // set while a repaired member catches up
 	mismatch    atomic.Pointer[Mismatch]
 	prober      atomic.Pointer[prober]    // set while this node manages the members
@@ -98,6 +99,7 @@ func Open(cfg Config) (*Group, error) {
 	if err != nil {
 		return fail(err)
 	}
+	stream.Listener = votersOnly{stream.Listener, g}
 	g.transport = newTransport(transportConfig{
 		stream: stream, addresses: g.addresses, timings: cfg.Timings,
 		logger: logadapt.NewHCLog(g.log, "raft-net"), onConfirm: g.metrics.confirmed.Inc,
@@ -109,6 +111,7 @@ func Open(cfg Config) (*Group, error) {
 		return fail(fmt.Errorf("start raft: %w", err))
 	}
 	g.transport.watch(g.raft)
+	g.opened.Store(true)
 	undo = append(undo, func() error { return g.raft.Shutdown().Error() })
 	if g.stopQueries, err = g.serveQueries(); err != nil {
 		return fail(err)

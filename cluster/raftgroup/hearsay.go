@@ -118,6 +118,11 @@ func (g *Group) likelyVoters() (voters, rest []NodeID) {
 
 func (g *Group) askForLeader(ctx context.Context, id NodeID) {
 	s, err := g.cfg.Ask(ctx, id)
+	if !g.Trusts(id) { // it can name a voter, but cannot overrule one
+		if s.Term = 0; !g.Trusts(s.Leader) {
+			s.Leader = ""
+		}
+	}
 	h := &g.hearsay
 	h.mu.Lock()
 	defer h.mu.Unlock()

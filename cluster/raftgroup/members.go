@@ -51,6 +51,8 @@ type Server struct {
 	// Avoid marks a draining or leaving node. It keeps its role only until a healthy
 	// node can replace it.
 	Avoid bool
+	// NeverVote goes with Avoid. The node does not count towards the number of voters either.
+	NeverVote bool
 	// Prefer gives the node priority when several could fill a role.
 	Prefer bool
 	// Zone names the nodes that may fail together. Votes spread over zones. A node without one

@@ -134,6 +134,17 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 // Addr returns the address of the peer port.
 func (m *Mux) Addr() net.Addr { return m.cfg.Listener.Addr() }
 
+// Protocols returns the policy of each protocol that has a listener.
+func (m *Mux) Protocols() map[string]PeerPolicy {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	policies := map[string]PeerPolicy{}
+	for proto, l := range m.listeners {
+		policies[proto] = l.policy
+	}
+	return policies
+}
+
 // Listen returns a listener for a protocol. Its connections implement PeerConn. Closing
 // the listener also closes them, because some servers would leak them.
 func (m *Mux) Listen(proto string, policy PeerPolicy) (net.Listener, error) {

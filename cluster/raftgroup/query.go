@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 )
 
@@ -78,10 +79,10 @@ func (c *Config) askLeader(ctx context.Context, servers []Server, q query) (answ
 	return a, ok
 }
 
-// askPeers sends a query to the leader, or to all nodes if this one does not know the leader.
+// askPeers sends a query to the leader, or to all voters if this one does not know the leader.
 // The answer is zero if no leader has responded.
 func (g *Group) askPeers(ctx context.Context, q query) answer {
-	servers := g.cfg.others()
+	servers := slices.DeleteFunc(g.cfg.others(), func(s Server) bool { return !g.Trusts(s.ID) })
 	if leader, _ := g.Leader(); leader != "" && g.RoleOf(g.cfg.ID) != Observer {
 		servers = []Server{g.server(leader)}
 	}
@@ -114,10 +115,11 @@ func (g *Group) serveQuery(ctx context.Context, c net.Conn) {
 		a answer
 	)
 	err := json.NewDecoder(io.LimitReader(c, maxQueryBytes)).Decode(&q)
-	switch {
+	switch caller, _ := PeerOf(c); {
 	case err != nil:
+	case (q.Disk || q.Release != "" && q.Release != caller && !q.DryRun) && !g.Trusts(caller):
+		err = errNotVoter
 	case q.Remove:
-		caller, _ := PeerOf(c)
 		a, err = g.removeDamaged(ctx, caller)
 	case q.Quorum:
 		a.Quorum, err = g.probeQuorum(ctx)

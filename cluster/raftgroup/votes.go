@@ -154,8 +154,8 @@ func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 	var voters, standbys, fresh []candidate
 	for _, c := range all {
 		switch {
-		case c.role == Voter && c.known:
-			// Do not count removed voters, or they would keep out the standby that must
+		case c.role == Voter && c.known && !c.NeverVote:
+			// Do not count removed or barred voters, or they would keep out the standby that must
 			// replace them.
 			voters = append(voters, c)
 		case c.role == Standby && c.known:
@@ -212,7 +212,7 @@ func successor(all []candidate) NodeID {
 func countKnown(all []candidate) int {
 	n := 0
 	for _, c := range all {
-		if c.known {
+		if c.known && !c.NeverVote {
 			n++
 		}
 	}

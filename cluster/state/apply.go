@@ -86,6 +86,10 @@ func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refu
 		return tx.setRole(NodeID(op.SetRole.GetId()), op.SetRole.GetRole())
 	case *clusterpb.Command_SetDraining:
 		return tx.setDraining(op.SetDraining)
+	case *clusterpb.Command_UpdateMember:
+		return tx.updateMember(op.UpdateMember)
+	case *clusterpb.Command_SetEventsVoter:
+		return tx.changeMember(NodeID(op.SetEventsVoter.GetId()), func(m *Member) { m.EventsVoter = op.SetEventsVoter.GetVotes() })
 	case *clusterpb.Command_Deploy:
 		return tx.deploy(op.Deploy, res)
 	case *clusterpb.Command_DeleteFunction:
@@ -137,7 +141,7 @@ func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refu
 	case *clusterpb.Command_RetireSealingKeys:
 		return tx.retireSealingKeys(op.RetireSealingKeys.GetFingerprints())
 	case *clusterpb.Command_RecordAudit:
-		return tx.recordAudit(op.RecordAudit)
+		return tx.recordAudit(op.RecordAudit, cmd.GetNode())
 	case *clusterpb.Command_RecordUsage:
 		return tx.recordUsage(op.RecordUsage, res)
 	case *clusterpb.Command_RaiseFeatureLevel:

@@ -439,7 +439,9 @@ func TestPlacementRequiresMatchingLabels(t *testing.T) {
 	l := newHarness(t)
 	l.ok(member("n1"))
 	l.no(deploy("f", place), codeNoNode, "node selector")
-	l.ok(member("n1", labels))
+	l.ok(member("n1", labels)) // a node cannot label itself
+	l.no(deploy("f", place), codeNoNode, "node selector")
+	l.ok(&clusterpb.Command{Op: &clusterpb.Command_UpdateMember{UpdateMember: &clusterpb.UpdateMember{Id: "n1", SetLabels: map[string]string{"disk": "ssd"}}}})
 	l.ok(deploy("f", place, limited(4, 4)))
 	l.ok(deploy("f", affine))
 	if _, ok := l.view().Share(key("f", 1), "n1"); !ok {

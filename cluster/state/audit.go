@@ -102,7 +102,7 @@ func (v *View) Audit(match func(*clusterpb.AuditRecord) bool) (records []*cluste
 func CleanAuditRecord(r *clusterpb.AuditRecord) *clusterpb.AuditRecord {
 	a := r.GetActor()
 	return &clusterpb.AuditRecord{
-		TimeUnixMs: r.GetTimeUnixMs(), Suppressed: r.GetSuppressed(),
+		TimeUnixMs: r.GetTimeUnixMs(), Suppressed: r.GetSuppressed(), Node: printable(r.GetNode(), maxID),
 		Actor: &clusterpb.Actor{
 			Id: printable(a.GetId(), 160), Description: printable(a.GetDescription(), 80), App: printable(a.GetApp(), maxName),
 			Admin: a.GetAdmin(), Address: printable(a.GetAddress(), 64), RequestId: printable(a.GetRequestId(), maxID),
@@ -126,11 +126,13 @@ func printable(s string, limit int) string {
 }
 
 // recordAudit adds the records that a node reports.
-func (tx txn) recordAudit(op *clusterpb.RecordAudit) *clusterpb.Refusal {
+func (tx txn) recordAudit(op *clusterpb.RecordAudit, node string) *clusterpb.Refusal {
 	if len(op.GetRecords()) > MaxAuditBatch {
 		return invalid("%d audit records, at most %d are allowed", len(op.GetRecords()), MaxAuditBatch)
 	}
 	for _, r := range op.GetRecords() {
+		r = CleanAuditRecord(r)
+		r.Node = cmp.Or(r.GetNode(), node)
 		tx.appendAudit(tx.View, r)
 	}
 	return nil

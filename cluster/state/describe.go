@@ -32,6 +32,7 @@ var descriptions = map[protoreflect.Name]description{
 	"use_join_token":      {"join", "", "node/${node}", ""},
 	"remove_member":       {"delete", "", "node/${id}", ""},
 	"set_draining":        {"drain", "", "node/${id}", ""},
+	"update_member":       {"update", "", "node/${id}", "set_labels remove_labels never_vote"},
 	"set_voters":          {"put", "", "voters", "voters"},
 	"put_token":           {"create", "${token.app}", "token/${token.id}", "token.kind token.scopes token.uses token.description"},
 	"revoke_token":        {"delete", "", "token/${id}", ""},
@@ -54,6 +55,7 @@ var descriptions = map[protoreflect.Name]description{
 	"put":    {action: "put"},
 	"delete": {action: "delete"},
 
+	"set_events_voter":    bookkeeping,
 	"set_role":            bookkeeping,
 	"bootstrap_events":    bookkeeping,
 	"put_assignments":     bookkeeping,
@@ -85,7 +87,7 @@ func describe(before *View, cmd *clusterpb.Command, res *clusterpb.Result) *clus
 	}
 	r := &clusterpb.AuditRecord{
 		Actor:  cmp.Or(cmd.GetActor(), &clusterpb.Actor{Id: systemActor}),
-		Action: how.action, App: how.app, Object: how.object, Outcome: AuditOK,
+		Action: how.action, App: how.app, Object: how.object, Outcome: AuditOK, Node: cmd.GetNode(),
 	}
 	var details []string
 	if res.GetVersion() != 0 {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -35,10 +36,15 @@ type Member struct {
 	Network clusterpb.NetworkMode
 	// Addresses lists the machine's IP addresses. Read-only.
 	Addresses []string
-	// Labels are set by the operator. Read-only.
+	// Labels come from the node's join or from an admin. A node cannot change its own, because they
+	// decide whose secrets it may open. Read-only.
 	Labels map[string]string
 	// Role is the node's role in the control group, as recorded by SetRole.
 	Role clusterpb.Role
+	// EventsVoter is set while the node votes in the events group, and shortly before and after.
+	EventsVoter bool
+	// NeverVote bars the node from voting, and so from the cluster's keys.
+	NeverVote bool
 	// Draining members get no shares.
 	Draining bool
 	// Leaving members are being deleted. They are also draining, and get no new blobs.
@@ -111,6 +117,7 @@ func memberFromPB(p *clusterpb.Member) *Member {
 		Runtimes: p.GetRuntimes(), SandboxLevel: int(p.GetSandboxLevel()), Network: p.GetNetwork(), Addresses: p.GetAddresses(),
 		Role: p.GetRole(), Draining: p.GetDraining(), Leaving: p.GetLeaving(), FeatureLevel: p.GetFeatureLevel(),
 		Labels: p.GetLabels(), Versions: p.GetVersions(), Joined: fromMillis(p.GetJoinedUnixMs()),
+		EventsVoter: p.GetEventsVoter(), NeverVote: p.GetNeverVote(),
 	}
 }
 
@@ -121,7 +128,7 @@ func (m *Member) toPB() *clusterpb.Member {
 		Os: m.OS, Arch: m.Arch, Cpus: uint32(m.CPUs), MemoryBytes: m.MemoryBytes,
 		Runtimes: m.Runtimes, SandboxLevel: uint32(m.SandboxLevel), Network: m.Network, Addresses: m.Addresses,
 		Role: m.Role, Draining: m.Draining, Leaving: m.Leaving, FeatureLevel: m.FeatureLevel, JoinedUnixMs: millis(m.Joined),
-		Labels: m.Labels, Versions: m.Versions,
+		Labels: m.Labels, Versions: m.Versions, EventsVoter: m.EventsVoter, NeverVote: m.NeverVote,
 	}
 }
 
@@ -146,9 +153,10 @@ func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 			"the cluster is at feature level %d, but the node supports only %d: upgrade the node", tx.level, p.GetFeatureLevel())
 	}
 	m := memberFromPB(p)
-	m.Role, m.Draining, m.Leaving, m.Joined = clusterpb.Role_ROLE_OBSERVER, false, false, tx.Time()
+	m.Role, m.Draining, m.Leaving, m.Joined, m.EventsVoter = clusterpb.Role_ROLE_OBSERVER, false, false, tx.Time(), false
 	if old := tx.Member(id); old != nil {
 		m.Role, m.Draining, m.Leaving, m.Joined = old.Role, old.Draining, old.Leaving, old.Joined
+		m.Labels, m.NeverVote, m.EventsVoter = old.Labels, old.NeverVote, old.EventsVoter
 	} else if tx.members.Len() >= maxMembers {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d members", maxMembers)
 	}
@@ -187,12 +195,49 @@ func (tx txn) setRole(id NodeID, role clusterpb.Role) *clusterpb.Refusal {
 // setDraining sets the flags. The planner then moves the node's shares.
 func (tx txn) setDraining(op *clusterpb.SetDraining) *clusterpb.Refusal {
 	id := NodeID(op.GetId())
-	if op.GetLeaving() && !slices.ContainsFunc(tx.Members(), func(m *Member) bool { return m.ID != id && !m.Leaving }) {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "no other node would be left; join one first")
+	if op.GetLeaving() {
+		if refusal := tx.checkOtherVoter(id); refusal != nil {
+			return refusal
+		}
 	}
 	return tx.changeMember(id, func(m *Member) {
 		m.Draining, m.Leaving = op.GetDraining(), op.GetDraining() && (m.Leaving || op.GetLeaving())
 	})
+}
+
+// checkOtherVoter refuses unless another node can take a node's vote.
+func (tx txn) checkOtherVoter(id NodeID) *clusterpb.Refusal {
+	others := slices.DeleteFunc(tx.Members(), func(m *Member) bool { return m.ID == id || m.Leaving })
+	switch {
+	case len(others) == 0:
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "no other node would be left; join one first")
+	case !slices.ContainsFunc(others, func(m *Member) bool { return !m.NeverVote }):
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "no other node may vote; join one, or run `covey node update %s --never-vote=false`", others[0].Name)
+	}
+	return nil
+}
+
+// updateMember applies an admin's changes.
+func (tx txn) updateMember(op *clusterpb.UpdateMember) *clusterpb.Refusal {
+	id, p := NodeID(op.GetId()), new(problems)
+	refusal := tx.changeMember(id, func(m *Member) {
+		labels := map[string]string{}
+		maps.Copy(labels, m.Labels)
+		maps.Copy(labels, op.GetSetLabels())
+		for _, name := range op.GetRemoveLabels() {
+			delete(labels, name)
+		}
+		if m.Labels = labels; op.NeverVote != nil {
+			m.NeverVote = op.GetNeverVote()
+		}
+		p.nodeLabels("labels", labels)
+	})
+	if err := p.err(); err != nil {
+		return invalid("%v", err)
+	} else if refusal == nil && op.GetNeverVote() {
+		return tx.checkOtherVoter(id)
+	}
+	return refusal
 }
 
 // changeMember modifies a copy, because older views share the original.

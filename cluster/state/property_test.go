@@ -131,6 +131,12 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 			return &clusterpb.Command{Op: &clusterpb.Command_RecordCollection{RecordCollection: &clusterpb.RecordCollection{Name: source}}}
 		} else if rapid.Bool().Draw(t, "voters") {
 			return &clusterpb.Command{Op: &clusterpb.Command_SetVoters{SetVoters: &clusterpb.SetVoters{Voters: rapid.Uint32Range(0, 5).Draw(t, "count")}}}
+		} else if rapid.Bool().Draw(t, "member") {
+			return &clusterpb.Command{Op: &clusterpb.Command_UpdateMember{UpdateMember: &clusterpb.UpdateMember{
+				Id: "n1", SetLabels: map[string]string{"disk": source}, RemoveLabels: []string{"zone"}, NeverVote: new(number%2 == 0),
+			}}}
+		} else if rapid.Bool().Draw(t, "events") {
+			return &clusterpb.Command{Op: &clusterpb.Command_SetEventsVoter{SetEventsVoter: &clusterpb.SetEventsVoter{Id: "n1", Votes: number%2 == 0}}}
 		} else if rapid.Bool().Draw(t, "blob store") {
 			return &clusterpb.Command{Op: &clusterpb.Command_UseBlobStore{UseBlobStore: &clusterpb.BlobStore{Url: "s3://" + source, Marker: "m"[:number%2]}}}
 		}

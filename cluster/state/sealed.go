@@ -17,6 +17,7 @@ import (
 // substituted for another.
 const (
 	SealedAccessKey   = "access-key:"
+	SealedACME        = "acme:"
 	SealedCertificate = "certificate:"
 	SealedConnection  = "connection:"
 	SealedEnv         = "env:"

@@ -103,6 +103,14 @@ func guard(index Index, work func()) (halt *HaltError) {
 	return nil
 }
 
+// CheckEntry returns an error if applying an entry would halt this release.
+func CheckEntry(data []byte) error {
+	if _, halt := decode(0, data); halt != nil {
+		return halt.Err
+	}
+	return nil
+}
+
 // decode parses an entry strictly. An unknown field comes from a newer release, and
 // ignoring it would make replicas silently diverge.
 func decode(index Index, data []byte) (*clusterpb.Command, *HaltError) {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -165,10 +166,16 @@ func open(cfg Config) (*Broker, error) {
 	return p, nil
 }
 
-// Register registers the broker's gRPC services. Call it before the server starts.
-func (b *Broker) Register(r grpc.ServiceRegistrar) {
+// Register registers the broker's gRPC services. Call it before the server starts. Nearly all are open to
+// any member, because every node serves queues, streams, tables and buckets to its clients and functions.
+func (b *Broker) Register(r query.Cluster) {
 	eventspb.RegisterEventsServer(r, b.server)
 	eventspb.RegisterCopiesServer(r, &backupServer{broker: b})
+	r.Require(query.EventsVoter, eventspb.Events_Holding_FullMethodName)
+	r.Require(query.Member, eventspb.Events_Commit_FullMethodName, eventspb.Events_Lease_FullMethodName, eventspb.Events_Renew_FullMethodName,
+		eventspb.Events_Read_FullMethodName, eventspb.Events_Get_FullMethodName, eventspb.Events_Range_FullMethodName,
+		eventspb.Events_Inspect_FullMethodName, eventspb.Events_Browse_FullMethodName, eventspb.Events_Cancel_FullMethodName,
+		eventspb.Events_Blobs_FullMethodName, eventspb.Events_Referrers_FullMethodName, eventspb.Copies_Copy_FullMethodName)
 }
 
 // Run runs the broker until ctx is done, then transfers leadership and waits for its

@@ -51,7 +51,7 @@ func (c *testCluster) withRole(leader *clustertest.Node, role raftgroup.Role) *c
 // use writes to both groups and reads from them, and leases, renews and settles a message.
 func (c *testCluster) use(ctx context.Context, n *clustertest.Node) error {
 	b, queue := c.broker(n), fmt.Sprint("queue/shop/of-", n.Number)
-	if err := clustertest.PutLimits(ctx, n, "shop", 1); err != nil {
+	if err := clustertest.PutValue(ctx, n, "shop", 1); err != nil {
 		return err
 	}
 	if _, err := n.Cluster().Consistent(ctx); err != nil {
@@ -106,7 +106,7 @@ func TestEveryRoleOutlastsABrokenLinkAndAFrozenLeader(t *testing.T) {
 		var writers sync.WaitGroup
 		for _, n := range nodes {
 			writers.Go(func() {
-				if err := clustertest.PutLimits(ctx, n, "shop", 2); err != nil {
+				if err := clustertest.PutValue(ctx, n, "shop", 2); err != nil {
 					t.Errorf("node %d: %v", n.Number, err)
 				}
 			})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/test/testenv"
@@ -29,7 +30,7 @@ func TestBothGroupsOutliveTheRemovalOfTheirLeaders(t *testing.T) {
 					f.awaitVoters(map[bool]int{true: 3, false: 1}[size >= 3])
 					via := f.Up()[0]
 					_, err := f.broker(via).Append(t.Context(), message(orders, fmt.Sprint(size), ""))
-					if err := errors.Join(err, clustertest.PutLimits(t.Context(), via, "app", 1)); err != nil {
+					if err := errors.Join(err, clustertest.PutValue(t.Context(), via, "app", 1)); err != nil {
 						t.Fatalf("write with %d nodes: %v", size, err)
 					}
 				}
@@ -58,7 +59,12 @@ func (c *testCluster) removeLeader(group string) *clustertest.Node {
 		}
 		return err
 	})
-	if err := c.Up()[0].Cluster().RemoveMember(c.t.Context(), leaders[group].Cluster().ID()); err != nil {
+	id, voter := leaders[group].Cluster().ID(), leaders["control"].Cluster()
+	leave := &clusterpb.SetDraining{Id: string(id), Draining: true, Leaving: true}
+	if err := voter.Submit(c.t.Context(), &clusterpb.Command{Op: &clusterpb.Command_SetDraining{SetDraining: leave}}); err != nil {
+		c.t.Fatal(err)
+	}
+	if err := voter.RemoveMember(c.t.Context(), id); err != nil {
 		c.t.Fatal(err)
 	}
 	return leaders[group]

@@ -121,6 +121,8 @@ func (n *fakeNode) Access(context.Context, state.FunctionKey) map[state.NodeID]a
 
 func (n *fakeNode) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
 
+func (n *fakeNode) Release(context.Context, state.NodeID, bool) error { return nil }
+
 func (n *fakeNode) Drain(_ context.Context, id state.NodeID, on bool) error {
 	n.drained[id] = on
 	return nil

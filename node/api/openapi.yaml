@@ -2265,6 +2265,23 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Drains a node, moves its blobs and votes, and permanently retires its ID
       tags: [cluster]
+    patch:
+      description: Barring a voter returns once it has lost its votes.
+      operationId: updateNode
+      parameters: [{$ref: '#/components/parameters/path.node'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/NodeUpdate'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Changes a node's labels, or whether it may vote
+      tags: [cluster]
   /v1/nodes/{node}/drain:
     post:
       operationId: drain
@@ -2976,6 +2993,12 @@ components:
         address: {type: string}
         app: {description: '`app` is empty for an object that belongs to the cluster.', type: string}
         detail: {type: string}
+        node:
+          description: '`node` is the ID of the node that the request came through. `node_name` is its current or last name.'
+          type: string
+        node_name:
+          description: '`node` is the ID of the node that the request came through. `node_name` is its current or last name.'
+          type: string
         object: {type: string}
         outcome:
           description: '`outcome` is "ok", "refused", "denied" or "failed". `reason` explains the last three.'
@@ -3812,6 +3835,7 @@ components:
           description: '`network` is "enforced", or "unrestricted" or "unavailable" if the node cannot enforce network rules.'
           enum: [enforced, unrestricted, unavailable]
           type: string
+        never_vote: {description: '`never_vote` means that the node is barred from voting.', type: boolean}
         os: {type: string}
         peer: {description: '`api`, `peer` and `gossip` are the advertised addresses.', type: string}
         queued: {type: integer}
@@ -3848,6 +3872,15 @@ components:
         - index
         - build
         - joined
+      type: object
+    NodeUpdate:
+      description: NodeUpdate changes what only an admin may decide about a node. Omitted fields stay as they are.
+      properties:
+        never_vote:
+          description: '`never_vote` bars the node from voting, so that it does not get the cluster''s keys.'
+          type: boolean
+        remove_labels: {items: {type: string}, type: array}
+        set_labels: {additionalProperties: {type: string}, type: object}
       type: object
     Placement:
       description: Placement is a function's current load on one node.

@@ -61,7 +61,7 @@ func TestDeployThatNoNodeHasTheLabelsForSaysWhichLack(t *testing.T) {
 	w := do(s, "PUT", echoPath, n.deployer, deployable("go", `"node_selector":{"disk":"ssd","zone":"a"},`))
 	refused(t, w, http.StatusUnprocessableEntity, wire.CodeNoNode)
 	want := "no node can run it; one: no label disk=ssd, no label zone=a; two: label disk=hdd, and the function wants disk=ssd; " +
-		"label a node with covey start --node-label NAME=VALUE"
+		"label a node with covey node update NODE --node-label NAME=VALUE"
 	if !strings.Contains(w.Body.String(), want) {
 		t.Errorf("got %s\nwant %s", w.Body, want)
 	}
@@ -77,8 +77,9 @@ func TestDeployThatNoNodeHasTheLabelsForSaysWhichLack(t *testing.T) {
 func (n *fakeNode) label(name string, labels map[string]string) {
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: "id-" + name, Name: name, ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
-		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"}, Labels: labels, FeatureLevel: state.FeatureLevel,
+		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"}, FeatureLevel: state.FeatureLevel,
 	}}}})
+	n.must(&clusterpb.Command{Op: &clusterpb.Command_UpdateMember{UpdateMember: &clusterpb.UpdateMember{Id: "id-" + name, SetLabels: labels}}})
 }
 
 func TestDeployThatSomeNodesCanRunWarns(t *testing.T) {

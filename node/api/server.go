@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/aws/s3"
 	"github.com/covey-dev/covey/node/api/eventing"
+	"github.com/covey-dev/covey/node/api/forward"
 	"github.com/covey-dev/covey/node/api/gateway"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/invocation"
@@ -55,7 +56,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, drain: httpserver.NewDrain()}
 	s.router = &rest.Router{
-		Tokens: cfg.Tokens, Fresh: cfg.Fresh, AwaitApplied: cfg.AwaitApplied,
+		Tokens: cfg.Tokens, Fresh: cfg.Fresh, AwaitApplied: cfg.AwaitApplied, Forward: cfg.Forward,
 		Unsupported: aws.Unsupported, ForBucket: s3.FromBrowser, FunctionKeys: cfg.FunctionKeys,
 		Control: cfg.Control, Services: map[string]http.Handler{}, Audit: cfg.Audit, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,
 	}
@@ -93,6 +94,9 @@ func (s *Server) newServers() []*httpserver.Server {
 	if l := s.cfg.HTTP; l != nil {
 		all = append(all, all[0].OnPort(l, nil, &public))
 	}
+	if l := s.cfg.Forwarded; l != nil { // strangers cannot use up these connections
+		all = append(all, httpserver.New(cfg, nil, s.drain, s.cfg.Logger).OnPort(l, nil, forwardedPort{s.router}))
+	}
 	// A function may pause while it streams an object. Its connections end with its instance.
 	cfg.WriteTimeout, cfg.Linger = 15*time.Minute, 0
 	inside := httpserver.New(cfg, nil, s.drain, s.cfg.Logger) // functions cannot use up the clients' connections
@@ -100,6 +104,15 @@ func (s *Server) newServers() []*httpserver.Server {
 		all = append(all, inside.OnPort(l, secure, gateway.Inside{Router: s.router}))
 	}
 	return all
+}
+
+// forwardedPort serves the requests that other nodes forward.
+type forwardedPort struct{ *rest.Router }
+
+func (forwardedPort) Fast(*http.Request) bool { return false }
+
+func (p forwardedPort) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	p.Router.ServeHTTP(w, forward.Accept(r))
 }
 
 // routes builds the handler of each subject and collects their endpoints.

@@ -67,7 +67,10 @@ func (t *Trail) actor() *clusterpb.Actor {
 }
 
 func (t *Trail) record(a Action, outcome, reason string) *clusterpb.AuditRecord {
-	return &clusterpb.AuditRecord{Actor: t.actor(), Action: a.Verb, App: a.App, Object: a.Object, Detail: a.Detail, Outcome: outcome, Reason: reason}
+	return &clusterpb.AuditRecord{
+		Actor: t.actor(), Action: a.Verb, App: a.App, Object: a.Object, Detail: a.Detail, Outcome: outcome, Reason: reason,
+		Node: string(cluster.Origin(t.request.Context())),
+	}
 }
 
 // Note records an action in the background, within the caller's rate limit.

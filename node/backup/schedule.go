@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -51,7 +52,7 @@ type Scheduler struct {
 func NewScheduler(w *Writer, log zerolog.Logger) *Scheduler {
 	s := &Scheduler{writer: w, cluster: w.Cluster, log: log.With().Str("component", "backup").Logger()}
 	s.work.stall, s.testing.stall = stallTimeout, testTimeout
-	s.test = query.New(w.Cluster, "TestBackupDestination", testTimeout+query.Timeout, func(ctx context.Context, text string) (string, error) {
+	s.test = query.New(w.Cluster, "TestBackupDestination", query.Voter, testTimeout+query.Timeout, func(ctx context.Context, text string) (string, error) {
 		if err := s.testing.run(ctx, func(ctx context.Context, _ func()) error { return s.testHere(ctx, text) }); err != nil {
 			return err.Error(), nil
 		}
@@ -76,7 +77,7 @@ func (s *Scheduler) Set(ctx context.Context, in wire.BackupSchedule) error {
 	toS3 := strings.HasPrefix(in.Destination, s3store.Scheme)
 	if !toS3 {
 		if in.Destination = filepath.Clean(in.Destination); in.Node == "" {
-			in.Node = string(s.defaultWriter(in.Destination))
+			in.Node = string(s.defaultWriter(ctx, in.Destination))
 		}
 	}
 	if err := s.testWriters(ctx, in); err != nil {
@@ -97,13 +98,13 @@ func (s *Scheduler) Set(ctx context.Context, in wire.BackupSchedule) error {
 }
 
 // defaultWriter keeps a directory on its node, whichever node receives the request.
-func (s *Scheduler) defaultWriter(dir string) state.NodeID {
+func (s *Scheduler) defaultWriter(ctx context.Context, dir string) state.NodeID {
 	view := s.cluster.View()
 	old := own(view).GetSchedule()
 	if node := state.NodeID(old.GetNode()); old.GetDestination() == dir && view.Member(node) != nil {
 		return node
 	}
-	return s.cluster.ID()
+	return cmp.Or(cluster.Origin(ctx), s.cluster.ID())
 }
 
 func validate(in wire.BackupSchedule) error {

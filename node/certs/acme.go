@@ -245,7 +245,7 @@ type storage struct {
 
 var _ certmagic.Storage = storage{}
 
-const storagePrefix = "acme:"
+const storagePrefix = state.SealedACME
 
 func (s storage) Store(ctx context.Context, key string, value []byte) error {
 	sealed, err := s.vault.Seal(ctx, storagePrefix+key, value)

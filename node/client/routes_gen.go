@@ -145,6 +145,11 @@ func (c *Client) Nodes(ctx context.Context) ([]wire.NodeStatus, error) {
 	return out.Items, err
 }
 
+// UpdateNode changes a node's labels, or whether it may vote. Barring a voter returns once it has lost its votes.
+func (c *Client) UpdateNode(ctx context.Context, node string, in wire.NodeUpdate) error {
+	return c.fetch(ctx, "PATCH", "/v1/nodes/"+url.PathEscape(node), in, nil, true)
+}
+
 // SetVoters chooses the number of voters in both Raft groups. The votes move in the background.
 func (c *Client) SetVoters(ctx context.Context, in wire.VotersRequest) error {
 	return c.fetch(ctx, "PUT", "/v1/voters", in, nil, true)

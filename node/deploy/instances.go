@@ -23,7 +23,9 @@ type Config struct {
 	Nodes func(context.Context) []wire.NodeStatus
 	// Draining reports whether this node is stopping.
 	Draining func() bool
-	Logger   zerolog.Logger
+	// Lend is keys.Vault.Lend.
+	Lend   func(state.NodeID, *state.Version) (end func())
+	Logger zerolog.Logger
 }
 
 // Instances prepares versions ahead of their calls, on any node. It is safe for concurrent use.
@@ -36,8 +38,8 @@ type Instances struct {
 // NewInstances returns Instances that also serve other nodes. Call it before the cluster runs.
 func NewInstances(cfg Config) *Instances {
 	s := &Instances{Config: cfg}
-	s.check = query.New(cfg.Cluster, "CheckStart", time.Hour, s.checkHere) // CheckStart sets a shorter limit
-	s.warm = query.New(cfg.Cluster, "Warm", warmTimeout, s.warmHere)
+	s.check = query.New(cfg.Cluster, "CheckStart", query.Voter, time.Hour, s.checkHere) // CheckStart sets a shorter limit
+	s.warm = query.New(cfg.Cluster, "Warm", query.Voter, warmTimeout, s.warmHere)
 	return s
 }
 

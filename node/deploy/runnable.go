@@ -38,7 +38,7 @@ func (d *Deployer) noNode(err error, cfg *clusterpb.VersionConfig) error {
 		text += "; " + remedy
 	}
 	if slices.ContainsFunc(members, func(m *state.Member) bool { return labelMismatch(m, cfg) != "" }) {
-		text += "; label a node with covey start --node-label NAME=VALUE"
+		text += "; label a node with covey node update NODE --node-label NAME=VALUE"
 	}
 	return rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, text)
 }

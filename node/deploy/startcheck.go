@@ -60,6 +60,7 @@ func (s *Instances) CheckStart(ctx context.Context, ver *state.Version, able []*
 		if i == len(able) {
 			req.MemoryWait = checkMemoryWait
 		}
+		defer s.Lend(m.ID, ver)()
 		var failure string
 		if failure, err = s.check.Ask(ctx, m.ID, req); failure != "" {
 			return rest.Error(http.StatusUnprocessableEntity, wire.CodeCheckFailed,

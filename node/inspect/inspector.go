@@ -38,6 +38,9 @@ type Config struct {
 	Network   clusterpb.NetworkMode
 	// ACME is set if the node orders certificates.
 	ACME bool
+	// Labels and NeverVote are those of the node's own configuration.
+	Labels    map[string]string
+	NeverVote bool
 	// Draining reports whether the node is stopping.
 	Draining func() bool
 
@@ -83,15 +86,15 @@ type Inspector struct {
 func New(cfg Config) *Inspector {
 	c := cfg.Cluster
 	in := &Inspector{cfg: cfg, cluster: c, started: c.Clock().Now(), booted: time.Now()}
-	in.status = query.New(c, "Status", query.Timeout, in.answerStatus)
-	in.findings = query.New(c, "Diagnose", 3*query.Timeout, in.diagnose)
-	in.traffic = query.New(c, "Traffic", query.Timeout, always(in.ownTraffic))
-	in.usage = query.New(c, "Usage", query.Timeout, always(cfg.Journal.Rows))
-	in.history = query.New(c, "History", query.Timeout, always(cfg.History.Query))
-	in.record = query.New(c, "Explain", query.Timeout, always(in.ownRecord))
-	in.access = query.New(c, "Access", query.Timeout, always(cfg.Access.Of))
-	in.outliers = query.New(c, "Outliers", query.Timeout, always(func(struct{}) []scheduler.Outlier { return cfg.Traffic.Outliers() }))
-	in.logs = query.NewStream(c, "Logs", in.ownLogs)
+	in.status = query.New(c, "Status", query.Member, query.Timeout, in.answerStatus)
+	in.findings = query.New(c, "Diagnose", query.Member, 3*query.Timeout, in.diagnose)
+	in.traffic = query.New(c, "Traffic", query.Member, query.Timeout, always(in.ownTraffic))
+	in.usage = query.New(c, "Usage", query.Member, query.Timeout, always(cfg.Journal.Rows))
+	in.history = query.New(c, "History", query.Member, query.Timeout, always(cfg.History.Query))
+	in.record = query.New(c, "Explain", query.Member, query.Timeout, always(in.ownRecord))
+	in.access = query.New(c, "Access", query.Member, query.Timeout, always(cfg.Access.Of))
+	in.outliers = query.New(c, "Outliers", query.Member, query.Timeout, always(func(struct{}) []scheduler.Outlier { return cfg.Traffic.Outliers() }))
+	in.logs = query.NewStream(c, "Logs", query.Member, in.ownLogs)
 	return in
 }
 

@@ -3,12 +3,14 @@ package inspect
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/backup"
@@ -75,22 +77,54 @@ func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire
 	if off := in.cluster.ClockOffset(); off.Abs() > clockWarning {
 		add(wire.Warning, "enable NTP", fmt.Sprintf("this node's clock differs from the others' by %v", off.Round(time.Millisecond)))
 	}
-	switch nodes := s.Voters + s.Standbys + s.Observers; {
+	members := view.Members()
+	nodes := len(slices.DeleteFunc(slices.Clone(members), func(m *state.Member) bool { return m.NeverVote }))
+	for _, m := range members {
+		if m.NeverVote && (m.Role == clusterpb.Role_ROLE_VOTER || m.EventsVoter) {
+			add(wire.Warning, "if this lasts, join a node that can take its vote", m.Name+" is barred from voting, but still votes")
+		}
+	}
+	switch {
+	case s.Voters == 1 && nodes <= 2 && nodes < len(members):
+		add(wire.Warning, "run at least three nodes that may vote", "only one voter: losing its disk loses the cluster's state")
 	case s.Voters == 1 && nodes > 2:
 		add(wire.Warning, "if this lasts, run `covey doctor`", "only one voter: the other nodes are catching up or unreachable")
 	case s.Voters == 1 && nodes == 2:
 		add(wire.Warning, "run at least three nodes", "only one voter: losing its disk loses the cluster's state")
 	}
-	if nodes := view.MemberCount(); nodes < s.ChosenVoters {
-		add(wire.Warning, "add nodes, or run `covey node voters auto`", fmt.Sprintf("%d voters were chosen, but the cluster has only %d nodes", s.ChosenVoters, nodes))
+	if nodes < s.ChosenVoters {
+		add(wire.Warning, "add nodes, or run `covey node voters auto`", fmt.Sprintf("%d voters were chosen, but the cluster has only %d nodes that may vote", s.ChosenVoters, nodes))
 	}
-	for _, m := range view.Members() {
+	for _, m := range members {
 		if m.Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
 			add(wire.Warning, "run the node as root", m.Name+" "+NetworkWarning(m.Network))
 		}
 	}
 	add(wire.Warning, "run `covey doctor`", in.sandboxWarnings()...)
 	return all
+}
+
+// ignoredFlags returns an error if this node was started with other labels than it joined with, or
+// with a bar on voting that the cluster does not have.
+func (in *Inspector) ignoredFlags() error {
+	self := in.cluster.View().Member(in.cluster.ID())
+	if self == nil {
+		return nil
+	}
+	var flags string
+	for _, name := range slices.Sorted(maps.Keys(in.cfg.Labels)) {
+		if value, ok := self.Labels[name]; !ok || value != in.cfg.Labels[name] {
+			flags += " --node-label " + name + "=" + in.cfg.Labels[name]
+		}
+	}
+	if in.cfg.NeverVote && !self.NeverVote {
+		flags += " --never-vote"
+	}
+	if flags == "" {
+		return nil
+	}
+	return errdefs.WithRemedy(fmt.Errorf("it ignores%s, because only an admin can change that after the join", flags),
+		"run `covey node update "+self.Name+flags+"`, or correct the node's configuration")
 }
 
 // nodeProblems names the nodes that report each problem. An outage gives all of them the same one.

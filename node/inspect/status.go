@@ -46,7 +46,7 @@ func (in *Inspector) Nodes(ctx context.Context) []wire.NodeStatus {
 // memberStatus returns the part of a node's status that is in the replicated state.
 func memberStatus(m *state.Member) wire.NodeStatus {
 	return wire.NodeStatus{
-		ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), Draining: m.Draining, Leaving: m.Leaving,
+		ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), NeverVote: m.NeverVote, Draining: m.Draining, Leaving: m.Leaving,
 		API: m.APIAddress, Peer: m.PeerAddress, Gossip: m.GossipAddress, OS: m.OS, Arch: m.Arch, CPUs: m.CPUs,
 		Runtimes: m.Runtimes, Sandbox: sandbox.Level(m.SandboxLevel).String(), MemoryBytes: int64(m.MemoryBytes), Joined: m.Joined,
 		Labels: m.Labels, Network: strings.ToLower(strings.TrimPrefix(m.Network.String(), "NETWORK_MODE_")),
@@ -91,6 +91,7 @@ func (in *Inspector) ownStatus() nodeStatus {
 		s.Problems = slices.Concat(s.Problems, alerts(wire.Critical, seeLog, store.Err), alerts(wire.Warning, seeLog, store.Conflict))
 	}
 	s.Problems = append(s.Problems, alerts(wire.Warning, seeLog, in.cfg.Executor.Shortages()...)...)
+	s.Problems = append(s.Problems, alerts(wire.Warning, seeLog, in.cfg.Blobs.IgnoredFlag(), in.ignoredFlags())...)
 	at := map[executor.Key]int{}
 	of := func(key executor.Key) *wire.Load {
 		if _, ok := at[key]; !ok {

@@ -48,8 +48,8 @@ type matchRequest struct {
 // NewAccessKeys returns AccessKeys with an empty cache. Call it before the cluster runs.
 func NewAccessKeys(v *Vault) *AccessKeys {
 	a := &AccessKeys{vault: v}
-	a.day = query.New(v.cluster, "DayKey", voterTimeout, a.dayForMember)
-	a.match = query.New(v.cluster, "MatchV2", voterTimeout, a.matchForMember)
+	a.day = query.New(v.cluster, "DayKey", query.Member, voterTimeout, a.dayForMember)
+	a.match = query.New(v.cluster, "MatchV2", query.Member, voterTimeout, a.matchForMember)
 	a.Keyring = auth.NewKeyring(a.source)
 	return a
 }

@@ -28,7 +28,7 @@ type Instances struct {
 // Unseal implements executor.Config.Unseal. Just after a rotation it first waits for the new
 // root of access keys, or the instance's presigned URLs would work only on this node.
 func (in *Instances) Unseal(ctx context.Context, spec *executor.Spec) (executor.Secrets, error) {
-	values, err := in.Secrets.Open(ctx, spec.Source)
+	values, err := in.Secrets.Open(ctx, spec.Source, secrets.Needs{All: true})
 	for wait := time.Duration(0); wait < voterTimeout; wait += 10 * time.Millisecond {
 		if have := in.rootOf.Load(); have == nil || *have == string(in.Vault.cluster.View().SealingKey().GetCurrent()) || !backoff.Sleep(ctx, 10*time.Millisecond) {
 			break
@@ -40,16 +40,8 @@ func (in *Instances) Unseal(ctx context.Context, spec *executor.Spec) (executor.
 // Prefetch opens the values of the versions that may run here, and the keys of webhooks,
 // which any node verifies.
 func (in *Instances) Prefetch(ctx context.Context) error {
-	return in.Vault.cluster.Watch(ctx, voterTimeout, func(view *state.View) bool {
-		self := view.Member(in.Vault.cluster.ID())
-		return in.Secrets.Prefetch(ctx, func(v *state.Version) bool {
-			for t := range view.FunctionTriggers(v.Key.FunctionKey()) {
-				if t.GetRoute().GetWebhook() != nil {
-					return true
-				}
-			}
-			return self != nil && self.Eligible(v.Config)
-		}) == nil
+	return in.Vault.cluster.Watch(ctx, voterTimeout, func(*state.View) bool {
+		return in.Secrets.Prefetch(ctx, in.Vault.cluster.ID()) == nil
 	})
 }
 

@@ -8,12 +8,15 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"filippo.io/age"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -61,6 +64,9 @@ func (v *Vault) Export(ctx context.Context, recipients []string) ([]byte, error)
 	if err := CheckRecipients(recipients); err != nil {
 		return nil, err
 	}
+	if c := v.cluster; !c.HasRole(c.ID(), query.Voter) && !c.View().WritesBackups(c.ID()) {
+		return nil, rest.Error(http.StatusForbidden, wire.CodeDenied, "this node is not a voter, so its root user cannot back up the sealing key; use a token (`covey login`), or a voter")
+	}
 	encrypted, err := askKeyHolder(ctx, v, v.export, recipients)
 	if err != nil {
 		return nil, fmt.Errorf("ask a voter for the sealing key: %w: %w", errdefs.ErrNoQuorum, err)
@@ -81,10 +87,13 @@ func parseRecipients(recipients []string) ([]age.Recipient, error) {
 }
 
 func (v *Vault) exportHere(ctx context.Context, names []string) ([]byte, error) {
-	_, err := v.cluster.Consistent(ctx) // a lagging voter could think that it has every key
+	view, err := v.cluster.Consistent(ctx) // a lagging voter could think that it has every key
 	ring := v.completeKeyring()
 	if err != nil || ring == nil {
 		return nil, cmp.Or(err, errNoKey)
+	}
+	if node, restricted := v.nonVoter(ctx); restricted && !(view.WritesBackups(node) && slices.Equal(names, view.Backups().GetSchedule().GetRecipients())) {
+		return nil, fmt.Errorf("a non-voter gets the key only for the recipients of the backups that it writes: %w", cluster.ErrDenied)
 	}
 	recipients, err := parseRecipients(names)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -18,14 +18,14 @@ import (
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/errdefs"
-	"github.com/covey-dev/covey/node/auth"
 )
 
 // voterTimeout bounds the request to one voter, so that a dead one leaves time to try another.
 const voterTimeout = time.Second
 
 // Vault seals and opens secrets with the cluster's key-encryption key. A voter does so
-// locally, and other nodes ask a voter. Neither needs a quorum. It is safe for concurrent use.
+// locally. Other nodes cannot seal, and ask a voter to open the values that their work needs.
+// Neither needs a quorum. It is safe for concurrent use.
 type Vault struct {
 	cluster *cluster.Cluster
 	log     zerolog.Logger
@@ -36,6 +36,8 @@ type Vault struct {
 	export       *query.Query[[]string, []byte]
 	functionRoot *query.Query[[]byte, []byte]
 	signServer   *query.Query[serverRequest, []byte]
+
+	loans sync.Map // a set of *loan
 }
 
 // value is a secret, in the clear or sealed, with the name that it is bound to.
@@ -53,12 +55,12 @@ type opened struct {
 // NewVault returns a node's vault, and serves other nodes with it. Call it before the cluster runs.
 func NewVault(c *cluster.Cluster, log zerolog.Logger) *Vault {
 	v := &Vault{cluster: c, log: log}
-	v.seal = query.New(c, "Seal", voterTimeout, v.sealHere)
-	v.open = query.New(c, "Open", voterTimeout, v.openForMember)
-	v.rotate = query.New(c, "Rotate", rotateTimeout, v.rotateHere)
-	v.export = query.New(c, "Export", exportTimeout, v.exportHere)
-	v.functionRoot = query.New(c, "FunctionRoot", voterTimeout, v.functionRootHere)
-	v.signServer = query.New(c, "SignServer", voterTimeout, v.signServerHere)
+	v.seal = query.New(c, "Seal", query.Voter, voterTimeout, v.sealHere)
+	v.open = query.New(c, "Open", query.Member, voterTimeout, v.openForMember)
+	v.rotate = query.New(c, "Rotate", query.Voter, rotateTimeout, v.rotateHere)
+	v.export = query.New(c, "Export", query.Member, exportTimeout, v.exportHere)
+	v.functionRoot = query.New(c, "FunctionRoot", query.Member, voterTimeout, v.functionRootHere)
+	v.signServer = query.New(c, "SignServer", query.Member, voterTimeout, v.signServerHere)
 	return v
 }
 
@@ -94,11 +96,8 @@ func (v *Vault) Open(ctx context.Context, name string, sealed []byte) ([]byte, e
 	return reply.Secret, nil
 }
 
-// openForMember serves a non-voter. The peer port has already authenticated it as a member.
-func (v *Vault) openForMember(_ context.Context, in value) (opened, error) {
-	if strings.HasPrefix(in.Name, auth.SealName("")) {
-		return opened{}, fmt.Errorf("the secrets of access keys stay on the voters: %w", cluster.ErrDenied)
-	}
+// openForMember serves a node that lacks the key.
+func (v *Vault) openForMember(ctx context.Context, in value) (opened, error) {
 	ring := v.completeKeyring()
 	if ring == nil {
 		return opened{}, errNoKey
@@ -107,7 +106,16 @@ func (v *Vault) openForMember(_ context.Context, in value) (opened, error) {
 	if errors.Is(err, pki.ErrOtherKey) {
 		return opened{Lost: true}, nil
 	}
+	if node, restricted := v.nonVoter(ctx); restricted && (err != nil || !v.mayOpen(ring, node, in.Name, secret)) {
+		return opened{}, fmt.Errorf("the node runs nothing that needs %.300q: %w", in.Name, cluster.ErrDenied)
+	}
 	return opened{Secret: secret}, err
+}
+
+// nonVoter returns the node that asks a query, and reports whether it is another one and no voter.
+func (v *Vault) nonVoter(ctx context.Context) (state.NodeID, bool) {
+	node, remote := cluster.PeerID(ctx)
+	return node, remote && !v.cluster.HasRole(node, query.Voter)
 }
 
 // currentKEK returns the key that seals new values, or nil if this node lacks it.

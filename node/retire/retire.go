@@ -85,8 +85,8 @@ type work struct {
 // New returns a Retirer that also answers other nodes. Call it before the cluster runs.
 func New(cfg Config) *Retirer {
 	r := &Retirer{cfg: cfg}
-	r.work = query.New(cfg.Cluster, "Retire", query.Timeout, r.ownWork)
-	r.verify = query.New(cfg.Cluster, "Verify", verifyTimeout, func(ctx context.Context, _ struct{}) (int, error) {
+	r.work = query.New(cfg.Cluster, "Retire", query.Voter, query.Timeout, r.ownWork)
+	r.verify = query.New(cfg.Cluster, "Verify", query.Member, verifyTimeout, func(ctx context.Context, _ struct{}) (int, error) {
 		r.Follow(cfg.Cluster.View())
 		return cfg.Blobs.Verify(ctx, *cmp.Or(r.anyLeaving.Load(), new(time.Time)))
 	})
@@ -203,7 +203,7 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out 
 		err = r.checkLoss(ctx, view, m, force)
 	}
 	if err == nil && !m.Leaving {
-		out.Progress, err = "draining", r.begin(ctx, view, m)
+		out.Progress, err = "draining", r.begin(ctx, m)
 		return out, err
 	}
 	if err == nil && askErr == nil {
@@ -243,24 +243,37 @@ func dependents(view *state.View, m *state.Member) (warnings []string) {
 	return warnings
 }
 
-// begin marks a node as leaving, unless the others could not do without it.
-func (r *Retirer) begin(ctx context.Context, view *state.View, m *state.Member) error {
+// Release is cluster.Cluster.Release, but gives healthy voters time to settle, and its error has a remedy.
+func (r *Retirer) Release(ctx context.Context, node state.NodeID, dryRun bool) error {
 	c := r.cfg.Cluster
+	view := c.View()
 	var down []string
 	for _, other := range view.Members() {
-		if other != m && !c.Alive(other.ID) {
+		if other.ID != node && !c.Alive(other.ID) {
 			down = append(down, string(other.ID))
 		}
 	}
-	for begun := time.Now(); view.MemberCount() > 1; { // the state refuses to lose its last member
-		err := c.Release(ctx, m.ID, true)
+	// If no other node may vote, the state refuses the change, and says why.
+	if !slices.ContainsFunc(view.Members(), func(m *state.Member) bool { return m.ID != node && !m.NeverVote }) {
+		return nil
+	}
+	for begun := time.Now(); ; {
+		err := c.Release(ctx, node, dryRun)
 		if err == nil {
-			break
+			return nil
 		} else if len(down) > 0 && errors.Is(err, cluster.ErrWouldLoseQuorum) {
 			return errdefs.WithRemedy(err, "first start or delete "+strings.Join(view.NodeNames(down), " and "))
 		} else if time.Since(begun) > settleTime || !backoff.Sleep(ctx, stepEvery) {
 			return errdefs.WithRemedy(err, "see `covey status`")
 		}
+	}
+}
+
+// begin marks a node as leaving, unless the others could not do without it.
+func (r *Retirer) begin(ctx context.Context, m *state.Member) error {
+	c := r.cfg.Cluster
+	if err := r.Release(ctx, m.ID, true); err != nil {
+		return err
 	}
 	result, err := c.Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_SetDraining{
 		SetDraining: &clusterpb.SetDraining{Id: string(m.ID), Draining: true, Leaving: true},

@@ -39,7 +39,7 @@ type Contacts struct {
 func NewContacts(lease *Lease) *Contacts {
 	answer := func(context.Context, struct{}) ([]settledShare, error) { return lease.settled(), nil }
 	return &Contacts{
-		cluster: lease.cluster, ping: query.New(lease.cluster, "Ping", contactTimeout, answer),
+		cluster: lease.cluster, ping: query.New(lease.cluster, "Ping", query.Voter, contactTimeout, answer),
 		last: map[state.NodeID]time.Time{}, settled: map[state.NodeID][]settledShare{},
 	}
 }

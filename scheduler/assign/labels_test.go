@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// Two nodes swap labels, as they might after a restart.
+// Two nodes swap labels.
 func TestSharesFollowTheLabelsOfNodes(t *testing.T) {
 	t.Parallel()
 	s := newScenario()
@@ -19,8 +19,11 @@ func TestSharesFollowTheLabelsOfNodes(t *testing.T) {
 		t.Helper()
 		if _, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 			Id: id, Os: "linux", Arch: "amd64", Runtimes: []string{"go"}, FeatureLevel: state.FeatureLevel,
-			Labels: map[string]string{"disk": disk},
 		}}}}); err != nil {
+			t.Fatal(err)
+		}
+		update := &clusterpb.UpdateMember{Id: id, SetLabels: map[string]string{"disk": disk}}
+		if _, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_UpdateMember{UpdateMember: update}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -108,11 +108,11 @@ func (c *Cluster) Add() *Node {
 	return n
 }
 
-// JoinToken creates a join token on the first running node. It waits for a leader.
+// JoinToken creates a join token on the leader, and waits for one.
 func (c *Cluster) JoinToken() (token string) {
 	c.t.Helper()
 	testenv.Eventually(c.t, "create a join token", func() (err error) {
-		token, err = c.running().Cluster().CreateJoinToken(c.t.Context(), time.Hour, 0)
+		token, err = c.Leader().Cluster().CreateJoinToken(c.t.Context(), time.Hour, 0)
 		return err
 	})
 	return token

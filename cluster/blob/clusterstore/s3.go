@@ -61,8 +61,18 @@ func claim(ctx context.Context, url string, id state.ClusterID) (*clusterpb.Blob
 	return record, remote.Put(ctx, record.GetMarker(), strings.NewReader(text), int64(len(text)), blob.Sum([]byte(text)))
 }
 
+// usesRemote ignores the flag of a non-voter until the cluster has a store, because only a voter may choose one.
 func (s *Store) usesRemote() bool {
-	return s.cfg.URL != "" || s.cluster.View().BlobStore() != nil
+	return s.cluster.View().BlobStore() != nil || s.cfg.URL != "" && s.IgnoredFlag() == nil
+}
+
+// IgnoredFlag returns an error while this node names a store that it may not choose for the cluster.
+func (s *Store) IgnoredFlag() error {
+	view := s.cluster.View()
+	if self := view.Member(s.cluster.ID()); s.cfg.URL == "" || view.BlobStore() != nil || view.MemberCount() < 2 || self == nil || self.Role == clusterpb.Role_ROLE_VOTER {
+		return nil
+	}
+	return errdefs.WithRemedy(errors.New("it ignores --blob-store, because only a voter can choose the cluster's store"), "restart a voter with the flag")
 }
 
 // remote implements blob.Config.Remote. It fails at once while the store hangs. Otherwise

@@ -90,7 +90,9 @@ func Open(ctx context.Context, c *cluster.Cluster, cfg Config) (_ *Store, err er
 		return nil, fmt.Errorf("open blob store: %w", err)
 	}
 	blobpb.RegisterBlobsServer(c, &server{store: s.Store})
-	s.census = query.New(c, "Census", censusTimeout, s.answerCensus)
+	c.Require(query.Voter, blobpb.Blobs_Fetch_FullMethodName)
+	c.Require(query.Member, blobpb.Blobs_Put_FullMethodName, blobpb.Blobs_Get_FullMethodName, blobpb.Blobs_Has_FullMethodName, blobpb.Blobs_List_FullMethodName)
+	s.census = query.New(c, "Census", query.Member, censusTimeout, s.answerCensus)
 	c.LeaderWork(s.Repair)
 	return s, nil
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -55,7 +56,7 @@ matching records.`,
 }
 
 func auditTable(records []wire.AuditRecord) *table {
-	t := newTable("TIME", "ACTOR", "FROM", "ACTION", "APP", "OBJECT", "OUTCOME", "DETAIL")
+	t := newTable("TIME", "ACTOR", "FROM", "NODE", "ACTION", "APP", "OBJECT", "OUTCOME", "DETAIL")
 	for _, r := range records {
 		if r.ActorDescription != "" {
 			r.Actor += " (" + r.ActorDescription + ")"
@@ -65,7 +66,7 @@ func auditTable(records []wire.AuditRecord) *table {
 			details = append(details, fmt.Sprintf("%d more were suppressed", r.Suppressed))
 		}
 		details = slices.DeleteFunc(details, func(s string) bool { return s == "" })
-		t.row(r.Time, r.Actor, r.Address, r.Action, r.App, r.Object, r.Outcome, strings.Join(details, "; "))
+		t.row(r.Time, r.Actor, r.Address, cmp.Or(r.NodeName, r.Node), r.Action, r.App, r.Object, r.Outcome, strings.Join(details, "; "))
 	}
 	return t
 }

@@ -22,7 +22,7 @@ func (g nodeCommands) commands() []*cobra.Command {
 	nodes := g.listCommand()
 	nodes.Use, nodes.Short, nodes.Example = "nodes", `List nodes (short for "node list")`, "  covey nodes"
 	return []*cobra.Command{g.statusCommand(), nodes, group("node", "Manage nodes", g.listCommand(), g.showCommand(),
-		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.votersCommand())}
+		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.updateCommand(), g.votersCommand())}
 }
 
 // statusCommand is `covey status`. It fails without a quorum, so scripts can poll it.
@@ -145,6 +145,8 @@ func nodeState(n *wire.NodeStatus) string {
 func nodeRole(n *wire.NodeStatus) string {
 	if n.Leader {
 		return n.Role + " (leader)"
+	} else if n.NeverVote {
+		return n.Role + " (barred)"
 	}
 	return n.Role
 }

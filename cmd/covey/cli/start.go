@@ -121,8 +121,8 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.Var(&d.inflight, "inflight-memory", "memory for requests, responses and host calls in flight (default 25% of the machine's or the cgroup's)")
 	f.IntVar(&d.cfg.MaxConnections, "max-connections", 0, "maximum number of client connections (default one per 32KiB of --inflight-memory)")
 	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "private networks, such as 10.0.0.0/8, that callbacks and destinations may reach")
-	f.StringSliceVar(&d.labels, "node-label", nil, "label for node selectors to match (`NAME=VALUE`, repeatable)")
-	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "runtimes", "max-body", "inflight-memory", "max-connections", "allow-outbound", "node-label"} {
+	nodeFlags(f, &d.labels, &d.cfg.NeverVote)
+	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "runtimes", "max-body", "inflight-memory", "max-connections", "allow-outbound", "node-label", "never-vote"} {
 		configurable(f, name)
 	}
 }
@@ -186,8 +186,9 @@ it resumes from its data directory.
 The API port serves TLS, with a certificate from the cluster's CA unless you pass --tls-cert.
 It serves plain HTTP too, but accepts credentials that way only from this machine.
 
-A function deployed with --node-selector runs only on nodes with matching labels. If you
-restart a node with different labels, it stops running functions that no longer match.`,
+A function deployed with --node-selector runs only on nodes with matching labels. Voters hold
+the cluster's keys; --never-vote keeps them off a machine that you trust less. Both flags count
+when the node joins. Later, use "covey node update".`,
 		Example: `  covey start --init
   covey start --join @join.token
   covey start --data-dir /srv/covey --api :8080 --advertise 10.0.0.7

@@ -40,7 +40,7 @@ func TestEachActionHasOneVerb(t *testing.T) {
 	t.Parallel()
 	walk(testRoot(), func(cmd *cobra.Command) {
 		// update patches, whereas create replaces. The others are what users of other tools type.
-		if slices.Contains([]string{"covey function update", "covey advisories update", "covey secret set", "covey permissions revoke"}, cmd.CommandPath()) {
+		if slices.Contains([]string{"covey function update", "covey node update", "covey advisories update", "covey secret set", "covey permissions revoke"}, cmd.CommandPath()) {
 			return
 		}
 		if len(cmd.Aliases) > 0 || standardVerb(cmd.Name()) != cmd.Name() {

@@ -2,12 +2,73 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
+
+// nodeFlags declares what a node chooses when it joins, and only an admin can change later.
+func nodeFlags(f *pflag.FlagSet, labels *[]string, neverVote *bool) {
+	f.StringSliceVar(labels, "node-label", nil, "label for node selectors to match (`NAME=VALUE`, repeatable)")
+	f.BoolVar(neverVote, "never-vote", false, "bar the node from voting, so that it does not get the cluster's keys")
+}
+
+// updateCommand is `covey node update`.
+func (g nodeCommands) updateCommand() *cobra.Command {
+	var (
+		labels    []string
+		neverVote bool
+		in        wire.NodeUpdate
+	)
+	cmd := &cobra.Command{
+		Use: "update NODE", Short: "Change a node's labels, or bar it from voting",
+		Long: `Change a node's labels, or bar it from voting. A node cannot do either by itself after it has
+joined: its labels decide whose secrets it gets, and its vote whether it gets the cluster's keys.
+
+Functions whose node selectors no longer match leave the node. A barred voter hands over its votes
+and deletes the keys. The command refuses if the other voters would have no quorum.`,
+		Example: `  covey node update rack-2 --node-label disk=ssd --remove-label gpu
+  covey node update branch-office --never-vote
+  covey node update branch-office --never-vote=false`,
+		Args: exactly(1, "a node's name or ID"),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+			if in.SetLabels, err = pairs("--node-label", labels); err != nil {
+				return err
+			}
+			if cmd.Flags().Changed("never-vote") {
+				in.NeverVote = &neverVote
+			} else if len(labels)+len(in.RemoveLabels) == 0 {
+				return usagef("nothing to change; use --node-label, --remove-label or --never-vote")
+			}
+			if err := c.UpdateNode(cmd.Context(), args[0], in); err != nil {
+				return fmt.Errorf("update node %s: %w", args[0], err)
+			}
+			if g.say("updated node %s", args[0]); neverVote {
+				g.say("if it has ever voted, it knew the cluster's keys; to replace them, run `covey ca rotate` and `covey secret rotate-key`")
+			}
+			return g.printNodes(cmd, c, args[0])
+		}),
+	}
+	nodeFlags(cmd.Flags(), &labels, &neverVote)
+	cmd.Flags().StringSliceVar(&in.RemoveLabels, "remove-label", nil, "label to remove (`NAME`, repeatable)")
+	return cmd
+}
+
+// printNodes prints, for -o json, the nodes with a name or an ID, or all of them.
+func (g nodeCommands) printNodes(cmd *cobra.Command, c *client.Client, node string) error {
+	if !g.json() {
+		return nil
+	}
+	nodes, err := c.Nodes(cmd.Context())
+	if err != nil {
+		return fmt.Errorf("list nodes: %w", err)
+	}
+	return g.printJSON(slices.DeleteFunc(nodes, func(n wire.NodeStatus) bool { return node != "" && n.ID != node && n.Name != node }))
+}
 
 // votersCommand is `covey node voters`.
 func (g nodeCommands) votersCommand() *cobra.Command {
@@ -30,7 +91,7 @@ move within seconds; covey status shows the result.`,
 				return fmt.Errorf("choose the number of voters: %w", err)
 			}
 			g.say("voters set to %s; `covey status` shows when the votes have moved", args[0])
-			return nil
+			return g.printNodes(cmd, c, "")
 		}),
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/keys/secrets"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -301,7 +302,7 @@ func (in *exchange) verify(t *clusterpb.Trigger, w *clusterpb.Webhook) error {
 	if err != nil {
 		return err
 	}
-	values, err := in.s.Secrets.Open(in.r.Context(), version)
+	values, err := in.s.Secrets.Open(in.r.Context(), version, secrets.Needs{Variables: w.GetSecrets()})
 	if err != nil {
 		return err
 	}

@@ -50,6 +50,13 @@ func (Audit) list(c *rest.Request) error {
 		}
 	}
 	records := view.Audit(func(r *clusterpb.AuditRecord) bool { return r.GetSeq() > after && auditMatches(&q, r) })
+	names := map[state.NodeID]string{}
+	for _, gone := range view.Tombstones() {
+		names[gone.ID] = gone.Name
+	}
+	for _, m := range view.Members() {
+		names[m.ID] = m.Name
+	}
 	out := wire.AuditRecords{Items: []wire.AuditRecord{}, More: len(records) > q.Limit}
 	for _, r := range records[:min(len(records), q.Limit)] {
 		a := r.GetActor()
@@ -57,6 +64,7 @@ func (Audit) list(c *rest.Request) error {
 			Seq: r.GetSeq(), Time: time.UnixMilli(r.GetTimeUnixMs()).UTC(), Actor: cmp.Or(a.GetId(), wire.Anonymous), ActorDescription: a.GetDescription(),
 			Address: a.GetAddress(), RequestID: a.GetRequestId(), Action: r.GetAction(), App: r.GetApp(), Object: r.GetObject(),
 			Detail: r.GetDetail(), Outcome: r.GetOutcome(), Reason: r.GetReason(), Suppressed: r.GetSuppressed(),
+			Node: r.GetNode(), NodeName: names[state.NodeID(r.GetNode())],
 		})
 	}
 	return c.Reply(http.StatusOK, out)

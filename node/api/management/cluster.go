@@ -32,6 +32,7 @@ type Members interface {
 // Retirer takes nodes out of service. Package retire implements and documents it.
 type Retirer interface {
 	Drain(ctx context.Context, node state.NodeID, on bool) error
+	Release(ctx context.Context, node state.NodeID, dryRun bool) error
 	Delete(ctx context.Context, node state.NodeID, force bool) (wire.Removal, error)
 }
 
@@ -63,6 +64,8 @@ func (s *Cluster) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/nodes", Action: auth.Read, On: rest.OnCluster, Handle: s.listNodes, Out: wire.List[wire.NodeStatus]{}},
 		// Drain starts or stops draining a node.
 		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode, In: wire.DrainRequest{}},
+		// UpdateNode changes a node's labels, or whether it may vote. Barring a voter returns once it has lost its votes.
+		{Method: "PATCH", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.updateNode, In: wire.NodeUpdate{}},
 		// SetVoters chooses the number of voters in both Raft groups. The votes move in the background.
 		{Method: "PUT", Path: "/v1/voters", Action: auth.Admin, On: rest.OnCluster, Handle: s.setVoters, In: wire.VotersRequest{}},
 		// RemoveNode drains a node, moves its blobs and votes, and permanently retires its ID. While that is under way
@@ -75,7 +78,7 @@ func (s *Cluster) Routes() []rest.Route {
 		{Method: "DELETE", Path: "/v1/lost", Action: auth.Admin, On: rest.OnCluster, Handle: s.discardLost, Out: wire.LostReport{}},
 		// Backup takes a backup of state and code at one index. Without a recipient, the header Covey-Warning says what a
 		// restore would lose.
-		{Method: "GET", Path: "/v1/backup", Action: auth.Admin, On: rest.OnCluster, Handle: s.backup, Out: rest.Media("*/*"), Params: "recipient"},
+		{Method: "GET", Path: "/v1/backup", Action: auth.Admin, On: rest.OnCluster, NeedsVoter: true, Handle: s.backup, Out: rest.Media("*/*"), Params: "recipient"},
 	}
 }
 
@@ -133,6 +136,33 @@ func findNode(view *state.View, text string) (state.NodeID, error) {
 		return "", rest.NotFound("there is no node " + text)
 	}
 	return found, nil
+}
+
+// updateNode serves PATCH /v1/nodes/{node}.
+func (s *Cluster) updateNode(c *rest.Request) error {
+	var in wire.NodeUpdate
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	id, err := s.node(c)
+	if err != nil {
+		return err
+	}
+	op := &clusterpb.UpdateMember{Id: string(id), SetLabels: in.SetLabels, RemoveLabels: in.RemoveLabels, NeverVote: in.NeverVote}
+	if op.GetNeverVote() {
+		if err := s.Retirer.Release(c.R.Context(), id, true); err != nil {
+			return err
+		}
+	}
+	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_UpdateMember{UpdateMember: op}}); err != nil {
+		return err
+	}
+	if op.GetNeverVote() {
+		if err := s.Retirer.Release(c.R.Context(), id, false); err != nil {
+			return err
+		}
+	}
+	return c.NoContent()
 }
 
 // drainNode serves POST /v1/nodes/{node}/drain.

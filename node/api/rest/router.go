@@ -51,6 +51,8 @@ type Route struct {
 	On     Target
 	// Unaudited marks a route that needs the deploy scope but changes nothing of interest.
 	Unaudited bool
+	// NeedsVoter marks a GET that a non-voter forwards, as it does every change.
+	NeedsVoter bool
 	// Handle runs after the router has authorized the caller.
 	Handle func(*Request) error
 	// Invoke is on the hot path and authorizes the caller itself.
@@ -88,6 +90,9 @@ type Router struct {
 	// Fresh and AwaitApplied are described in api.Config.
 	Fresh        func(context.Context) error
 	AwaitApplied func(context.Context, state.Index) (behind []string)
+	// Forward, if set, gets each authorized request that needs a voter. Unless it serves the
+	// request or fails, this node serves it.
+	Forward func(*Request) (served bool, err error)
 	// Services maps the name of an AWS service to the handler of requests signed for it.
 	Services map[string]http.Handler
 	// Unsupported refuses the other requests of AWS's clients.
@@ -224,6 +229,12 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	audit.From(c.R.Context()).Identify(c.ID, c.Caller)
 	if err == nil {
 		err = budget.From(r.Context()).Assign(budget.App, cmp.Or(string(c.Caller.App), r.PathValue("app")))
+	}
+	if err == nil && s.Forward != nil && (rt.NeedsVoter || r.Method != http.MethodGet && rt.Action >= auth.Deploy) {
+		var served bool
+		if served, err = s.Forward(c); served {
+			return // the voter has audited and counted it
+		}
 	}
 	handled := err == nil
 	if handled {

@@ -19,7 +19,10 @@ type AuditRecord struct {
 	ActorDescription string `json:"actor_description,omitempty"`
 	Address          string `json:"address,omitempty"`
 	RequestID        string `json:"request_id,omitempty"`
-	Action           string `json:"action"`
+	// Node is the ID of the node that the request came through. NodeName is its current or last name.
+	Node     string `json:"node,omitempty"`
+	NodeName string `json:"node_name,omitempty"`
+	Action   string `json:"action"`
 	// App is empty for an object that belongs to the cluster.
 	App    string `json:"app,omitempty"`
 	Object string `json:"object"`

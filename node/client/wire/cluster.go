@@ -5,6 +5,14 @@ import (
 	"time"
 )
 
+// NodeUpdate changes what only an admin may decide about a node. Omitted fields stay as they are.
+type NodeUpdate struct {
+	SetLabels    map[string]string `json:"set_labels,omitempty"`
+	RemoveLabels []string          `json:"remove_labels,omitempty"`
+	// NeverVote bars the node from voting, so that it does not get the cluster's keys.
+	NeverVote *bool `json:"never_vote,omitempty"`
+}
+
 // NodeStatus describes one node.
 type NodeStatus struct {
 	ID   string `json:"id"`
@@ -12,6 +20,8 @@ type NodeStatus struct {
 	// Role is "voter", "standby" or "observer".
 	Role   string `json:"role"`
 	Leader bool   `json:"leader"`
+	// NeverVote means that the node is barred from voting.
+	NeverVote bool `json:"never_vote,omitempty"`
 	// Alive comes from gossip and is only advisory.
 	Alive    bool `json:"alive"`
 	Draining bool `json:"draining"`

@@ -130,15 +130,49 @@ func (s *Store) open(ctx context.Context, at id, sealed []byte) ([]byte, error) 
 	return value, err
 }
 
-// Open returns the variables and files of a version's instances, with the secrets' current
+// Needs says which of a version's values a node needs.
+type Needs struct {
+	// All is set if the node may run the version.
+	All bool
+	// Variables names the keys of the function's webhooks, which any node verifies.
+	Variables []string
+}
+
+// NeedsOf returns what a node needs of a version.
+func NeedsOf(view *state.View, node state.NodeID, v *state.Version) (needs Needs) {
+	if m := view.Member(node); m != nil && m.Eligible(v.Config) {
+		return Needs{All: true}
+	}
+	for t := range view.FunctionTriggers(v.Key.FunctionKey()) {
+		needs.Variables = append(needs.Variables, t.GetRoute().GetWebhook().GetSecrets()...)
+	}
+	return needs
+}
+
+// Secret reports whether the node needs one of the version's secrets.
+func (n Needs) Secret(ref state.SecretRef) bool {
+	return n.All || !ref.File && slices.Contains(n.Variables, ref.Variable)
+}
+
+// Env reports whether the node needs the version's env setting, which is sealed as a whole.
+func (n Needs) Env(v *state.Version) bool {
+	return n.All || slices.ContainsFunc(v.Config.GetEnvNames(), func(name string) bool { return slices.Contains(n.Variables, name) })
+}
+
+// Open returns the needed variables and files of a version, with the secrets' current
 // values. It may ask a voter.
-func (s *Store) Open(ctx context.Context, v *state.Version) (out executor.Secrets, err error) {
+func (s *Store) Open(ctx context.Context, v *state.Version, needs Needs) (out executor.Secrets, err error) {
 	view := s.View()
-	if out.Env, err = s.Env(ctx, v); err != nil {
-		return out, err
+	if out.Env = map[string]string{}; needs.Env(v) {
+		if out.Env, err = s.Env(ctx, v); err != nil {
+			return out, err
+		}
 	}
 	out.Files, out.Revision = map[string][]byte{}, view.SecretsRevision(v)
 	for _, ref := range state.SecretRefs(v.Config) {
+		if !needs.Secret(ref) {
+			continue
+		}
 		switch _, value, err := s.value(ctx, view, v.Key.App, ref.Name); {
 		case err != nil:
 			return out, err
@@ -153,22 +187,25 @@ func (s *Store) Open(ctx context.Context, v *state.Version) (out executor.Secret
 	return out, nil
 }
 
-// Prefetch opens the values of the versions for which needed is true, and forgets all
-// others. It stops at the first error that a retry may fix.
-func (s *Store) Prefetch(ctx context.Context, needed func(*state.Version) bool) error {
+// Prefetch opens the values that a node needs, and forgets all others. It stops at the first
+// error that a retry may fix.
+func (s *Store) Prefetch(ctx context.Context, node state.NodeID) error {
 	view, keep := s.View(), map[id]bool{}
 	for _, f := range view.Functions("") {
 		for _, v := range f.Versions {
 			refs := state.SecretRefs(v.Config)
-			if len(refs)+len(v.Config.GetSealedEnv()) == 0 || !needed(v) {
+			if len(refs)+len(v.Config.GetSealedEnv()) == 0 {
 				continue
 			}
-			if _, err := s.Open(ctx, v); err != nil && !errors.Is(err, ErrUnusable) {
+			needs := NeedsOf(view, node, v)
+			if _, err := s.Open(ctx, v, needs); err != nil && !errors.Is(err, ErrUnusable) {
 				return err
 			}
-			keep[envID(v)] = true
+			keep[envID(v)] = needs.Env(v)
 			for _, ref := range refs {
-				keep[secretID(view.Secret(f.App, ref.Name))] = true
+				if needs.Secret(ref) {
+					keep[secretID(view.Secret(f.App, ref.Name))] = true
+				}
 			}
 		}
 	}

@@ -1,0 +1,79 @@
+package state
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+)
+
+// FromNonVoter returns an error unless a member that does not vote in the control group may propose
+// cmd. Otherwise it marks cmd as that node's. The leader calls it, so it is not part of the state
+// machine. See docs/adr/0058-roles.md.
+func (v *View) FromNonVoter(node NodeID, cmd *clusterpb.Command) error {
+	m := v.Member(node)
+	if m == nil || !v.nonVoterMay(m, cmd) {
+		return errors.New("only a voter may propose this command")
+	}
+	cmd.Node = string(node)
+	// The node's word must not displace the admins' records, which have a pool of their own.
+	actors := []*clusterpb.Actor{cmd.GetActor()}
+	for _, r := range cmd.GetRecordAudit().GetRecords() {
+		r.Node, actors = "", append(actors, r.GetActor())
+	}
+	for _, a := range actors {
+		if a.GetId() == systemActor {
+			return fmt.Errorf("only a voter may act as %s", systemActor)
+		} else if a != nil {
+			a.Admin = false
+		}
+	}
+	return nil
+}
+
+// nonVoterMay lists what a node reports about its own work. A new command needs a voter unless it is added here.
+func (v *View) nonVoterMay(m *Member, cmd *clusterpb.Command) bool {
+	self := string(m.ID)
+	switch op := cmd.GetOp().(type) {
+	case *clusterpb.Command_RecordAudit, *clusterpb.Command_TouchTokens:
+		return true
+	case *clusterpb.Command_PutMember:
+		return op.PutMember.GetMember().GetId() == self
+	case *clusterpb.Command_RecordUsage:
+		return op.RecordUsage.GetNode() == self
+	case *clusterpb.Command_SetEventsVoter:
+		return m.EventsVoter
+	case *clusterpb.Command_RemoveMember: // an admin has begun its deletion
+		return op.RemoveMember.GetId() == self && m.Leaving
+	case *clusterpb.Command_Put:
+		if _, r := unwrap(op.Put.GetResource()); r != nil {
+			if row, ok := r.(*clusterpb.Backups); ok {
+				return cmd.GetActor() == nil && v.WritesBackups(m.ID) && proto.Equal(row.GetSchedule(), v.Backups().GetSchedule()) &&
+					row.GetClusterId() == string(v.clusterID)
+			}
+			return cmd.GetActor() != nil && v.isQueueOrBucket(r)
+		}
+	case *clusterpb.Command_Delete:
+		_, r := unwrap(op.Delete.GetResource())
+		return cmd.GetActor() != nil && !op.Delete.GetWithTriggers() && v.isQueueOrBucket(r)
+	}
+	return false
+}
+
+// isQueueOrBucket reports whether SQS or S3 could have made this change. Every node serves them,
+// also to its own functions, whose keys no other node can check.
+func (v *View) isQueueOrBucket(r proto.Message) bool {
+	s, _ := r.(*clusterpb.Source)
+	key := SourceKey{Kind: SourceKind(s.GetKind()), App: AppName(s.GetApp()), Name: s.GetName()}
+	return slices.Contains([]SourceKind{QueueSource, BucketSource}, key.Kind) &&
+		slices.Contains([]string{"", v.Source(key).GetConnection()}, s.GetConnection())
+}
+
+// WritesBackups reports whether the schedule names a node, or its last attempt is that node's.
+func (v *View) WritesBackups(node NodeID) bool {
+	row := v.Backups()
+	return row.GetSchedule().GetNode() == string(node) || row.GetAttempt().GetNode() == string(node) && !row.GetAttempt().GetFinished()
+}

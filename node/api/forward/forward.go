@@ -1,0 +1,208 @@
+// Package forward passes management writes from a non-voter to a voter, over the peer port.
+//
+// A request travels unchanged, with its caller's token, and the voter authorizes it like any other.
+// The forwarding node therefore needs no trust: it can do nothing that its callers could not.
+// See docs/adr/0058-roles.md.
+package forward
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	// proto is the protocol's ALPN name.
+	proto = "covey-api"
+	// clientHeader has the caller's address, according to the forwarding node.
+	clientHeader = "Covey-Forwarded-For"
+	// dialTimeout is how long the first attempt waits for each voter, so that a frozen one costs
+	// no more than an election. The second attempt allows for a busy machine.
+	dialTimeout, slowDialTimeout = time.Second, 3 * time.Second
+	// watchEvery is how often a request in flight checks that its voter is still up.
+	watchEvery = 500 * time.Millisecond
+)
+
+// Forwarder is both ends of the protocol. It is safe for concurrent use.
+type Forwarder struct {
+	// Listener accepts the requests of other nodes. Serve it with [Accept].
+	Listener net.Listener
+
+	cluster *cluster.Cluster
+	client  func(*http.Request) string
+}
+
+// New listens on the peer port. client returns the address of a request's sender.
+func New(c *cluster.Cluster, client func(*http.Request) string) (*Forwarder, error) {
+	l, err := c.Listen(proto)
+	if err != nil {
+		return nil, fmt.Errorf("listen for forwarded requests: %w", err)
+	}
+	return &Forwarder{Listener: listener{l}, cluster: c, client: client}, nil
+}
+
+// Forward implements rest.Router.Forward. It blocks until the voter has responded.
+func (f *Forwarder) Forward(c *rest.Request) (served bool, _ error) {
+	view := f.cluster.View()
+	self, voters := view.Member(f.cluster.ID()), f.voters(view)
+	local := c.Caller.ID == auth.LocalID
+	// The leader lets a node finish its own deletion, whose last response no other node could deliver.
+	ownDeletion := self != nil && c.R.Pattern == "DELETE /v1/nodes/{node}" && slices.Contains([]string{string(self.ID), self.Name}, c.R.PathValue("node"))
+	switch {
+	case self == nil || len(voters) == 0 || cluster.Origin(c.R.Context()) != "" || ownDeletion && self.Leaving:
+		return false, nil
+	case self.Role == clusterpb.Role_ROLE_VOTER && (local || !self.Draining && !self.NeverVote): // it will keep its vote
+		return false, nil
+	case local && c.R.Method == http.MethodGet:
+		return false, nil
+	case local:
+		return false, rest.Error(http.StatusForbidden, wire.CodeDenied, fmt.Sprintf(
+			"%s is not a voter, so its root user can only read and invoke; use a token (`covey login`), or run the command as root on %s",
+			self.Name, strings.Join(view.NodeNames(voters), " or ")))
+	}
+	voter, conn, err := f.dial(c.R.Context(), voters)
+	if err == nil {
+		defer conn.Close()
+		err = f.send(c, voter, conn)
+	} else if self.Role == clusterpb.Role_ROLE_VOTER {
+		return false, nil
+	}
+	if err != nil && ownDeletion {
+		return false, nil // the deletion may have cut the connection
+	}
+	return err == nil, err
+}
+
+// voters returns the other voters, in the order to try them.
+func (f *Forwarder) voters(view *state.View) (ids []string) {
+	leader := f.cluster.Leader()
+	rank := func(m *state.Member) int {
+		up := f.cluster.Alive(m.ID)
+		stays := up && !m.Draining && !m.NeverVote
+		return slices.Index([]bool{stays && m.ID == leader, stays, up, true}, true)
+	}
+	for _, m := range slices.SortedFunc(slices.Values(view.Members()), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) }) {
+		if m.Role == clusterpb.Role_ROLE_VOTER && m.ID != f.cluster.ID() {
+			ids = append(ids, string(m.ID))
+		}
+	}
+	return ids
+}
+
+// dial returns a connection to the first voter that greets. Each request has its own, because only
+// a new one shows that the voter is serving before anything is sent.
+func (f *Forwarder) dial(ctx context.Context, voters []string) (state.NodeID, net.Conn, error) {
+	for _, timeout := range []time.Duration{dialTimeout, slowDialTimeout} {
+		for _, id := range voters {
+			if conn := f.dialOne(ctx, state.NodeID(id), timeout); conn != nil {
+				return state.NodeID(id), conn, nil
+			}
+		}
+	}
+	return "", nil, errdefs.New(errdefs.ErrNoLeader, fmt.Sprintf("changes need a voter, and this node cannot reach %s; use another node, and run `covey doctor`",
+		strings.Join(f.cluster.View().NodeNames(voters), " or ")))
+}
+
+func (f *Forwarder) dialOne(ctx context.Context, voter state.NodeID, timeout time.Duration) net.Conn {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	conn, err := f.cluster.Dial(ctx, voter, proto)
+	if err != nil {
+		return nil
+	}
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	if _, err := io.ReadFull(conn, make([]byte, 1)); !stop() || err != nil {
+		_ = conn.Close()
+		return nil
+	}
+	return conn
+}
+
+// send relays a request and its response. After an error, it has written nothing to the client.
+func (f *Forwarder) send(c *rest.Request, voter state.NodeID, conn net.Conn) (failed error) {
+	rest.SetReadDeadline(c.W, time.Time{}) // the voter has the route's own
+	ctx, cancel := context.WithCancel(c.R.Context())
+	watched := make(chan struct{})
+	defer func() { cancel(); <-watched }()
+	go func() { // a frozen voter keeps its connections open
+		defer close(watched)
+		for up := false; backoff.Sleep(ctx, watchEvery); {
+			was := up
+			if up = f.cluster.Alive(voter); was && !up {
+				cancel()
+			}
+		}
+	}()
+	proxy := httputil.ReverseProxy{
+		Transport: &http.Transport{
+			DialContext:       func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+			DisableKeepAlives: true, DisableCompression: true,
+		},
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme, r.Out.URL.Host = "http", string(voter)
+			r.Out.Header.Set(wire.HeaderRequestID, c.ID)
+			r.Out.Header.Set(clientHeader, f.client(r.In))
+		},
+		FlushInterval: -1,
+		ErrorLog:      log.New(io.Discard, "", 0), // a response that breaks off aborts the client's
+		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
+			failed = fmt.Errorf("%w: forward to %s: %w", errdefs.ErrOutcomeUnknown, f.cluster.View().NodeNames([]string{string(voter)})[0], err)
+		},
+	}
+	c.W.Header().Del(wire.HeaderRequestID) // the voter sets it
+	proxy.ServeHTTP(c.W, c.R.WithContext(ctx))
+	return failed
+}
+
+// Accept returns a request from [Forwarder.Listener] as if its caller had sent it to this node.
+func Accept(r *http.Request) *http.Request {
+	r = r.WithContext(cluster.WithOrigin(r.Context(), state.NodeID(r.RemoteAddr)))
+	r.RemoteAddr = net.JoinHostPort(r.Header.Get(clientHeader), "0")
+	return r
+}
+
+// listener greets each connection. They outlive it, so that the server can drain.
+type listener struct{ net.Listener }
+
+// Accept implements net.Listener.
+func (l listener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	raftgroup.Disown(conn)
+	_, _ = conn.Write([]byte{1}) // the socket's buffer is empty, and the server notices a failure
+	peer, _ := raftgroup.PeerOf(conn)
+	return nodeConn{conn, nodeAddr(peer)}, nil
+}
+
+// nodeConn has a node's ID as its remote address.
+type nodeConn struct {
+	net.Conn
+	peer nodeAddr
+}
+
+func (c nodeConn) RemoteAddr() net.Addr { return c.peer }
+
+type nodeAddr string
+
+func (nodeAddr) Network() string  { return proto }
+func (a nodeAddr) String() string { return string(a) }
