@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -57,6 +58,13 @@ func (m *machine) setClock(offset time.Duration) error {
 // also restarts with that clock.
 func skew(s *nemesis) (func(), string) {
 	if !skewable || !s.cluster.skewed.TryLock() {
+		return nil, ""
+	}
+	// A deletion can leave a single voter for a while, whose clock no other can outvote.
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	if status, err := s.cluster.admin.Status(ctx); err != nil || !status.Quorum || status.Voters < 3 {
+		s.cluster.skewed.Unlock()
 		return nil, ""
 	}
 	m, offset := s.victim(), time.Duration(2*s.rand.IntN(2)-1)*240*time.Hour

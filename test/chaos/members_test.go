@@ -127,6 +127,10 @@ func (c *cluster) replace(m *machine) {
 
 // deleteOthers deletes the members that have a machine's name, except for one.
 func (c *cluster) deleteOthers(m *machine, keep string) {
+	if len(c.nodes) == 3 { // see skew
+		c.skewed.Lock()
+		defer c.skewed.Unlock()
+	}
 	c.persist("delete "+m.name, func(ctx context.Context) error {
 		// A cut-off node may not know every member, but a write waits for the node that takes it.
 		_, err := c.admin.CreateJoinToken(ctx, wire.JoinTokenRequest{})
