@@ -106,7 +106,7 @@ func (c *Cluster) identify(leaf *x509.Certificate) (raftgroup.NodeID, error) {
 // admit rejects removed nodes. It accepts unknown ones, because the CA signed their
 // certificates and the local state may lag.
 func (c *Cluster) admit(node state.NodeID) error {
-	if c.fsm.View().Removed(node) {
+	if c.fsm.View().Removed(node) || slices.Contains(c.retired, node) {
 		return fmt.Errorf("node %s: %w", node, ErrRemoved)
 	}
 	return nil

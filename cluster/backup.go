@@ -60,6 +60,8 @@ type RecoverReport struct {
 	// retired. Survivors must be wiped and rejoin, because their logs may have
 	// diverged.
 	Removed []state.NodeID
+	// HasKeys is set if this node has the CA key and the sealing key.
+	HasKeys bool
 	// Salvaged lists the damaged replicas that were rebuilt, on a cluster's only node.
 	Salvaged []*raftgroup.Salvaged
 	// View is the recovered state, or nil after a salvage. A dry run does not replay the log,
@@ -99,10 +101,9 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		return nil, err
 	}
 	self := raftgroup.NodeID(id.ID)
-	if creds, err := pki.OpenCredentials(dir.file(keysDir)); err != nil {
+	creds, err := pki.OpenCredentials(dir.file(keysDir))
+	if err != nil {
 		return nil, err
-	} else if dryRun && !creds.Authority().CanSign() {
-		cfg.Logger.Warn().Msg("this node cannot admit nodes or renew certificates until you copy keys/ca.key and keys/kek from a former voter")
 	}
 	// Replay the log into a throwaway state machine.
 	scratch, err := os.MkdirTemp(dir.path, "recover-*")
@@ -116,7 +117,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	}
 	defer machine.Close()
 	group := raftgroup.RecoverConfig{
-		Dir: dir.file(raftDir), MarkFile: GroupMark(dir.path, controlGroup), ID: self, Advertise: address,
+		Dir: dir.file(raftDir), MarkFile: GroupMark(dir.path, ControlGroup), ID: self, Advertise: address,
 		Voters: []raftgroup.Server{{ID: self, Addr: address}}, FSM: machine,
 		Backup: dir.file("raft-backup-" + time.Now().UTC().Format("20060102T150405.000")),
 		DryRun: dryRun, Logger: cfg.Logger,
@@ -128,7 +129,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	if err != nil {
 		return nil, err
 	}
-	report := &RecoverReport{RecoverReport: *inner}
+	report := &RecoverReport{RecoverReport: *inner, HasKeys: creds.Authority().CanSign()}
 	var removals []*clusterpb.Command
 	for _, m := range inner.Old {
 		if m.ID != self {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/integrity"
@@ -158,6 +159,10 @@ func TestLeavingVoterIsReplaced(t *testing.T) {
 		defer cancel()
 		leaving := fleet.Leader()
 		id := leaving.Cluster().ID()
+		leave := &clusterpb.SetDraining{Id: string(id), Draining: true, Leaving: true} // which lets it go on without a vote
+		if err := leaving.Cluster().Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_SetDraining{SetDraining: leave}}); err != nil {
+			t.Fatal(err)
+		}
 		if err := leaving.Cluster().RemoveMember(ctx, id); err != nil {
 			t.Fatal(err)
 		}
@@ -226,5 +231,23 @@ func TestSalvageRefusesAMemberOfALargerCluster(t *testing.T) {
 				t.Errorf("without %s: got %v, want ErrDamaged", lost, err)
 			}
 		}
+	})
+}
+
+func TestRecoveredNodeStaysApartFromVotersThatStillRun(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		n := clustertest.Start(t, 3).Nodes()[2]
+		n.Kill()
+		if _, err := cluster.Recover(t.Context(), n.Config(), false); err != nil {
+			t.Fatal(err)
+		}
+		n.Start()
+		testenv.Eventually(t, "lead alone", func() error {
+			if members := n.Cluster().View().MemberCount(); !n.Cluster().IsLeader() || members != 1 {
+				return fmt.Errorf("it follows %q, with %d members", n.Cluster().Leader(), members)
+			}
+			return nil
+		})
 	})
 }

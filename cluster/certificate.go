@@ -133,8 +133,10 @@ func (c *Cluster) renewConfig() *tls.Config {
 		if err := verify(s); err != nil {
 			return err
 		}
-		_, err := c.identify(s.PeerCertificates[0])
-		return err
+		if _, err := c.identify(s.PeerCertificates[0]); err != nil {
+			return errors.New(err.Error()) // ErrRemoved would say that this node was removed
+		}
+		return nil
 	}
 	return config
 }

@@ -31,6 +31,10 @@ type Cluster struct {
 	boot  uint64
 	creds *pki.Credentials
 
+	// retired lists the nodes whose removal a recovery has left to commit. If they turn out to be
+	// running, they must not take this node back: it would split off at the next partition.
+	retired []state.NodeID
+
 	fsm     *fsm
 	mux     *raftgroup.Mux
 	group   *raftgroup.Group
@@ -126,6 +130,15 @@ func (c *Cluster) openDir() (func() error, error) {
 		return fail(err)
 	}
 	c.epoch.Store(&epoch)
+	pending, _, err := dir.pending()
+	if err != nil {
+		return fail(err)
+	}
+	for _, command := range pending {
+		if op := command.GetRemoveMember(); op != nil {
+			c.retired = append(c.retired, state.NodeID(op.GetId()))
+		}
+	}
 	c.dir = dir
 	c.cfg.Logger = c.cfg.Logger.With().Str("node", string(c.id.ID)).Logger()
 	c.log = c.cfg.Logger.With().Str("component", "cluster").Logger()
@@ -201,7 +214,7 @@ func (c *Cluster) openGossip() (func() error, error) {
 // openGroup opens the control Raft group, and bootstraps it on the cluster's first
 // node.
 func (c *Cluster) openGroup() (func() error, error) {
-	cfg := c.GroupConfig(controlGroup)
+	cfg := c.GroupConfig(ControlGroup)
 	cfg.FSM, cfg.Limits = c.fsm, c.cfg.Limits
 	cfg.BeforeChange, cfg.AfterChange = c.beforeChange, c.afterChange
 	g, err := raftgroup.Open(cfg)

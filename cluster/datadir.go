@@ -23,8 +23,8 @@ import (
 // dirFormat is the version of the data directory layout. Newer versions are rejected.
 const dirFormat = 1
 
-// controlGroup names the control plane's Raft group.
-const controlGroup = "control"
+// ControlGroup names the control plane's Raft group.
+const ControlGroup = "control"
 
 // Files that this package keeps in the data directory.
 const (
@@ -36,7 +36,7 @@ const (
 	epochFile     = "epoch"
 	markSuffix    = ".mark"
 	keysDir       = "keys"
-	raftDir       = "raft/" + controlGroup
+	raftDir       = "raft/" + ControlGroup
 	copyDir       = "state"
 )
 
@@ -139,7 +139,7 @@ func (d *dataDir) setIdentity(id identity) error {
 
 // hasRun reports whether a node has ever opened its Raft log in this directory.
 func (d *dataDir) hasRun() bool {
-	_, err := os.Stat(GroupMark(d.path, controlGroup))
+	_, err := os.Stat(GroupMark(d.path, ControlGroup))
 	return err == nil || raftgroup.HasState(d.file(raftDir))
 }
 

@@ -48,7 +48,7 @@ func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	}
 	cfg.Votes, cfg.BeforeChange = c.votesIn(name), c.beforeEventsChange
 	cfg.OnOpen = func(g *raftgroup.Group) {
-		if c.groups.Store(name, g); name != controlGroup {
+		if c.groups.Store(name, g); name != ControlGroup {
 			g.LeaderWork(func(ctx context.Context) { c.reconcileEventsVoters(ctx, g) })
 		}
 	}

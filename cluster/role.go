@@ -65,7 +65,7 @@ func (c *Cluster) HasRole(node state.NodeID, role query.Role) bool {
 func (c *Cluster) votesIn(group string) func(raftgroup.NodeID) bool {
 	return func(id raftgroup.NodeID) bool {
 		m := c.View().Member(state.NodeID(id))
-		return m != nil && (m.Role == clusterpb.Role_ROLE_VOTER || group != controlGroup && m.EventsVoter)
+		return m != nil && (m.Role == clusterpb.Role_ROLE_VOTER || group != ControlGroup && m.EventsVoter)
 	}
 }
 

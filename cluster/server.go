@@ -82,12 +82,11 @@ func (s *controlServer) StoreCAKeys(_ context.Context, req *clusterpb.StoreCAKey
 // Check implements clusterpb.ControlServiceServer.
 func (s *controlServer) Check(_ context.Context, req *clusterpb.CheckRequest) (*clusterpb.CheckResponse, error) {
 	position, _ := s.c.fsm.Position()
-	return &clusterpb.CheckResponse{
-		TimeUnixNs:   s.c.cfg.Clock.Now().UnixNano(),
-		FeatureLevel: state.FeatureLevel,
-		Index:        uint64(position),
-		Proof:        s.c.creds.Authority().Prove(s.c.id.ID, req.GetChallenge()),
-	}, nil
+	res := &clusterpb.CheckResponse{TimeUnixNs: s.c.cfg.Clock.Now().UnixNano(), FeatureLevel: state.FeatureLevel, Index: uint64(position)}
+	if challenge := req.GetChallenge(); len(challenge) > 0 {
+		res.Proof, res.Groups = s.c.creds.Authority().Prove(s.c.id.ID, challenge), s.c.claim().GetGroups()
+	}
+	return res, nil
 }
 
 // Hello implements clusterpb.ControlServiceServer.

@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -142,7 +143,7 @@ func TestLostDataIsNamedAndDiscardedOnlyOnceNoNodeMayHaveIt(t *testing.T) {
 	awaitHealthy(t, c)
 	voter := c.Leader()
 	voter.Stop()
-	recovered, err := node.Recover(ctx, voter.Config, true)
+	recovered, err := node.Recover(ctx, voter.Config, backup.RecoverOptions{DryRun: true})
 	must(nil, err)
 	wantLost(t, "in a recovery", &recovered.Lost, nil, all...)
 	voter.Start()
@@ -173,7 +174,7 @@ func TestRecoveryCopiesWhatOnlyTheRetiredNodesHave(t *testing.T) {
 	erase(t, c.Nodes[:1], digestOf("saved"))
 	erase(t, c.Nodes, digestOf("gone"))
 	for _, dryRun := range []bool{true, false} {
-		report, err := node.Recover(t.Context(), voter.Config, dryRun)
+		report, err := node.Recover(t.Context(), voter.Config, backup.RecoverOptions{DryRun: dryRun})
 		if err != nil || report.Copied != 1 || len(report.Running) != 1 {
 			t.Fatalf("got %+v, %v", report, err)
 		}
@@ -185,6 +186,56 @@ func TestRecoveryCopiesWhatOnlyTheRetiredNodesHave(t *testing.T) {
 	}
 	awaitStatus(t, cl, "count", func(s *wire.Status) bool { return s.Data.Lost == 1 })
 	readObjects(t, cl, "saved")
+}
+
+func TestRecoveryOnAStandbyNeedsALostQuorumAndTheKeys(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 2)
+	voter, standby, cl := c.Nodes[0], c.Nodes[1], c.Client(c.Nodes[1])
+	defer cl.Close()
+	awaitStatus(t, cl, "have a standby", func(s *wire.Status) bool { return s.Standbys == 1 })
+	testenv.Eventually(t, "replicate the log", func() error {
+		if standby.Cluster().Group().Stats().Last == 0 {
+			return errors.New("it is empty")
+		}
+		return nil
+	})
+	standby.Stop()
+	recovery := func(want string) {
+		t.Helper()
+		if _, err := node.Recover(t.Context(), standby.Config, backup.RecoverOptions{}); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Fatalf("got %v, want %q", err, want)
+		}
+	}
+	recovery("node-1 leads the control group")
+	voter.Stop()
+	recovery("copy keys/ca.key and keys/kek")
+	for _, name := range []string{"keys/ca.key", "keys/kek"} {
+		data, err := os.ReadFile(filepath.Join(voter.Config.DataDir, name))
+		if err := errors.Join(err, os.WriteFile(filepath.Join(standby.Config.DataDir, name), data, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	recovery("")
+	standby.Start()
+	c.Add()
+	testenv.Eventually(t, "set a secret", func() error { return cl.PutSecret(t.Context(), "default", "A", []byte("a")) })
+}
+
+func TestDeletingADeadNodeReadsTheLastCopies(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 2)
+	cl := c.Client(c.Nodes[0])
+	defer cl.Close()
+	storeObjects(t, cl, "damaged")
+	awaitStatus(t, cl, "copy the object", func(s *wire.Status) bool { return s.Alive == 2 && s.Data.Blobs == 1 && s.Data.UnderReplicated == 0 })
+	c.Nodes[1].Stop()
+	if path := blobPath(c.Nodes[0], digestOf("damaged")); errors.Join(os.Chmod(path, 0o600), testenv.FlipBit(path, 5, 0)) != nil {
+		t.Fatal("cannot damage", path)
+	}
+	if err := cl.RemoveNode(t.Context(), "node-2", false, nil); !errors.Is(err, client.ErrConflict) || !strings.Contains(err.Error(), "object damaged") {
+		t.Errorf("got %v, want a refusal that names the object", err)
+	}
 }
 
 // The objects are written straight to the event store and the disks, because real ones of the

@@ -15,6 +15,6 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, opts backup.RestoreOp
 }
 
 // Recover makes the stopped node in cfg.DataDir the only voter; see [backup.Recover].
-func Recover(ctx context.Context, cfg Config, dryRun bool) (*backup.Recovered, error) {
-	return backup.Recover(ctx, cfg.forCluster(), cfg.forBlobs(), dryRun)
+func Recover(ctx context.Context, cfg Config, opts backup.RecoverOptions) (*backup.Recovered, error) {
+	return backup.Recover(ctx, cfg.forCluster(), cfg.forBlobs(), opts)
 }

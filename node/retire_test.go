@@ -241,8 +241,9 @@ func TestDeletionWaitsForCallsAndBlobsAndCanBeCanceled(t *testing.T) {
 	}
 	leaving := func(s *wire.Status) bool { return strings.Contains(fmt.Sprint(s.Warnings), "node-1 is being deleted") }
 	awaitStatus(t, next, "report the deletion", leaving)
-	if err := next.Drain(t.Context(), "node-1", false); err != nil {
-		t.Fatal(err)
+	resume := sync.OnceValue(func() error { return next.Drain(t.Context(), "node-1", false) })
+	if err := cl.RemoveNode(t.Context(), "node-1", false, func(wire.Removal) { _ = resume() }); resume() != nil || !errors.Is(err, client.ErrConflict) {
+		t.Fatalf("resume the node while the command runs: %v, %v", resume(), err)
 	}
 	awaitStatus(t, next, "cancel the deletion", func(s *wire.Status) bool { return !leaving(s) })
 

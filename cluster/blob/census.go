@@ -384,8 +384,8 @@ func (t *tally) add(at int, d Digest) {
 	spread := false
 	for i := range t.holders {
 		if h := &t.holders[i]; h.has[at] {
-			spread = spread || copies > 0 && h.Zone != zone
-			if copies, zone = copies+1, h.Zone; !h.Leaving {
+			spread = spread || zone != "" && h.Zone != "" && h.Zone != zone // a node without one may be in any
+			if copies, zone = copies+1, cmp.Or(h.Zone, zone); !h.Leaving {
 				staying, heir = staying+1, h.id
 			}
 		} else if !h.Leaving && !h.full && !h.failing {
@@ -398,7 +398,7 @@ func (t *tally) add(at int, d Digest) {
 	}
 	t.Tolerance, t.ZoneMayFail = min(t.Tolerance, copies-1), t.ZoneMayFail && spread
 	stranded := copies > staying && (t.roster.remote || staying < max(1, min(ownerCount, staying+room)))
-	if copies > staying && staying == 1 && !t.roster.remote && !slices.Contains(t.Heirs, heir) {
+	if (copies > staying || len(t.Unreachable) > 0) && staying == 1 && !t.roster.remote && !slices.Contains(t.Heirs, heir) {
 		t.Heirs = append(t.Heirs, heir)
 	}
 	for i := 0; stranded && i < len(t.holders); i++ {

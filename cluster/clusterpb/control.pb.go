@@ -977,7 +977,9 @@ type CheckResponse struct {
 	FeatureLevel uint32 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	Index        uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	// The CA key's signature of the challenge and the node's ID.
-	Proof         []byte `protobuf:"bytes,260,opt,name=proof,proto3" json:"proof,omitempty"`
+	Proof []byte `protobuf:"bytes,260,opt,name=proof,proto3" json:"proof,omitempty"`
+	// How far the node's Raft groups have come. It is set only with a challenge.
+	Groups        map[string]*GroupPosition `protobuf:"bytes,261,rep,name=groups,proto3" json:"groups,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1036,6 +1038,13 @@ func (x *CheckResponse) GetIndex() uint64 {
 func (x *CheckResponse) GetProof() []byte {
 	if x != nil {
 		return x.Proof
+	}
+	return nil
+}
+
+func (x *CheckResponse) GetGroups() map[string]*GroupPosition {
+	if x != nil {
+		return x.Groups
 	}
 	return nil
 }
@@ -1656,13 +1665,17 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\x03kek\x18\x02 \x01(\fR\x03kek\"\x15\n" +
 	"\x13StoreCAKeysResponse\"-\n" +
 	"\fCheckRequest\x12\x1d\n" +
-	"\tchallenge\x18\x84\x02 \x01(\fR\tchallenge\"\x83\x01\n" +
+	"\tchallenge\x18\x84\x02 \x01(\fR\tchallenge\"\xa5\x02\n" +
 	"\rCheckResponse\x12 \n" +
 	"\ftime_unix_ns\x18\x01 \x01(\x03R\n" +
 	"timeUnixNs\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x15\n" +
-	"\x05proof\x18\x84\x02 \x01(\fR\x05proof\"E\n" +
+	"\x05proof\x18\x84\x02 \x01(\fR\x05proof\x12D\n" +
+	"\x06groups\x18\x85\x02 \x03(\v2+.covey.cluster.v1.CheckResponse.GroupsEntryR\x06groups\x1aZ\n" +
+	"\vGroupsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x125\n" +
+	"\x05value\x18\x02 \x01(\v2\x1f.covey.cluster.v1.GroupPositionR\x05value:\x028\x01\"E\n" +
 	"\fHelloRequest\x125\n" +
 	"\x05claim\x18\x01 \x01(\v2\x1f.covey.cluster.v1.IdentityClaimR\x05claim\"\xe0\x01\n" +
 	"\rIdentityClaim\x12\x18\n" +
@@ -1736,7 +1749,7 @@ func file_cluster_clusterpb_control_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_control_proto_rawDescData
 }
 
-var file_cluster_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_cluster_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_cluster_clusterpb_control_proto_goTypes = []any{
 	(*JoinRequest)(nil),         // 0: covey.cluster.v1.JoinRequest
 	(*JoinResponse)(nil),        // 1: covey.cluster.v1.JoinResponse
@@ -1764,48 +1777,51 @@ var file_cluster_clusterpb_control_proto_goTypes = []any{
 	(*GossipWarm)(nil),          // 23: covey.cluster.v1.GossipWarm
 	(*GossipWarmSet)(nil),       // 24: covey.cluster.v1.GossipWarmSet
 	(*GossipState)(nil),         // 25: covey.cluster.v1.GossipState
-	nil,                         // 26: covey.cluster.v1.IdentityClaim.GroupsEntry
-	(*Member)(nil),              // 27: covey.cluster.v1.Member
-	(*Command)(nil),             // 28: covey.cluster.v1.Command
-	(*Result)(nil),              // 29: covey.cluster.v1.Result
+	nil,                         // 26: covey.cluster.v1.CheckResponse.GroupsEntry
+	nil,                         // 27: covey.cluster.v1.IdentityClaim.GroupsEntry
+	(*Member)(nil),              // 28: covey.cluster.v1.Member
+	(*Command)(nil),             // 29: covey.cluster.v1.Command
+	(*Result)(nil),              // 30: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_control_proto_depIdxs = []int32{
-	27, // 0: covey.cluster.v1.JoinRequest.member:type_name -> covey.cluster.v1.Member
-	27, // 1: covey.cluster.v1.JoinResponse.members:type_name -> covey.cluster.v1.Member
-	28, // 2: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
-	29, // 3: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
+	28, // 0: covey.cluster.v1.JoinRequest.member:type_name -> covey.cluster.v1.Member
+	28, // 1: covey.cluster.v1.JoinResponse.members:type_name -> covey.cluster.v1.Member
+	29, // 2: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
+	30, // 3: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
 	10, // 4: covey.cluster.v1.FollowResponse.snapshot:type_name -> covey.cluster.v1.SnapshotChunk
 	11, // 5: covey.cluster.v1.FollowResponse.entries:type_name -> covey.cluster.v1.Entry
 	0,  // 6: covey.cluster.v1.SignRequest.join:type_name -> covey.cluster.v1.JoinRequest
 	2,  // 7: covey.cluster.v1.SignRequest.renew:type_name -> covey.cluster.v1.RenewRequest
-	19, // 8: covey.cluster.v1.HelloRequest.claim:type_name -> covey.cluster.v1.IdentityClaim
-	26, // 9: covey.cluster.v1.IdentityClaim.groups:type_name -> covey.cluster.v1.IdentityClaim.GroupsEntry
-	19, // 10: covey.cluster.v1.HelloResponse.claim:type_name -> covey.cluster.v1.IdentityClaim
-	24, // 11: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
-	20, // 12: covey.cluster.v1.IdentityClaim.GroupsEntry.value:type_name -> covey.cluster.v1.GroupPosition
-	0,  // 13: covey.cluster.v1.JoinService.Join:input_type -> covey.cluster.v1.JoinRequest
-	2,  // 14: covey.cluster.v1.JoinService.Renew:input_type -> covey.cluster.v1.RenewRequest
-	4,  // 15: covey.cluster.v1.ControlService.Propose:input_type -> covey.cluster.v1.ProposeRequest
-	6,  // 16: covey.cluster.v1.ControlService.ReadIndex:input_type -> covey.cluster.v1.ReadIndexRequest
-	8,  // 17: covey.cluster.v1.ControlService.Follow:input_type -> covey.cluster.v1.FollowRequest
-	12, // 18: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
-	14, // 19: covey.cluster.v1.ControlService.StoreCAKeys:input_type -> covey.cluster.v1.StoreCAKeysRequest
-	16, // 20: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
-	18, // 21: covey.cluster.v1.ControlService.Hello:input_type -> covey.cluster.v1.HelloRequest
-	1,  // 22: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
-	3,  // 23: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
-	5,  // 24: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
-	7,  // 25: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
-	9,  // 26: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
-	13, // 27: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
-	15, // 28: covey.cluster.v1.ControlService.StoreCAKeys:output_type -> covey.cluster.v1.StoreCAKeysResponse
-	17, // 29: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
-	21, // 30: covey.cluster.v1.ControlService.Hello:output_type -> covey.cluster.v1.HelloResponse
-	22, // [22:31] is the sub-list for method output_type
-	13, // [13:22] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	26, // 8: covey.cluster.v1.CheckResponse.groups:type_name -> covey.cluster.v1.CheckResponse.GroupsEntry
+	19, // 9: covey.cluster.v1.HelloRequest.claim:type_name -> covey.cluster.v1.IdentityClaim
+	27, // 10: covey.cluster.v1.IdentityClaim.groups:type_name -> covey.cluster.v1.IdentityClaim.GroupsEntry
+	19, // 11: covey.cluster.v1.HelloResponse.claim:type_name -> covey.cluster.v1.IdentityClaim
+	24, // 12: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
+	20, // 13: covey.cluster.v1.CheckResponse.GroupsEntry.value:type_name -> covey.cluster.v1.GroupPosition
+	20, // 14: covey.cluster.v1.IdentityClaim.GroupsEntry.value:type_name -> covey.cluster.v1.GroupPosition
+	0,  // 15: covey.cluster.v1.JoinService.Join:input_type -> covey.cluster.v1.JoinRequest
+	2,  // 16: covey.cluster.v1.JoinService.Renew:input_type -> covey.cluster.v1.RenewRequest
+	4,  // 17: covey.cluster.v1.ControlService.Propose:input_type -> covey.cluster.v1.ProposeRequest
+	6,  // 18: covey.cluster.v1.ControlService.ReadIndex:input_type -> covey.cluster.v1.ReadIndexRequest
+	8,  // 19: covey.cluster.v1.ControlService.Follow:input_type -> covey.cluster.v1.FollowRequest
+	12, // 20: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
+	14, // 21: covey.cluster.v1.ControlService.StoreCAKeys:input_type -> covey.cluster.v1.StoreCAKeysRequest
+	16, // 22: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
+	18, // 23: covey.cluster.v1.ControlService.Hello:input_type -> covey.cluster.v1.HelloRequest
+	1,  // 24: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
+	3,  // 25: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
+	5,  // 26: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
+	7,  // 27: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
+	9,  // 28: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
+	13, // 29: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
+	15, // 30: covey.cluster.v1.ControlService.StoreCAKeys:output_type -> covey.cluster.v1.StoreCAKeysResponse
+	17, // 31: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
+	21, // 32: covey.cluster.v1.ControlService.Hello:output_type -> covey.cluster.v1.HelloResponse
+	24, // [24:33] is the sub-list for method output_type
+	15, // [15:24] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_control_proto_init() }
@@ -1825,7 +1841,7 @@ func file_cluster_clusterpb_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_control_proto_rawDesc), len(file_cluster_clusterpb_control_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

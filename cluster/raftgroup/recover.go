@@ -46,7 +46,8 @@ type RecoverReport struct {
 	Snapshot Index
 	// First and Last are the log's first and last indexes.
 	First, Last Index
-	Term        uint64
+	// Term is that of the last entry.
+	Term uint64
 	// Old is the configuration found, New the one written.
 	Old, New []Member
 	// Replayed counts the commands after the snapshot. Recovery commits them all,

@@ -37,45 +37,56 @@ type RecoverConfig struct {
 	Logger zerolog.Logger
 }
 
+// Recovered describes the replica that a recovery found.
+type Recovered struct {
+	// Log is zero if the node has no intact replica.
+	Log raftgroup.RecoverReport
+	// Salvaged is nil unless the replica was damaged.
+	Salvaged *raftgroup.Salvaged
+}
+
 // Recover makes this node the only voter in the events group. If the node has no event
-// data, the group starts empty. The result is nil unless the replica was damaged.
-func Recover(ctx context.Context, cfg RecoverConfig) (*raftgroup.Salvaged, error) {
+// data, the group starts empty.
+func Recover(ctx context.Context, cfg RecoverConfig) (out Recovered, _ error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("recover events: %w", err)
+		return out, fmt.Errorf("recover events: %w", err)
 	}
 	path := filepath.Join(cfg.Dir, stateFile)
 	m, err := store.Open(path)
 	var damage error
 	if cfg.Alone && errors.Is(err, integrity.ErrDamaged) {
 		if damage = err; cfg.DryRun {
-			return raftgroup.Salvage(ctx, cfg.group(nil), 0, damage)
+			out.Salvaged, err = raftgroup.Salvage(ctx, cfg.group(nil), 0, damage)
+			return out, err
 		}
 		if err = fsync.Rename(path, integrity.AsidePath(path)); err == nil {
 			m, err = store.Open(path)
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("recover events: %w", err)
+		return out, fmt.Errorf("recover events: %w", err)
 	}
 	group := cfg.group(replica{store: m, onApplied: func([]*eventspb.Txn, []*eventspb.TxnResult) {}})
-	var salvaged *raftgroup.Salvaged
 	if err = damage; err == nil {
-		err = recoverIntact(ctx, group)
+		err = recoverIntact(ctx, group, &out.Log)
 	}
 	if cfg.Alone && errors.Is(err, integrity.ErrDamaged) {
-		salvaged, err = raftgroup.Salvage(ctx, group, group.DiskFSM.Applied(), err)
+		out.Salvaged, err = raftgroup.Salvage(ctx, group, group.DiskFSM.Applied(), err)
 	}
 	if err := errors.Join(err, m.Close()); err != nil {
-		return nil, fmt.Errorf("recover events: %w", err)
+		return out, fmt.Errorf("recover events: %w", err)
 	}
-	return salvaged, nil
+	return out, nil
 }
 
 // OpenStore opens the event store in a stopped node's group directory. The caller must close it.
 func OpenStore(dir string) (*store.Store, error) { return store.Open(filepath.Join(dir, stateFile)) }
 
-func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig) error {
-	_, err := raftgroup.Recover(ctx, group)
+func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig, log *raftgroup.RecoverReport) error {
+	report, err := raftgroup.Recover(ctx, group)
+	if err == nil {
+		*log = *report
+	}
 	switch {
 	case !errors.Is(err, raftgroup.ErrEmpty):
 		return err

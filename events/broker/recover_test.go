@@ -40,13 +40,13 @@ func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		salvaged, err := broker.Recover(t.Context(), broker.RecoverConfig{
+		found, err := broker.Recover(t.Context(), broker.RecoverConfig{
 			Dir: cluster.GroupDir(left.Dir(), "events"), Backup: filepath.Join(left.Dir(), "old-events"),
 			MarkFile: cluster.GroupMark(left.Dir(), "events"),
 			Self:     raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: zerolog.Nop(),
 		})
-		if err != nil || salvaged != nil {
-			t.Fatalf("recover: salvaged %v, %v", salvaged, err)
+		if err != nil || found.Salvaged != nil {
+			t.Fatalf("recover: salvaged %v, %v", found.Salvaged, err)
 		}
 		left.Start()
 		left.AwaitReady()

@@ -128,7 +128,7 @@ func (n *fakeNode) Drain(_ context.Context, id state.NodeID, on bool) error {
 	return nil
 }
 
-func (n *fakeNode) Delete(_ context.Context, id state.NodeID, _ bool) (wire.Removal, error) {
+func (n *fakeNode) Delete(_ context.Context, id state.NodeID, _, _ bool) (wire.Removal, error) {
 	n.removed = append(n.removed, id)
 	return wire.Removal{Done: true}, nil
 }

@@ -638,6 +638,11 @@ components:
       in: query
       description: A version number, an alias or $LATEST; default is the alias live.
       schema: {type: string}
+    begun:
+      name: begun
+      in: query
+      description: Fails unless the deletion has begun, so that repeating the request cannot overrule a resumption.
+      schema: {type: boolean}
     force:
       name: force
       in: query

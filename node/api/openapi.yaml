@@ -2251,7 +2251,10 @@ paths:
     delete:
       description: While that is under way the status is 202, and the request must be repeated. Unless force is true, it refuses if the node is down and may hold the only copy of a blob.
       operationId: removeNode
-      parameters: [{$ref: '#/components/parameters/path.node'}, {$ref: '#/components/parameters/force'}]
+      parameters:
+        - {$ref: '#/components/parameters/path.node'}
+        - {$ref: '#/components/parameters/force'}
+        - {$ref: '#/components/parameters/begun'}
       responses:
         "200":
           content: {application/json: {schema: {$ref: '#/components/schemas/Removal'}}}
@@ -2594,6 +2597,11 @@ components:
       in: query
       name: before
       schema: {type: integer}
+    begun:
+      description: Fails unless the deletion has begun, so that repeating the request cannot overrule a resumption.
+      in: query
+      name: begun
+      schema: {type: boolean}
     consistent:
       description: If true, the read includes every acknowledged write. Requires a quorum.
       in: query
@@ -4100,6 +4108,9 @@ components:
     Removal:
       description: Removal is the progress of a node's deletion.
       properties:
+        begun:
+          description: '`begun` means that the node is leaving. Repeat the request with begun=true, so that it fails if the node has been resumed meanwhile.'
+          type: boolean
         done:
           description: '`done` means that the node is no longer a member. Until then, repeat the request.'
           type: boolean
@@ -4110,7 +4121,7 @@ components:
           description: '`warnings` say what stops working without the node.'
           items: {type: string}
           type: array
-      required: [id, name, done]
+      required: [id, name, begun, done]
       type: object
     ReplayRequest:
       description: ReplayRequest redelivers retained events to a trigger.

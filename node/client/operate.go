@@ -191,12 +191,12 @@ const removalPatience = 2 * time.Minute
 // done, and reports each step to progress, which may be nil. It is safe to interrupt and repeat.
 // If the node is down, it returns [ErrConflict] rather than lose data, unless force is set.
 func (c *Client) RemoveNode(ctx context.Context, node string, force bool, progress func(wire.Removal)) error {
-	for answered := (time.Time{}); ; {
+	for answered, begun := (time.Time{}), false; ; {
 		var out wire.Removal
-		err := c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node)+"?force="+strconv.FormatBool(force), nil, &out, true)
+		err := c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node)+fmt.Sprintf("?force=%t&begun=%t", force, begun), nil, &out, true)
 		switch {
 		case err == nil:
-			if node, answered = out.ID, time.Now(); progress != nil {
+			if node, answered, begun = out.ID, time.Now(), out.Begun; progress != nil {
 				progress(out)
 			}
 			if out.Done {

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -102,6 +103,15 @@ func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire
 	}
 	add(wire.Warning, "run `covey doctor`", in.sandboxWarnings()...)
 	return all
+}
+
+// missingKeys returns an error if this node leads without the cluster's keys, as after a recovery on a standby.
+func (in *Inspector) missingKeys() error {
+	if !in.cluster.IsLeader() || in.cluster.Authority().CanSign() {
+		return nil
+	}
+	return errdefs.WithRemedy(errors.New("it lacks the cluster's keys, so it can neither open secrets nor admit nodes"),
+		"copy keys/ca.key and keys/kek from a former voter and restart it, or restore a backup into a new cluster")
 }
 
 // ignoredFlags returns an error if this node was started with other labels than it joined with, or

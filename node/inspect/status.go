@@ -92,6 +92,7 @@ func (in *Inspector) ownStatus() nodeStatus {
 	}
 	s.Problems = append(s.Problems, alerts(wire.Warning, seeLog, in.cfg.Executor.Shortages()...)...)
 	s.Problems = append(s.Problems, alerts(wire.Warning, seeLog, in.cfg.Blobs.IgnoredFlag(), in.ignoredFlags())...)
+	s.Problems = append(s.Problems, alerts(wire.Critical, seeLog, in.missingKeys())...)
 	at := map[executor.Key]int{}
 	of := func(key executor.Key) *wire.Load {
 		if _, ok := at[key]; !ok {

@@ -156,13 +156,14 @@ func (r *Retirer) Drain(ctx context.Context, node state.NodeID, on bool) error {
 }
 
 // Delete advances a node's deletion for a few seconds, and returns its progress. Call it until that
-// is done. force allows it to lose data that only an unreachable node may have. An error of the
+// is done. force allows it to lose data that only an unreachable node may have. begun says that an
+// earlier call has reported so, and keeps this one from overruling a resumption. An error of the
 // class errdefs.ErrConflict is a refusal.
-func (r *Retirer) Delete(ctx context.Context, node state.NodeID, force bool) (wire.Removal, error) {
-	begun := time.Now()
-	last, err := r.step(ctx, node, force)
-	for err == nil && !last.Done && time.Since(begun) < replyAfter && backoff.Sleep(ctx, stepEvery) {
-		next, failed := r.step(ctx, node, force)
+func (r *Retirer) Delete(ctx context.Context, node state.NodeID, force, begun bool) (wire.Removal, error) {
+	start := time.Now()
+	last, err := r.step(ctx, node, force, begun)
+	for err == nil && !last.Done && time.Since(start) < replyAfter && backoff.Sleep(ctx, stepEvery) {
+		next, failed := r.step(ctx, node, force, last.Begun)
 		if failed == nil {
 			last = next
 		} else if errors.Is(failed, errdefs.ErrConflict) { // the next request retries anything else
@@ -176,7 +177,7 @@ func (r *Retirer) Delete(ctx context.Context, node state.NodeID, force bool) (wi
 }
 
 // step takes a deletion as far as it can go now.
-func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out wire.Removal, err error) {
+func (r *Retirer) step(ctx context.Context, node state.NodeID, force, begun bool) (out wire.Removal, err error) {
 	c := r.cfg.Cluster
 	if out.ID = string(node); node != c.ID() {
 		r.served.Store(new(time.Now()))
@@ -193,17 +194,20 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out 
 	if m == nil {
 		return out, cluster.ErrUnknownNode
 	}
-	out.Name, out.Warnings = m.Name, dependents(view, m)
+	if out.Name, out.Warnings, out.Begun = m.Name, dependents(view, m), m.Leaving; begun && !m.Leaving {
+		return out, errdefs.New(errdefs.ErrConflict, "`covey node resume` has canceled the deletion")
+	}
 	busy, askErr := r.work.Ask(ctx, node, false)
 	switch {
 	case askErr != nil && c.Alive(node) && !force:
 		out.Progress = "it does not respond, but is not known to be down; --force does not wait for it"
 		return out, nil
 	case askErr != nil:
-		err = r.checkLoss(ctx, view, m, force)
+		out.Progress, err = r.checkLoss(ctx, view, m, force)
 	}
 	if err == nil && !m.Leaving {
-		out.Progress, err = "draining", r.begin(ctx, m)
+		err = r.begin(ctx, m)
+		out.Progress, out.Begun = "draining", err == nil
 		return out, err
 	}
 	if err == nil && askErr == nil {
@@ -213,6 +217,9 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force bool) (out 
 	}
 	if err != nil || out.Progress != "" {
 		return out, err
+	}
+	if census, err := r.cfg.Blobs.Copies(ctx, clusterstore.Summary); err == nil && census.Lost+census.Unavailable > 0 {
+		out.Warnings = append(out.Warnings, "some data has no intact copy on a reachable node; see `covey lost list`")
 	}
 	if err = c.RemoveMember(ctx, node); errors.Is(err, cluster.ErrWouldLoseQuorum) {
 		out.Progress = "waiting for the other voters: " + errors.Unwrap(err).Error()
@@ -285,25 +292,32 @@ func (r *Retirer) begin(ctx context.Context, m *state.Member) error {
 	return state.Refused(result)
 }
 
-// checkLoss refuses if an unreachable node may have the last copy of anything.
-func (r *Retirer) checkLoss(ctx context.Context, view *state.View, m *state.Member, force bool) error {
+// checkLoss refuses if an unreachable node may have the last copy of anything. Once the node is leaving,
+// it has the other last copies read, and returns the progress of that.
+func (r *Retirer) checkLoss(ctx context.Context, view *state.View, m *state.Member, force bool) (progress string, _ error) {
 	census, err := r.cfg.Blobs.Copies(ctx, clusterstore.Exact)
 	switch {
 	case err == nil && !slices.Contains(census.Unreachable, string(m.ID)):
-		return errdefs.New(errdefs.ErrNoLeader, m.Name+" responds to the leader, but not to this node; try again, or through another node")
+		return "", errdefs.New(errdefs.ErrNoLeader, m.Name+" responds to the leader, but not to this node; try again, or through another node")
 	case force:
-		return nil
-	case err != nil:
-		return err
+		return "", nil
+	case err == nil && m.Leaving && len(census.Heirs) > 0:
+		if progress, _ = r.verifying(ctx, census.Heirs); progress != "" {
+			return progress, nil
+		}
+		census, err = r.cfg.Blobs.Copies(ctx, clusterstore.Exact) // they may have found damage
+	}
+	if err != nil {
+		return "", err
 	}
 	names, err := r.cfg.Describe(ctx, census.Absent)
 	if err != nil || len(names) == 0 {
-		return err
+		return "", err
 	}
 	if len(names) > namesShown {
 		names = append(names[:namesShown], fmt.Sprintf("and %d more, which `covey lost list` shows", len(names)-namesShown))
 	}
-	return errdefs.New(errdefs.ErrConflict, fmt.Sprintf("%s is down, and no reachable node has a copy of:\n  %s\nStart %s, or use --force to give up this data",
+	return "", errdefs.New(errdefs.ErrConflict, fmt.Sprintf("%s is down, and no reachable node has a copy of:\n  %s\nStart %s, or use --force to give up this data",
 		m.Name, strings.Join(names, "\n  "), strings.Join(view.NodeNames(census.Unreachable), " or ")))
 }
 

@@ -247,7 +247,7 @@ Afterwards, run "covey start" and join the other machines.`,
 	d.logFlags(cmd.Flags())
 	d.blobFlags(cmd.Flags())
 	identityFlag(cmd, &identity)
-	cmd.Flags().BoolVar(&opts.WithoutKey, "without-key", false, "restore without the identity, and lose secrets, variables and access keys")
+	cmd.Flags().BoolVar(&opts.WithoutKey, "without-key", false, withoutKeyHelp)
 	cmd.MarkFlagsMutuallyExclusive("identity", "without-key")
 	return cmd
 }
@@ -256,7 +256,7 @@ Afterwards, run "covey start" and join the other machines.`,
 // only the lost voters stored.
 func recoverCommand(sess *session) *cobra.Command {
 	d := newDaemon()
-	var apply bool
+	var apply, withoutKey bool
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Recover a cluster that has permanently lost its quorum",
@@ -264,9 +264,9 @@ func recoverCommand(sess *session) *cobra.Command {
 voters are permanently lost: changes that only they stored are discarded, and their
 IDs can never rejoin.
 
-Stop the surviving node with the longest log and run the command there. Without --yes,
-it is a dry run. The standbys are retired too. Keep all other nodes running: the command
-copies the data that only they have, and lists the objects, messages and code that are lost.
+Stop a surviving voter and run the command there. Without --yes, it is a dry run. The standbys
+are retired too. Keep all other nodes running: the command refuses if they have a quorum or
+newer writes, copies the data that only they have, and lists what is lost.
 
 On a cluster's only node, it also rebuilds damaged Raft files from the readable data,
 and reports which log entries are lost.`,
@@ -277,14 +277,15 @@ and reports which log entries are lost.`,
 			if err != nil {
 				return err
 			}
-			report, err := node.Recover(cmd.Context(), cfg, !apply)
+			report, err := node.Recover(cmd.Context(), cfg, backup.RecoverOptions{DryRun: !apply, WithoutKey: withoutKey})
 			if err != nil {
 				return fmt.Errorf("recover: %w", err)
 			}
 			if sess.json() {
 				return sess.printJSON(report)
 			}
-			t := newTable("log", fmt.Sprintf("%d to %d, term %d, snapshot at %d", report.First, report.Last, report.Term, report.Snapshot))
+			t := newTable("control log", fmt.Sprintf("%d to %d, term %d, snapshot at %d", report.First, report.Last, report.Term, report.Snapshot))
+			t.row("events log", fmt.Sprintf("%d to %d, term %d, snapshot at %d", report.Events.First, report.Events.Last, report.Events.Term, report.Events.Snapshot))
 			t.row("commands replayed", report.Replayed)
 			for _, id := range report.Removed {
 				t.row("retired node", describeRetired(report, id))
@@ -305,17 +306,25 @@ and reports which log entries are lost.`,
 			if err := sess.showRecoveryLoss(report, cfg.DataDir); err != nil {
 				return err
 			}
-			if !apply {
-				_, err = io.WriteString(sess.env.Stderr, "nothing was changed; run again with --yes to apply\n")
+			if len(report.Newer) > 0 {
+				sess.say("the newest deploys and settings, which only %s stored, are discarded; `covey audit` there lists them", strings.Join(report.Newer, " and "))
 			}
-			return err
+			if apply {
+				sess.say("recovered; start this node, and keep the retired ones switched off until you have wiped them")
+			} else {
+				sess.say("nothing was changed; run again with --yes to apply")
+			}
+			return nil
 		},
 	}
 	d.identityFlags(cmd.Flags())
 	d.logFlags(cmd.Flags())
 	cmd.Flags().BoolVarP(&apply, "yes", "y", false, yesHelp)
+	cmd.Flags().BoolVar(&withoutKey, "without-key", false, withoutKeyHelp)
 	return cmd
 }
+
+const withoutKeyHelp = "go on without the sealing key, and lose secrets, variables and access keys"
 
 func describeSalvage(s *raftgroup.Salvaged) string {
 	switch {

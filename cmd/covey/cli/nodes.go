@@ -355,7 +355,7 @@ copy of any code, object or payload, it lists that data and needs --force.`,
 					progress("node " + args[0] + ": " + r.Progress)
 				}
 			})
-			if err != nil && last.ID != "" {
+			if err != nil && stillLeaving(c, args[0]) {
 				g.say("the deletion is unfinished; repeat the command, or run `covey node resume %s`", args[0])
 			}
 			if err != nil {
@@ -369,6 +369,14 @@ copy of any code, object or payload, it lists that data and needs --force.`,
 	}, "delete node %s, whose ID can never rejoin")
 	cmd.Flags().BoolVar(&force, "force", false, "skip a safety check (delete an unreachable node even if it may hold the only copy of some data)")
 	return cmd
+}
+
+// stillLeaving reports whether a node's deletion is known to have begun. It also works after an interrupt.
+func stillLeaving(c *client.Client, node string) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	defer cancel()
+	nodes, err := c.Nodes(ctx)
+	return err == nil && slices.ContainsFunc(nodes, func(n wire.NodeStatus) bool { return (n.ID == node || n.Name == node) && n.Leaving })
 }
 
 // doctorCommand is `covey doctor`.

@@ -92,6 +92,9 @@ type LostReport struct {
 type Removal struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
+	// Begun means that the node is leaving. Repeat the request with begun=true, so that it fails if
+	// the node has been resumed meanwhile.
+	Begun bool `json:"begun"`
 	// Done means that the node is no longer a member. Until then, repeat the request.
 	Done bool `json:"done"`
 	// Progress says what the deletion is waiting for.
