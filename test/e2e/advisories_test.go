@@ -51,6 +51,10 @@ func TestAdvisoriesWarnRefuseRescanAndSurviveABackup(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, 2, func(int) []string { return []string{"--runtimes", "exec"} })
 	a, b := operator{t, c.nodes[0].dir}, operator{t, c.nodes[1].dir}
+	// Root on a non-voter can only read, so commands there take the admin token.
+	if err := errors.Join(os.Remove(filepath.Join(b.dir, "local.token")), os.Link(filepath.Join(a.dir, "admin.token"), filepath.Join(b.dir, "admin.token"))); err != nil {
+		t.Fatal(err)
+	}
 	zipFile := func(content []byte) string { return filepath.Join(folder(t, "a.zip", string(content)), "a.zip") }
 	soon := func(o operator, want, command string) {
 		t.Helper()

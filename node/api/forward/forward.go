@@ -20,6 +20,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -63,13 +64,13 @@ func New(c *cluster.Cluster, client func(*http.Request) string) (*Forwarder, err
 func (f *Forwarder) Forward(c *rest.Request) (served bool, _ error) {
 	view := f.cluster.View()
 	self, voters := view.Member(f.cluster.ID()), f.voters(view)
-	local := c.Caller.ID == auth.LocalID
+	local, votes := c.Caller.ID == auth.LocalID, f.cluster.HasRole(f.cluster.ID(), query.Voter)
 	// The leader lets a node finish its own deletion, whose last response no other node could deliver.
 	ownDeletion := self != nil && c.R.Pattern == "DELETE /v1/nodes/{node}" && slices.Contains([]string{string(self.ID), self.Name}, c.R.PathValue("node"))
 	switch {
 	case self == nil || len(voters) == 0 || cluster.Origin(c.R.Context()) != "" || ownDeletion && self.Leaving:
 		return false, nil
-	case self.Role == clusterpb.Role_ROLE_VOTER && (local || !self.Draining && !self.NeverVote): // it will keep its vote
+	case votes && (local || !self.Draining && !self.NeverVote): // it will keep its vote
 		return false, nil
 	case local && c.R.Method == http.MethodGet:
 		return false, nil
@@ -82,7 +83,7 @@ func (f *Forwarder) Forward(c *rest.Request) (served bool, _ error) {
 	if err == nil {
 		defer conn.Close()
 		err = f.send(c, voter, conn)
-	} else if self.Role == clusterpb.Role_ROLE_VOTER {
+	} else if votes {
 		return false, nil
 	}
 	if err != nil && ownDeletion {
