@@ -41,8 +41,6 @@ func (n *Node) openConnections(out *egress.Client) (err error) {
 // connectionDialer returns a function that dials an address if the connection's app may.
 func (n *Node) connectionDialer(out *egress.Client) func(context.Context, *clusterpb.Connection, string) (net.Conn, error) {
 	return func(ctx context.Context, c *clusterpb.Connection, address string) (net.Conn, error) {
-		rules := n.cluster.View().NetworkPolicy(state.AppName(c.GetApp()), nil)
-		rules.Trusted = c.GetAllowPrivate()
-		return out.Dial(ctx, address, rules)
+		return out.Dial(ctx, address, n.cluster.View().NetworkPolicy(state.AppName(c.GetApp()), nil))
 	}
 }

@@ -1564,8 +1564,6 @@ type Connection struct {
 	// PEM.
 	Ca          string `protobuf:"bytes,6,opt,name=ca,proto3" json:"ca,omitempty"`
 	Certificate string `protobuf:"bytes,7,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	// An admin created the connection, so the server may have a private address.
-	AllowPrivate bool `protobuf:"varint,8,opt,name=allow_private,json=allowPrivate,proto3" json:"allow_private,omitempty"`
 	// HTTP and SMTP: the whole URL and the headers, encrypted with the cluster's key.
 	Sealed      []byte   `protobuf:"bytes,20,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	HeaderNames []string `protobuf:"bytes,21,rep,name=header_names,json=headerNames,proto3" json:"header_names,omitempty"`
@@ -1662,13 +1660,6 @@ func (x *Connection) GetCertificate() string {
 		return x.Certificate
 	}
 	return ""
-}
-
-func (x *Connection) GetAllowPrivate() bool {
-	if x != nil {
-		return x.AllowPrivate
-	}
-	return false
 }
 
 func (x *Connection) GetSealed() []byte {
@@ -1891,7 +1882,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"connection\x18\x01 \x01(\tR\n" +
 	"connection\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xef\x03\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xd0\x03\n" +
 	"\n" +
 	"Connection\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
@@ -1901,8 +1892,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"key_secret\x18\x05 \x01(\tR\tkeySecret\x12\x0e\n" +
 	"\x02ca\x18\x06 \x01(\tR\x02ca\x12 \n" +
-	"\vcertificate\x18\a \x01(\tR\vcertificate\x12#\n" +
-	"\rallow_private\x18\b \x01(\bR\fallowPrivate\x12\x16\n" +
+	"\vcertificate\x18\a \x01(\tR\vcertificate\x12\x16\n" +
 	"\x06sealed\x18\x14 \x01(\fR\x06sealed\x12!\n" +
 	"\fheader_names\x18\x15 \x03(\tR\vheaderNames\x12\x16\n" +
 	"\x06method\x18\x16 \x01(\tR\x06method\x12!\n" +
@@ -1912,7 +1902,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x02to\x18\x1a \x03(\tR\x02to\x12\x18\n" +
 	"\asubject\x18\x1b \x01(\tR\asubject\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
-	"\x0fupdated_unix_ms\x18\x0f \x01(\x03R\rupdatedUnixMsB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
+	"\x0fupdated_unix_ms\x18\x0f \x01(\x03R\rupdatedUnixMsJ\x04\b\b\x10\tB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
 var (
 	file_cluster_clusterpb_events_proto_rawDescOnce sync.Once

@@ -773,8 +773,6 @@ type VersionConfig struct {
 	Inventory string `protobuf:"bytes,150,opt,name=inventory,proto3" json:"inventory,omitempty"`
 	// Destinations that the version may connect to; empty means the current default.
 	Network []string `protobuf:"bytes,60,rep,name=network,proto3" json:"network,omitempty"`
-	// Lets the list include private destinations.
-	DeployedByAdmin bool `protobuf:"varint,61,opt,name=deployed_by_admin,json=deployedByAdmin,proto3" json:"deployed_by_admin,omitempty"`
 	// The version needs a node that enforces network rules. The state machine sets this, and
 	// updates it when the rules change.
 	NetworkRestricted bool `protobuf:"varint,62,opt,name=network_restricted,json=networkRestricted,proto3" json:"network_restricted,omitempty"`
@@ -996,13 +994,6 @@ func (x *VersionConfig) GetNetwork() []string {
 		return x.Network
 	}
 	return nil
-}
-
-func (x *VersionConfig) GetDeployedByAdmin() bool {
-	if x != nil {
-		return x.DeployedByAdmin
-	}
-	return false
 }
 
 func (x *VersionConfig) GetNetworkRestricted() bool {
@@ -2801,8 +2792,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
 	"\x05Layer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\x9a\n" +
-	"\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xf4\t\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -2835,8 +2825,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\rnode_selector\x18\x14 \x03(\v21.covey.cluster.v1.VersionConfig.NodeSelectorEntryR\fnodeSelector\x12\x1a\n" +
 	"\baffinity\x18\x15 \x01(\bR\baffinity\x12\x1d\n" +
 	"\tinventory\x18\x96\x01 \x01(\tR\tinventory\x12\x18\n" +
-	"\anetwork\x18< \x03(\tR\anetwork\x12*\n" +
-	"\x11deployed_by_admin\x18= \x01(\bR\x0fdeployedByAdmin\x12-\n" +
+	"\anetwork\x18< \x03(\tR\anetwork\x12-\n" +
 	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x12@\n" +
 	"\vpermissions\x18\x82\x01 \x01(\v2\x1d.covey.cluster.v1.PermissionsR\vpermissions\x12\x11\n" +
 	"\x03job\x18\xb4\x01 \x01(\bR\x03job\x1a9\n" +
@@ -2847,7 +2836,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
 	"\v_max_queuedJ\x04\b\n" +
-	"\x10\v\"#\n" +
+	"\x10\vJ\x04\b=\x10>\"#\n" +
 	"\vPermissions\x12\x14\n" +
 	"\x05rules\x18\x01 \x03(\tR\x05rules\"?\n" +
 	"\x05Grant\x12\x10\n" +

@@ -19,7 +19,7 @@ const (
 func connectionTable() table[*clusterpb.Connection] {
 	return table[*clusterpb.Connection]{
 		max: maxEngines + maxReceivers, maxBytes: 64 << 10,
-		details: "url allow_private",
+		details: "url",
 		admit:   txn.admitConnection,
 		users:   (*View).ConnectionUsers,
 		sealed: func(c *clusterpb.Connection) (string, *[]byte) {

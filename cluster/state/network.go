@@ -20,12 +20,12 @@ func (v *View) NetworkRules() *clusterpb.NetworkRules { return v.network }
 func (v *View) NetworkPolicy(app AppName, cfg *clusterpb.VersionConfig) netpolicy.Policy {
 	rules := v.limits(app).GetNetwork()
 	p := netpolicy.Policy{
-		Allow: cfg.GetNetwork(), Trusted: cfg.GetDeployedByAdmin(), Private: slices.Concat(rules.GetPrivate(), v.network.GetPrivate()),
+		App: string(app), Allow: cfg.GetNetwork(), Private: rules.GetPrivate(), ClusterPrivate: v.network.GetPrivate(),
 		AppCeiling: rules.GetCeiling(), ClusterCeiling: v.network.GetCeiling(),
 	}
 	for _, fallback := range [][]string{rules.GetDefault(), v.network.GetDefault(), {netpolicy.Internet}} {
 		if len(p.Allow) == 0 {
-			p.Allow, p.Trusted = fallback, true // only admins set defaults
+			p.Allow = fallback
 		}
 	}
 	return p

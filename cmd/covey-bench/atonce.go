@@ -32,6 +32,9 @@ func (b *bench) atOnce(kind string, calls int, quickWait time.Duration) step {
 			defer server.Wait()
 			defer l.Close()
 			server.Go(func() { holdConnections(l) })
+			if err := b.cluster.approveLoopback(ctx); err != nil {
+				return err
+			}
 			flags, port = append(flags, "--network", l.Addr().String()), l.Addr().(*net.TCPAddr).Port
 		}
 		w := waiters()[kind]

@@ -122,7 +122,10 @@ func (b *bench) kafkaRate(ctx context.Context, address string, writer *kgo.Clien
 // consumeKafka lets a function consume the whole topic.
 func consumeKafka(ctx context.Context, on *nodes, address, function string) error {
 	return await(ctx, time.Minute, func() error {
-		err := on.client.PutConnection(ctx, "default", "kafka", wire.ConnectionSpec{URL: "kafka://" + address})
+		err := on.approveLoopback(ctx)
+		if err == nil {
+			err = on.client.PutConnection(ctx, "default", "kafka", wire.ConnectionSpec{URL: "kafka://" + address})
+		}
 		if err == nil {
 			_, err = on.client.PutTrigger(ctx, "default", "kafka", wire.TriggerSpec{Function: function, Kafka: "kafka/" + kafkaTopic, Batch: batchEvents, Start: "all"}, 0)
 		}

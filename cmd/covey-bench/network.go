@@ -39,6 +39,9 @@ func (b *bench) outbound(ctx context.Context) error {
 	defer l.Close()
 	server.Go(func() { serveDials(l) })
 	address := l.Addr().String()
+	if err := b.cluster.approveLoopback(ctx); err != nil {
+		return err
+	}
 	if err := b.cluster.deployAll(ctx, []string{dialerFunction}, "/proc/self/exe", wire.FunctionSpec{Network: []string{address}}); err != nil {
 		return err
 	}
@@ -151,4 +154,9 @@ func (b *bench) networkStarts(ctx context.Context) (ms [2][]float64, err error) 
 		p.Kill()
 	}
 	return ms, nil
+}
+
+// approveLoopback lets functions and connections reach the benchmark's own servers.
+func (c *nodes) approveLoopback(ctx context.Context) error {
+	return c.client.PutNetworkRules(ctx, wire.NetworkRules{Private: []string{"127.0.0.0/8"}})
 }

@@ -67,9 +67,9 @@ type Manager struct {
 
 // revision identifies a connection with its settings and secrets, and its app's network rules.
 type revision struct {
-	app, name             string
-	own, password, key    uint64
-	ceiling, clusterRules string
+	app, name          string
+	own, password, key uint64
+	rules              string
 }
 
 func revisionOf(view *state.View, c *clusterpb.Connection) revision {
@@ -77,7 +77,7 @@ func revisionOf(view *state.View, c *clusterpb.Connection) revision {
 	rules := view.NetworkPolicy(app, nil)
 	return revision{
 		c.GetApp(), c.GetName(), c.GetRevision(), view.Secret(app, c.GetPasswordSecret()).GetRevision(),
-		view.Secret(app, c.GetKeySecret()).GetRevision(), rules.AppCeiling.String(), rules.ClusterCeiling.String(),
+		view.Secret(app, c.GetKeySecret()).GetRevision(), fmt.Sprint(rules.AppCeiling, rules.ClusterCeiling, rules.Private, rules.ClusterPrivate),
 	}
 }
 

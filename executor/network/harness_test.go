@@ -76,7 +76,7 @@ func (in *instance) connect(g *Gateway, allow string) {
 }
 
 func (in *instance) allow(list string) {
-	in.policy.Store(&netpolicy.Policy{Allow: strings.Fields(list), Trusted: true})
+	in.policy.Store(&netpolicy.Policy{Allow: strings.Fields(list), Private: strings.Fields(list)})
 }
 
 func (in *instance) inside(f func()) {

@@ -172,10 +172,14 @@ func (c *Client) Dial(ctx context.Context, address string, rules netpolicy.Polic
 
 // check is rules.Check with the node's allowed networks, and without advice for functions.
 func (c *Client) check(d netpolicy.Destination, rules netpolicy.Policy) error {
-	rules.Trusted = rules.Trusted || slices.ContainsFunc(c.cfg.Allowed, func(p netip.Prefix) bool { return p.Contains(d.Addr) })
-	uncapped := netpolicy.Policy{Allow: rules.Allow, Trusted: rules.Trusted, Private: rules.Private}
-	if uncapped.Check(d) != nil {
-		return errors.New("it is not public; have an admin create the connection, or start the nodes with --allow-outbound")
+	if slices.ContainsFunc(c.cfg.Allowed, func(p netip.Prefix) bool { return p.Contains(d.Addr) }) {
+		rules.ClusterPrivate = rules.Allow
+	}
+	switch err := (&netpolicy.Policy{Allow: rules.Allow, ClusterPrivate: rules.Allow}).Check(d); {
+	case err != nil:
+		return errors.New("it is not public, and can be reached only by its exact address, if at all")
+	case rules.App == "" && !d.Public() && len(rules.ClusterPrivate) == 0: // an app's approvals do not cover a caller's URL
+		return errors.New("it is not public; use a connection that an admin has approved, or start the nodes with --allow-outbound")
 	}
 	return rules.Check(d)
 }

@@ -15,6 +15,8 @@ var (
 	reserved = prefixes("0.0.0.0/8", "100.64.0.0/10", "192.0.0.0/24", "192.0.2.0/24", "192.88.99.0/24", "198.18.0.0/15",
 		"198.51.100.0/24", "203.0.113.0/24", "240.0.0.0/4", "2001:db8::/32", "3fff::/20",
 		"2001::/23", "2002::/16") // tunnels to IPv4 addresses
+	// internal lists the IPv4 networks that netip itself knows not to be public.
+	internal = prefixes("10.0.0.0/8", "127.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "224.0.0.0/4")
 	// global6 excludes the other ways to embed an IPv4 address, such as NAT64.
 	global6 = netip.MustParsePrefix("2000::/3")
 	// metadata lists where clouds hand out a machine's credentials.
@@ -39,6 +41,12 @@ func Public(ip netip.Addr) bool {
 	ip = ip.Unmap().WithZone("")
 	return ip.IsGlobalUnicast() && !ip.IsPrivate() && (ip.Is4() || global6.Contains(ip)) &&
 		!within(reserved, ip) && !within(metadata, ip)
+}
+
+// publicRange reports whether every address of a network is public.
+func publicRange(network netip.Prefix) bool {
+	return Public(network.Addr()) && (network.Addr().Is4() || network.Bits() >= global6.Bits()) &&
+		!slices.ContainsFunc(slices.Concat(internal, reserved, metadata), network.Overlaps)
 }
 
 // PublicName reports whether the public DNS could have the lower-case name. It is the only

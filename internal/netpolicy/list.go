@@ -121,9 +121,9 @@ func (e entry) matchesName(name string) bool {
 	return name != "" && name == e.name
 }
 
-// private reports whether e is private whatever the DNS says.
+// private reports whether e includes a private destination, whatever the DNS says.
 func (e entry) private() bool {
-	return e.name != "" && localName(e.name) || e.network.IsValid() && !Public(e.network.Addr())
+	return e.name != "" && localName(e.name) || e.network.IsValid() && !publicRange(e.network)
 }
 
 // overlaps reports whether a destination could match both e, which an operator wrote, and

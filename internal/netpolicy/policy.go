@@ -13,12 +13,13 @@ import (
 
 // Policy holds the rules for one version of a function. The zero value allows nothing.
 type Policy struct {
+	// App names the app in errors.
+	App string
 	// Allow is the function's list, or the default that applies to it.
 	Allow List
-	// Trusted means that an admin wrote Allow, so it may include private destinations.
-	Trusted bool
-	// Private lists the private destinations that Allow may include otherwise.
-	Private List
+	// Private and ClusterPrivate list the private destinations that an admin has approved for
+	// the app and for all apps. Allow reaches no others, whoever wrote it.
+	Private, ClusterPrivate List
 	// AppCeiling and ClusterCeiling must also allow a destination, unless they are empty.
 	AppCeiling, ClusterCeiling List
 }
@@ -89,8 +90,8 @@ func (p *Policy) Check(d Destination) error {
 	if !p.Allow.has(func(e entry) bool { return d.matches(e) && (!e.internet || !d.UDP) }) {
 		return p.unlisted(d)
 	}
-	if !d.Public() && !p.Trusted && !p.Private.has(d.matches) {
-		return needsAdmin(d.String())
+	if !d.Public() && !p.approves(d.matches) {
+		return p.needsApproval(d.String())
 	}
 	return nil
 }
@@ -137,8 +138,8 @@ func (p *Policy) CheckDeploy() error {
 		if err == nil && f.name != "" {
 			err = p.checkCeilings(func(e entry) bool { return e.internet || e.name != "" && e.overlaps(f) }) // see CheckLookup
 		}
-		if err == nil && f.private() && !p.Trusted && !p.Private.has(overlaps) {
-			err = needsAdmin(text)
+		if err == nil && f.private() && !p.approves(overlaps) {
+			err = p.needsApproval(text)
 		}
 		if err != nil {
 			return fmt.Errorf("network entry %s: %w", text, err)
@@ -176,6 +177,16 @@ func (p *Policy) unlisted(d Destination) error {
 	return fmt.Errorf("%s; to allow it, put this line in covey.yaml: network: %v", why, append(list, d.String()))
 }
 
-func needsAdmin(text string) error {
-	return fmt.Errorf("it is private, so an admin must deploy the function or run `covey app limits APP --private-network %s`", text)
+func (p *Policy) approves(match func(entry) bool) bool {
+	return p.Private.has(match) || p.ClusterPrivate.has(match)
+}
+
+// needsApproval repeats the app's approvals in its advice, because the flag replaces them.
+func (p *Policy) needsApproval(text string) error {
+	list := slices.DeleteFunc(slices.Clone(p.Private), func(text string) bool { return text == None })
+	flag := strings.Join(append(list, text), ",")
+	if strings.ContainsAny(flag, "*[") {
+		flag = "'" + flag + "'"
+	}
+	return fmt.Errorf("it is private, wholly or in part, so an admin must approve it: `covey app limits %s --private-network %s`", cmp.Or(p.App, "APP"), flag)
 }

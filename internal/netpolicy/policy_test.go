@@ -70,7 +70,10 @@ func TestCheck(t *testing.T) {
 		{allow: "internet", ceiling: "1.0.0.0/8", to: "8.8.8.8:443", want: "ceiling"},
 		{allow: "1.1.1.1:53", ceiling: "internet", to: "1.1.1.1:53", udp: true},
 	} {
-		p := Policy{Allow: list(c.allow), Trusted: !c.untrusted, Private: list(c.private), AppCeiling: list(c.ceiling)}
+		p := Policy{Allow: list(c.allow), Private: list(c.private), AppCeiling: list(c.ceiling)}
+		if !c.untrusted {
+			p.ClusterPrivate = List{c.to}
+		}
 		to := netip.MustParseAddrPort(c.to)
 		d := Destination{Addr: to.Addr(), Port: to.Port(), Names: list(c.name), UDP: c.udp, Cluster: c.cluster}
 		err := p.Check(d)
@@ -88,6 +91,12 @@ func TestCheckDeploy(t *testing.T) {
 		{allow: "internet a.example.com 1.1.1.0/24"},
 		{allow: "localhost:5432", want: "--private-network localhost:5432"},
 		{allow: "db.internal", want: "an admin"},
+		{allow: "db.internal", private: "internet *.example.com", want: "--private-network 'internet,*.example.com,db.internal'"},
+		{allow: "8.0.0.0/7 2600::/12"},
+		{allow: "8.0.0.0/5", want: "an admin"},
+		{allow: "126.0.0.0/7", want: "an admin"},
+		{allow: "168.63.0.0/16", want: "an admin"},
+		{allow: "2000::/4", want: "an admin"},
 		{allow: "db.internal 10.0.0.1:80", private: "10.0.0.0/8", ceiling: "internet 10.0.0.0/8"},
 		{allow: "none", ceiling: "none"},
 		{allow: "a.example.com:443", ceiling: "*.example.com"},

@@ -3774,7 +3774,7 @@ components:
           items: {type: string}
           type: array
         private:
-          description: '`private` lists the private destinations that need no deploy by an admin.'
+          description: '`private` lists the private destinations that are approved for functions and connections.'
           items: {type: string}
           type: array
       type: object

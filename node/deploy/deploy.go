@@ -65,7 +65,6 @@ type Request struct {
 // result it sets the version's number, the scan and the warnings.
 func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (out wire.Deployed, err error) {
 	cfg, key := in.Op.GetConfig(), state.FunctionKey{App: state.AppName(in.Op.GetApp()), Name: state.FunctionName(in.Op.GetName())}
-	cfg.DeployedByAdmin = in.Caller.Allows(auth.Admin, auth.Cluster) == nil
 	var result *clusterpb.Result
 	err = d.Storage.Deploy(ctx, in.Caller, string(key.App), cfg.GetArtifacts(), func() error {
 		if err := d.Secrets.SealEnv(ctx, key, cfg, in.Env); err != nil {

@@ -189,6 +189,9 @@ func (a *arrivals) await(t *testing.T, n int, texts ...string) {
 	})
 }
 
+// approveLoopback lets functions and connections reach the test's servers.
+const approveLoopback = "network limits --private-network 127.0.0.0/8"
+
 // deployRelay deploys a relay under a name.
 func deployRelay(o operator, name string) *arrivals {
 	a := &arrivals{seen: map[int]bool{}, latest: map[int]int{}}
@@ -213,6 +216,7 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 	for name, value := range map[string]string{"GOOD": "quail", "BAD": "grouse"} {
 		o.do("secret set %s --from-file %s/value", name, folder(t, "value", value))
 	}
+	o.do(approveLoopback)
 	connectNATS(o, bus, js)
 	connectPostgres(o, db, sql)
 	testRowChanges(o, sql)
@@ -310,6 +314,7 @@ func TestIntegrationPostgresMigratesWhileTheNodeIsDown(t *testing.T) {
 	n := newCluster(t, 1).nodes[0]
 	o := operator{t, n.dir}
 	o.do("secret set GOOD --from-file %s/value", folder(t, "value", "quail"))
+	o.do(approveLoopback)
 	o.do("connection create db postgres://postgres@%s/postgres --password-secret GOOD", db.addr)
 	got := deployRelay(o, "rows")
 	o.do("postgres create rows --connection db --tables lines,people,notes")

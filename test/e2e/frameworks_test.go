@@ -60,6 +60,7 @@ func TestIntegrationFrameworksRunBehindTheirDomains(t *testing.T) {
 		return []string{"--http", address(i) + ":80", "--https", address(i) + ":443", "--node-label", fmt.Sprint("n=", i)}
 	})
 	cert, key := writeCertificate(t, world, "*.example.com")
+	operator{t, c.nodes[0].dir}.do("app limits django --private-network db.internal:5432")
 	runsOn := map[string]string{}
 	for i, app := range []string{"django", "fastapi", "express", "hono"} {
 		domain, entry := app+".example.com", c.nodes[(i+1)%3]

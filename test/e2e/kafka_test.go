@@ -95,6 +95,7 @@ func TestIntegrationKafka(t *testing.T) {
 		}
 	}))
 	t.Cleanup(func() { relay.CloseClientConnections(); relay.Close() })
+	k.succeed(t, approveLoopback)
 	k.succeed(t, "deploy relay %s --runtime python --env TEST=%s --network %[2]s", folder(t, "main.py", relaySource, "covey.yaml", "{timeout: 15m, idleTTL: 5s, concurrency: 4}"), relay.Listener.Addr())
 	k.succeed(t, "connection create k kafka://%s", k.plain)
 	for _, step := range []struct {

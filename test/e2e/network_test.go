@@ -108,6 +108,7 @@ func TestIntegrationOutboundNetwork(t *testing.T) {
 	drivers := func(o operator, runtime string) {
 		services := map[string]string{"postgres": "db.internal:5432", "redis": "127.0.0.1:6379", "https": "api.example.com:443"}
 		deploy := fmt.Sprintf("deploy %s %s/%[1]s --runtime %[1]s", runtime, code) + patient
+		o.do("app limits default --private-network db.internal:5432,localhost:6379")
 		o.do("%s --network db.internal:5432,localhost:6379,*.example.com", deploy)
 		for op, to := range services {
 			o.reaches(runtime, op, to)
@@ -180,7 +181,10 @@ func testNetworkRules(o operator, python string) {
 	shell(o.t, `printf %s "$2" >"$1"`, token, o.do("token create --scope deploy"))
 	deploy := "deploy shop/f " + python + " --max 1 --token-file " + token + " --network "
 	o.expect(false, "an admin must", "%s db.internal:6379", deploy)
+	o.expect(false, "covey app limits shop --private-network 8.0.0.0/5", "deploy shop/f %s --network 8.0.0.0/5", python) // as an admin
+	o.do("app limits shop --private-network 10.0.0.1")
 	o.do("%s 8.0.0.0/5,db.example.com", deploy)
+	o.do("function update shop/f --memory 300MiB") // an admin's change approves nothing
 	o.refused("shop/f", "connect", testnet.Private+":6379", "an admin must")
 	o.do("app limits shop --private-network 10.0.0.0/8")
 	o.reaches("shop/f", "connect", testnet.Private+":6379")

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -33,6 +32,7 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 
 	c := newCluster(t, 2) // the second node has no key, and asks the first
 	cli := func(args ...string) string { return c.covey(append(args, "--data-dir", c.nodes[0].dir)...) }
+	cli("app", "limits", "default", "--private-network", chat+","+erp+","+smtp)
 	cli("topic", "create", "paid")
 	for name, flags := range map[string][]string{
 		"chat": {"http://" + chat + "/hunter2", "--body", `{"text":"Order {{data.order}}"}`},
@@ -67,13 +67,9 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 		t.Errorf("a credential is readable in %s", found)
 	}
 
-	deployer := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(deployer, []byte(cli("token", "create", "--scope", "deploy")), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	cli("connection", "create", "probe", "http://"+chat, "--token-file", deployer)
-	if _, err := covey("connection", "test", "probe", "--data-dir", c.nodes[0].dir); !strings.Contains(fmt.Sprint(err), "admin") {
-		t.Errorf("a deployer's connection with a private address: %v", err)
+	cli("connection", "create", "other/probe", "http://"+chat)
+	if _, err := covey("connection", "test", "other/probe", "--data-dir", c.nodes[0].dir); !strings.Contains(fmt.Sprint(err), "covey app limits other --private-network "+chat) {
+		t.Errorf("an admin's connection to an address that only another app may reach: %v", err)
 	}
 }
 

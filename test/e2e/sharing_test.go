@@ -136,6 +136,7 @@ func TestIntegrationPythonWorkersKeepApart(t *testing.T) {
 	c := newCluster(t, 1)
 	code := folder(t, "queries.py", queriesAtImportTime, "draws.py", drawsInForks)
 	shell(t, `cp -r "$1"/* "$2"`, packages, code)
+	operator{t, c.nodes[0].dir}.do(approveLoopback)
 	for _, module := range []string{"queries", "draws"} {
 		operator{t, c.nodes[0].dir}.do("deploy %s %s --runtime python --handler %[1]s.handler --network %[3]s --env DATABASE=postgres://postgres:quail@%[3]s"+
 			" --start-timeout 1m --timeout 2m", module, code, db.addr)

@@ -37,8 +37,8 @@ func createConnectionCommand(sess *session) *cobra.Command {
 	var spec wire.ConnectionSpec
 	cmd := &cobra.Command{
 		Use: "create [APP/]NAME URL", Short: "Create or replace a connection",
-		Long: `Create or replace a connection. Write @FILE to read the URL from a file. Only an admin may
-name a private address, and the app's network ceiling always applies.
+		Long: `Create or replace a connection. Write @FILE to read the URL from a file. An admin must first
+approve a private address, with covey app limits --private-network. The app's network ceiling applies too.
 
 A kafka, nats or postgres URL takes +tls for TLS, may list several hosts, and must not hold a
 password. The connection is stored only if a node can log in to its server.

@@ -31,7 +31,7 @@ func networkSettings(r *wire.NetworkRules) setting.List {
 	return setting.List{
 		{Name: "defaultNetwork", Value: list(&r.Default), Max: long, Help: `network list of functions that have none; "" removes it`},
 		{Name: "maxNetwork", Value: list(&r.Max), Max: long, Help: `ceiling: functions reach only destinations that are also on this list; "" removes it`},
-		{Name: "privateNetwork", Value: list(&r.Private), Max: long, Help: `private destinations that functions may list without an admin's deploy; "" removes them`},
+		{Name: "privateNetwork", Value: list(&r.Private), Max: long, Help: `private destinations that are approved for functions and connections; "" removes them`},
 	}
 }
 

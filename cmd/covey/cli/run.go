@@ -248,6 +248,10 @@ func (f *localFunction) update(ctx context.Context) error {
 		if err := f.setSecrets(ctx, &spec); err != nil {
 			return err
 		}
+		// On the developer's own machine, listing a private destination approves it.
+		if err := c.PutNetworkRules(ctx, wire.NetworkRules{Private: spec.Network}); err != nil {
+			return err
+		}
 		deployed, err := c.Deploy(ctx, f.app, f.name, wire.DeployRequest{FunctionSpec: spec, NoCheck: f.once})
 		if err != nil {
 			return withoutLog(err)

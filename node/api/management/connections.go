@@ -178,7 +178,6 @@ func errorText(err error) string {
 func (s Connections) put(c *rest.Request) error {
 	return putResource(c, func(p *clusterpb.Connection, in *ConnectionSpec) error {
 		p.PasswordSecret, p.Ca, p.Certificate, p.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
-		p.AllowPrivate = c.Caller.Allows(auth.Admin, auth.Cluster) == nil
 		secret, err := notify.Parse(p, setting.StructOf(in))
 		switch {
 		case err != nil:

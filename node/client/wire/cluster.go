@@ -306,7 +306,7 @@ type NetworkRules struct {
 	Default []string `json:"default,omitempty"`
 	// Max is a ceiling: a destination must also be on this list.
 	Max []string `json:"max,omitempty"`
-	// Private lists the private destinations that need no deploy by an admin.
+	// Private lists the private destinations that are approved for functions and connections.
 	Private []string `json:"private,omitempty"`
 }
 
