@@ -41,6 +41,7 @@ func childPrograms() map[string]func() {
 		"abstract":  childAbstract,
 		"suicide":   childSuicide,
 		"forbidden": childForbidden,
+		"proc":      childProc,
 	}
 }
 
@@ -55,6 +56,18 @@ func forever() {
 func childSleep() {
 	fmt.Println("ready")
 	forever()
+}
+
+// childProc prints the sizes of some files in /proc, and the mount flags of /proc/sys.
+func childProc() {
+	var mount unix.Statfs_t
+	_ = unix.Statfs("/proc/sys", &mount)
+	report := map[string]int{"sys flags": int(mount.Flags)}
+	for _, name := range []string{"version", "interrupts", "kallsyms", "cmdline"} {
+		text, _ := os.ReadFile("/proc/" + name)
+		report[name] = len(text)
+	}
+	printReport(report)
 }
 
 // childSuicide tries to kill pid 1 and every other process that it can signal.

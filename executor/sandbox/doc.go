@@ -38,7 +38,7 @@
 //	set death signal         die with the daemon
 //	join cgroup and network  privileged steps come first
 //	send sockets             for the gateway (network.go)
-//	mount /proc, /tmp, Dir
+//	mount /proc, /tmp, Dir   /proc is masked (proc.go)
 //	rlimits, non-dumpable    pid 1 cannot be traced
 //	fork ─┬─ pid 1: reap children, report pid 2's exit status, exit
 //	      └─ pid 2: setsid, setuid, no_new_privs, seccomp, exec

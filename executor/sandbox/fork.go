@@ -223,14 +223,11 @@ func (s *Sandbox) forkAttr(pl *plan, pidFD *int) *syscall.SysProcAttr {
 		if s.mode.ownNetwork() {
 			attr.Cloneflags |= unix.CLONE_NEWNET
 		}
-		uid, gid := os.Getuid(), os.Getgid()
-		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: uid, Size: 1}}
-		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: gid, HostID: gid, Size: 1}}
-		if pl.spec.container() {
-			attr.UidMappings[0].ContainerID, attr.GidMappings[0].ContainerID = 0, 0
-		}
-		// A non-root user would otherwise lose its capabilities when it execs the shim.
+		// The shim would otherwise lose its capabilities in the exec. See mapSelf for its ids.
 		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_SETPCAP}
+		for c := uintptr(0); c <= unix.CAP_CHECKPOINT_RESTORE && pl.spec.container(); c++ {
+			attr.AmbientCaps = append(attr.AmbientCaps, c) // as root of its namespace
+		}
 	}
 	if pl.cgroup != nil && pl.cgroup.version == 2 {
 		attr.UseCgroupFD = true

@@ -155,6 +155,23 @@ func TestModesFilterRefuses(t *testing.T) {
 	})
 }
 
+func TestModesMaskProc(t *testing.T) {
+	forEachMode(t, namespaced, func(t *testing.T, s *Sandbox) {
+		r := reportOf[map[string]int](t, s, "proc")
+		if r["version"] == 0 || r["interrupts"]+r["kallsyms"]+r["cmdline"] != 0 || r["sys flags"]&unix.ST_RDONLY == 0 {
+			t.Errorf("%v", r)
+		}
+	})
+}
+
+func TestModesDaemonIsNotDumpable(t *testing.T) {
+	forEachMode(t, anything, func(t *testing.T, _ *Sandbox) {
+		if dumpable, err := unix.PrctlRetInt(unix.PR_GET_DUMPABLE, 0, 0, 0, 0); dumpable != 0 || err != nil {
+			t.Errorf("dumpable is %d, %v", dumpable, err)
+		}
+	})
+}
+
 func TestModesProcessOneIsOutOfReach(t *testing.T) {
 	forEachMode(t, namespaced, func(t *testing.T, s *Sandbox) {
 		r := reportOf[map[string]string](t, s, "suicide")

@@ -93,7 +93,7 @@ func testImageIsAPrivateRoot(t *testing.T) {
 			got := c.output(t)
 			for _, want := range []string{
 				`"uid":"0"`, `"file":"top"`, `"secret":"hush"`, `"hosts":"127.0.0.1"`, `"overwrite":"succeeded"`, `"chown":"succeeded"`,
-				`"port 80":"succeeded"`, `"setuid":"succeeded"`, `"device":"denied"`, `"sysctl":"denied"`, `"sysrq":"false"`, `"dev":"false"`,
+				`"port 80":"succeeded"`, `"setuid":"succeeded"`, `"device":"denied"`, `ip_forward: read-only file system"`, `"sysrq":"false"`, `"dev":"false"`,
 				`"old root":"absent"`, "no space left",
 			} {
 				if !strings.Contains(got, want) {

@@ -19,11 +19,12 @@ import (
 // paths bound read-only. It is an allowlist, so the data directory, home directories
 // and other services' sockets are absent.
 type rootLayout struct {
-	dirs      []string    // empty directories to create, parents first
-	binds     []string    // host directories, read-only at the same path
-	files     []string    // host files, likewise
-	nodes     []string    // host device nodes
-	keys      []string    // directories within binds that hold private keys
+	dirs      []string // empty directories to create, parents first
+	binds     []string // host directories, read-only at the same path
+	files     []string // host files, likewise
+	nodes     []string // host device nodes
+	keys      []string // directories within binds that hold private keys
+	proc      procMasks
 	links     [][2]string // symlinks: target, path
 	overrides [][2]string // directories that cover one within binds: source, path
 }
@@ -51,7 +52,7 @@ var (
 // hostLayout inspects the host and returns the root layout for all instances. It
 // includes an empty runDir in which to mount the private directory.
 func hostLayout(runDir string, links [][2]string) rootLayout {
-	var l rootLayout
+	l := rootLayout{proc: hostProcMasks()}
 	l.mkdir("/proc", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir)
 	if !inTmp(runDir) {
 		l.mkdir(runDir)
@@ -260,12 +261,6 @@ func (s *script) setattr(name, target string, attrs uint64) {
 func (s *script) mountTmpfs(target, options string) {
 	s.sys("mount tmpfs", unix.SYS_MOUNT, s.str("tmpfs"), s.str(target), s.str("tmpfs"),
 		unix.MS_NOSUID|unix.MS_NODEV, s.str(options))
-}
-
-// mountProc mounts the /proc of the caller's own pid namespace.
-func (s *script) mountProc(target string) {
-	s.sys("mount proc", unix.SYS_MOUNT, s.str("proc"), s.str(target), s.str("proc"),
-		unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, 0)
 }
 
 // moveMount attaches a mount from openTree at target.

@@ -105,6 +105,9 @@ func (p *plan) write() error {
 	if p.mode.namespaces {
 		p.guard()
 	}
+	if p.mode.userns {
+		p.mapSelf()
+	}
 	if p.cgroup != nil && p.cgroup.version == 1 {
 		for _, f := range p.cgroup.join {
 			s.sys("join cgroup", unix.SYS_WRITE, uintptr(p.add(f)), s.str("0"), 1)
@@ -134,6 +137,19 @@ func (p *plan) guard() {
 	s := p.script
 	s.sys("set death signal", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)
 	s.sys("check that the daemon is alive", unix.SYS_WRITE, uintptr(p.exit), s.str("S"), 1)
+}
+
+// mapSelf gives the shim's user namespace the daemon's ids. The daemon cannot write them between
+// fork and exec, because the child is not dumpable either until then, so root owns its /proc files.
+func (p *plan) mapSelf() {
+	p.script.writeFile("/proc/self/setgroups", 0, "deny")
+	for file, outside := range map[string]int{"uid_map": os.Geteuid(), "gid_map": os.Getegid()} {
+		inside := outside
+		if p.spec.container() {
+			inside = 0
+		}
+		p.script.writeFile("/proc/self/"+file, 0, fmt.Sprintf("%d %d 1\n", inside, outside))
+	}
 }
 
 // namespaces sets up the instance's network, /proc, /tmp and private directory.

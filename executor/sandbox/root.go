@@ -15,7 +15,7 @@ import (
 // attach adds the instance's own mounts to its copy of the template.
 func (p *plan) attach() error {
 	s := p.script
-	s.mountProc("/proc")
+	s.mountProc("/proc", p.layout.proc)
 	p.mountTmp("")
 	dir, err := openTree(p.dir, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 	if err != nil {
@@ -89,7 +89,7 @@ func (p *plan) buildRoot() {
 	layout.hideKeys(s, p.root)
 	// Mount /proc before detaching the old root. In a user namespace, the kernel
 	// requires a fully visible /proc to exist already.
-	s.mountProc(p.root + "/proc")
+	s.mountProc(p.root+"/proc", layout.proc)
 	p.mountTmp(p.root)
 	s.bind(p.dir, p.root+p.dir, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 	for _, v := range p.bindMounts() {

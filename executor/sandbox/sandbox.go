@@ -57,7 +57,8 @@ type Sandbox struct {
 // weaker mode.
 //
 // New sets the process's umask to 022, because instances run as other users and must be
-// able to read their code. Private files must be created with a private mode.
+// able to read their code. Private files must be created with a private mode. It also makes the
+// process non-dumpable.
 func New(cfg Config) (*Sandbox, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -68,6 +69,11 @@ func New(cfg Config) (*Sandbox, error) {
 
 // newWith is New with the modes to try.
 func newWith(cfg Config, modes []mode) (*Sandbox, error) {
+	// The daemon's memory holds keys and secrets. Keep it out of core files, and away from
+	// other processes of the same user.
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
+		return nil, os.NewSyscallError("prctl", err)
+	}
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(filepath.Clean(cfg.DataDir)))
 	s := &Sandbox{

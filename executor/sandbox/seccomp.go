@@ -5,20 +5,17 @@ package sandbox
 import (
 	"encoding/binary"
 	"runtime"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
 
-// The filter blocks system calls that functions do not need and that kernel exploits
-// commonly use: mounts, namespaces, tracing, loading kernel code, keyrings and access
-// to other processes. It is a denylist of the calls up to lastReviewedCall. The kernel
-// caches the result per call number, so calls that are always allowed cost nothing.
+// The filter is an allow list (syscalls.go). Other calls fail with ENOSYS, as they would on an
+// older kernel, so that libraries fall back. That includes clone3, whose flags a filter cannot
+// inspect, and io_uring, which bypasses it. The kernel caches the result per call number, so
+// calls that are always allowed cost nothing.
 
-// lastReviewedCall is the newest system call that the lists take into account. Newer
-// ones fail with ENOSYS, as they would on an older kernel.
-const lastReviewedCall = unix.SYS_OPEN_TREE_ATTR
-
-// refusedCalls fail with EPERM.
+// refusedCalls fail with EPERM instead, which programs expect of calls that need privileges.
 var refusedCalls = []uint32{
 	unix.SYS_MOUNT, unix.SYS_UMOUNT2, unix.SYS_PIVOT_ROOT, unix.SYS_CHROOT, unix.SYS_MOVE_MOUNT,
 	unix.SYS_OPEN_TREE, unix.SYS_FSOPEN, unix.SYS_FSCONFIG, unix.SYS_FSMOUNT, unix.SYS_FSPICK,
@@ -32,13 +29,12 @@ var refusedCalls = []uint32{
 	unix.SYS_CLOCK_SETTIME, unix.SYS_ADJTIMEX, unix.SYS_CLOCK_ADJTIME, unix.SYS_LOOKUP_DCOOKIE,
 	unix.SYS_MIGRATE_PAGES, unix.SYS_MOVE_PAGES, unix.SYS_VHANGUP, unix.SYS_FANOTIFY_INIT,
 	unix.SYS_OPEN_TREE_ATTR, unix.SYS_QUOTACTL_FD, unix.SYS_STATMOUNT, unix.SYS_LISTMOUNT, unix.SYS_LSM_SET_SELF_ATTR,
+	unix.SYS_MBIND, unix.SYS_GET_MEMPOLICY, unix.SYS_SET_MEMPOLICY, unix.SYS_SET_MEMPOLICY_HOME_NODE,
 }
 
-// absentCalls fail with ENOSYS, so that libraries fall back to older calls. A filter
-// cannot inspect clone3's flags, and io_uring bypasses it entirely.
-var absentCalls = []uint32{
-	unix.SYS_CLONE3, unix.SYS_IO_URING_SETUP, unix.SYS_IO_URING_ENTER, unix.SYS_IO_URING_REGISTER,
-}
+// personalities are the arguments of personality that Docker allows: Linux, 32-bit Linux, both
+// with an old version number, and the query. Others turn off ASLR or make data executable.
+var personalities = []uint32{0, 8, 0x20000, 0x20008, 0xffffffff}
 
 // namespaceFlags are the clone flags that create a namespace.
 const namespaceFlags = unix.CLONE_NEWNS | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC | unix.CLONE_NEWUSER |
@@ -77,17 +73,27 @@ func filterProgram(pretended ...uint32) []unix.SockFilter {
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: arch, Jt: 1},
 		ret(unix.ENOSYS),
 		load(dataNr),
-		unless(unix.BPF_JGT, lastReviewedCall), ret(unix.ENOSYS), // includes the x32 ABI
-	}
-	for _, nr := range absentCalls {
-		program = append(program, unless(unix.BPF_JEQ, nr), ret(unix.ENOSYS))
-	}
-	for _, nr := range refusedCalls {
-		program = append(program, unless(unix.BPF_JEQ, nr), ret(unix.EPERM))
 	}
 	for _, nr := range pretended {
 		program = append(program, unless(unix.BPF_JEQ, nr), ret(0))
 	}
+	// Each run of consecutive numbers takes one test, which keeps the program quick to load.
+	for calls := slices.Sorted(slices.Values(allowedCalls)); len(calls) > 0; {
+		n := 1
+		for n < len(calls) && calls[n] == calls[n-1]+1 {
+			n++
+		}
+		above := unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JGT | unix.BPF_K, K: calls[n-1], Jt: 2}
+		program, calls = append(program, above, unless(unix.BPF_JGE, calls[0]), allow), calls[n:]
+	}
+	for _, nr := range refusedCalls {
+		program = append(program, unless(unix.BPF_JEQ, nr), ret(unix.EPERM))
+	}
+	program = append(program, only(unix.SYS_PERSONALITY, uint8(2*len(personalities)+2)), load(dataArg0))
+	for _, persona := range personalities {
+		program = append(program, only(persona, 1), allow)
+	}
+	program = append(program, ret(unix.EPERM))
 	// Other socket families escape the network namespace (vsock) or expose rarely used
 	// kernel code. Libraries need NETLINK_ROUTE to list interfaces.
 	families := []unix.SockFilter{
@@ -101,12 +107,11 @@ func filterProgram(pretended ...uint32) []unix.SockFilter {
 	return append(program,
 		// Block clone with a namespace flag (the first argument on both architectures)
 		// and ioctl TIOCSTI, which injects input into a terminal.
-		only(unix.SYS_CLONE, 3),
-		load(dataArg0), unless(unix.BPF_JSET, namespaceFlags), ret(unix.EPERM),
-		load(dataNr),
-		only(unix.SYS_IOCTL, 3),
-		load(dataArg1), unless(unix.BPF_JEQ, unix.TIOCSTI), ret(unix.EPERM),
-		allow,
+		only(unix.SYS_CLONE, 4),
+		load(dataArg0), unless(unix.BPF_JSET, namespaceFlags), ret(unix.EPERM), allow,
+		only(unix.SYS_IOCTL, 4),
+		load(dataArg1), unless(unix.BPF_JEQ, unix.TIOCSTI), ret(unix.EPERM), allow,
+		ret(unix.ENOSYS), // includes the x32 ABI
 	)
 }
 

@@ -4,6 +4,7 @@ package sandbox
 
 import (
 	"encoding/binary"
+	"slices"
 	"testing"
 
 	"golang.org/x/net/bpf"
@@ -52,6 +53,10 @@ func TestFilterProgram(t *testing.T) {
 		{"x32", arch, unix.SYS_READ | x32Bit, 0, 0, refuse(unix.ENOSYS)},
 		{"x32 mount", arch, unix.SYS_MOUNT | x32Bit, 0, 0, refuse(unix.ENOSYS)},
 		{"number that does not exist yet", arch, 900, 0, 0, refuse(unix.ENOSYS)},
+		{"Linux personality", arch, unix.SYS_PERSONALITY, 0, 0, allow},
+		{"personality without ASLR", arch, unix.SYS_PERSONALITY, 0x40000, 0, refuse(unix.EPERM)},
+		{"memory policy", arch, unix.SYS_MBIND, 0, 0, refuse(unix.EPERM)},
+		{"io_uring", arch, unix.SYS_IO_URING_SETUP, 0, 0, refuse(unix.ENOSYS)},
 		{"IPv6", arch, unix.SYS_SOCKET, unix.AF_INET6, 0, allow},
 		{"Unix pair", arch, unix.SYS_SOCKETPAIR, unix.AF_UNIX, 0, allow},
 		{"routing netlink", arch, unix.SYS_SOCKET, unix.AF_NETLINK, 0, allow},
@@ -65,8 +70,15 @@ func TestFilterProgram(t *testing.T) {
 	} {
 		cases = append(cases, filterCase{"clone with a namespace", arch, unix.SYS_CLONE, flag | uint32(unix.SIGCHLD), 0, refuse(unix.EPERM)})
 	}
-	for _, nr := range refusedCalls {
-		cases = append(cases, filterCase{"refused call", arch, nr, 0, 0, refuse(unix.EPERM)})
+	for nr := range uint32(1024) {
+		switch {
+		case slices.Contains(refusedCalls, nr):
+			cases = append(cases, filterCase{"refused call", arch, nr, 0, 0, refuse(unix.EPERM)})
+		case slices.Contains(allowedCalls, nr):
+			cases = append(cases, filterCase{"allowed call", arch, nr, 0, 0, allow})
+		case !slices.Contains([]uint32{unix.SYS_CLONE, unix.SYS_IOCTL, unix.SYS_PERSONALITY, unix.SYS_SOCKET, unix.SYS_SOCKETPAIR}, nr):
+			cases = append(cases, filterCase{"unlisted call", arch, nr, 0, 0, refuse(unix.ENOSYS)})
+		}
 	}
 	for _, tc := range cases {
 		// The interpreter loads words big-endian, whereas the kernel uses native order.
