@@ -69,7 +69,7 @@ func (l *processLauncher) compile(ctx context.Context, spec *Spec) error {
 
 // function describes the version to package runtimes.
 func (s *Spec) function() runtimes.Function {
-	return runtimes.Function{Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Layers: s.Layers, SDK: s.SDK, Memory: s.Memory}
+	return runtimes.Function{App: s.App, Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Layers: s.Layers, SDK: s.SDK, Memory: s.Memory}
 }
 
 // launch has go-plugin start the instance's process and negotiate its protocol. From

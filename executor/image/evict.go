@@ -85,20 +85,29 @@ func (s *Store) trim(wanted int64) {
 }
 
 // reserve checks that a layer that has taken some bytes may take more, and evicts unused
-// layers if necessary. A layer gets at most half of the spare disk space, because quotas
-// count only its blob, which can be a thousand times smaller.
-func (s *Store) reserve(taken, more int64) error {
+// layers if necessary. An app's layers together get at most half of the spare disk space, because
+// quotas count only their blobs, which can be a thousand times smaller. It must be the app's turn.
+func (s *Store) reserve(l *layer, taken, more int64) error {
+	var others int64
 	fits := func() bool {
 		free, inodes := s.free()
-		return free-more-keepFree >= taken+more && inodes >= keepInodes
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		others = 0
+		for _, other := range s.layers {
+			if other != l && other.App == l.App {
+				others += other.Bytes
+			}
+		}
+		return free-more-keepFree >= others+taken+more && inodes >= keepInodes
 	}
 	if fits() {
 		return nil
 	}
-	if s.trim(taken + 2*more); fits() {
+	if s.trim(others + taken + 2*more); fits() {
 		return nil
 	}
-	return fmt.Errorf("%w; free some disk space for %s", syscall.ENOSPC, s.cfg.Dir)
+	return fmt.Errorf("%w: an app's unpacked images may take half of the spare space; delete old versions, or free some disk space for %s", syscall.ENOSPC, s.cfg.Dir)
 }
 
 // diskFree returns what is available on the file system of dir, or plenty if it is unknown.

@@ -88,7 +88,7 @@ func (f *fixture) image(specs ...string) (config string, layers []string) {
 
 func (f *fixture) try(specs ...string) (*Image, error) {
 	config, layers := f.image(specs...)
-	return f.Acquire(f.t.Context(), config, layers)
+	return f.Acquire(f.t.Context(), "shop", config, layers)
 }
 
 func (f *fixture) acquire(specs ...string) *Image {

@@ -138,7 +138,7 @@ func (f *fixture) compare(config string, layers []string) error {
 
 // compareTag reports how the mounted image differs from the tree that umoci unpacks.
 func (f *fixture) compareTag(tag, config string, layers []string) error {
-	img, err := f.Acquire(f.t.Context(), config, layers)
+	img, err := f.Acquire(f.t.Context(), "shop", config, layers)
 	if err != nil {
 		return err
 	}

@@ -56,9 +56,10 @@ type Store struct {
 	released  chan struct{} // wakes collect
 
 	mu     sync.Mutex
-	images map[string]*entry // by the digests of config and layers
-	layers map[string]*layer // by name
-	clock  uint64            // orders uses
+	images map[string]*entry        // by the digests of config and layers
+	layers map[string]*layer        // by name
+	clock  uint64                   // orders uses
+	turns  map[string]chan struct{} // by app; closed when its current unpacking ends
 }
 
 // entry is an image that is unpacked, being unpacked, or known to be invalid.
@@ -76,6 +77,7 @@ type entry struct {
 // layer is a directory of the store. The file NAME.json holds its exported fields.
 type layer struct {
 	Boot    string
+	App     string // the first to need it
 	DiffID  string // the digest of the uncompressed archive
 	Bytes   int64
 	Entries int64
@@ -111,7 +113,7 @@ func Open(cfg Config) (s *Store, err error) {
 		cfg: cfg, privileged: os.Geteuid() == 0, boot: bootStamp(cfg.Dir),
 		limits: defaultLimits(), free: func() (int64, int64) { return diskFree(cfg.Dir) },
 		unpacking: make(chan struct{}, maxUnpacking), released: make(chan struct{}, 1),
-		images: map[string]*entry{}, layers: map[string]*layer{},
+		images: map[string]*entry{}, layers: map[string]*layer{}, turns: map[string]chan struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	var trash []string
@@ -154,11 +156,11 @@ func (s *Store) Dir() string { return s.cfg.Dir }
 
 func (s *Store) path(name string) string { return filepath.Join(s.cfg.Dir, name) }
 
-// Acquire returns an image, given the digests of its OCI config and of its layers, lowest
+// Acquire returns an app's image, given the digests of its OCI config and of its layers, lowest
 // first. The caller must release it. If the image is unpacked already, Acquire does no I/O.
 // Concurrent callers share one unpacking, which continues if they cancel. The error wraps
 // [ErrInvalid] if the image is at fault.
-func (s *Store) Acquire(ctx context.Context, config string, layers []string) (*Image, error) {
+func (s *Store) Acquire(ctx context.Context, app, config string, layers []string) (*Image, error) {
 	if len(layers) > maxLayers {
 		return nil, fmt.Errorf("%w: it has %d layers, and the limit is %d; merge some build steps", ErrInvalid, len(layers), maxLayers)
 	}
@@ -175,7 +177,7 @@ func (s *Store) Acquire(ctx context.Context, config string, layers []string) (*I
 		s.images[key] = e
 		layers := slices.Clone(layers)
 		s.work.Go(func() {
-			e.image, e.err = s.fill(config, layers, e.names)
+			e.image, e.err = s.fill(app, config, layers, e.names)
 			if e.err != nil && !errors.Is(e.err, ErrInvalid) { // remembering a bomb saves unpacking it again
 				s.mu.Lock()
 				delete(s.images, key)
@@ -214,7 +216,7 @@ func layerNames(digests []string) []string {
 }
 
 // fill reads an image's config and unpacks the layers that are missing.
-func (s *Store) fill(config string, digests, names []string) (Image, error) {
+func (s *Store) fill(app, config string, digests, names []string) (Image, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, fillTimeout)
 	defer cancel()
 	img, diffIDs, err := s.readConfig(ctx, config)
@@ -226,7 +228,7 @@ func (s *Store) fill(config string, digests, names []string) (Image, error) {
 	}
 	var below stack
 	for i, digest := range digests {
-		l, err := s.layer(ctx, names[i], digest, below)
+		l, err := s.layer(ctx, app, names[i], digest, below)
 		if err == nil && l.DiffID != diffIDs[i] {
 			err = fmt.Errorf("%w: the layer's content has the digest %s, but the config expects %.80q", ErrInvalid, l.DiffID, diffIDs[i])
 		}
@@ -243,11 +245,11 @@ func (s *Store) fill(config string, digests, names []string) (Image, error) {
 }
 
 // layer returns the named layer. It unpacks the blob, unless another image has or does.
-func (s *Store) layer(ctx context.Context, name, digest string, below stack) (*layer, error) {
+func (s *Store) layer(ctx context.Context, app, name, digest string, below stack) (*layer, error) {
 	s.mu.Lock()
 	l, found := s.layers[name]
 	if !found {
-		l = &layer{Boot: s.boot, ready: make(chan struct{})}
+		l = &layer{Boot: s.boot, App: app, ready: make(chan struct{})}
 		s.layers[name] = l
 	}
 	s.mu.Unlock()
@@ -270,6 +272,11 @@ func (s *Store) create(ctx context.Context, l *layer, name, digest string, below
 		return err
 	}
 	defer blob.Close() // read only
+	endTurn, err := s.awaitTurn(ctx, l.App)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
 	select {
 	case s.unpacking <- struct{}{}:
 		defer func() { <-s.unpacking }()
@@ -298,6 +305,31 @@ func (s *Store) create(ctx context.Context, l *layer, name, digest string, below
 	}
 	s.cfg.Logger.Debug().Str("digest", digest).Int64("bytes", l.Bytes).Int64("took_ms", time.Since(start).Milliseconds()).Msg("layer unpacked")
 	return os.Rename(partial, s.path(name))
+}
+
+// awaitTurn lets an app unpack one layer at a time, so that it cannot occupy all slots.
+func (s *Store) awaitTurn(ctx context.Context, app string) (end func(), _ error) {
+	mine := make(chan struct{})
+	for {
+		s.mu.Lock()
+		current := s.turns[app]
+		if current == nil {
+			s.turns[app] = mine
+			s.mu.Unlock()
+			return func() {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				delete(s.turns, app)
+				close(mine)
+			}, nil
+		}
+		s.mu.Unlock()
+		select {
+		case <-current:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
 }
 
 // release drops a reference to e.

@@ -24,7 +24,7 @@ func (f *fixture) has(img *Image) bool { return slices.Contains(f.files(), img.D
 func TestAcquireReturnsTheConfig(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	img, err := f.Acquire(t.Context(), f.put([]byte(`{"config": {"Entrypoint": ["a"], "Cmd": ["b"], "Env": ["C=d"], "WorkingDir": "/e", "User": "f",
+	img, err := f.Acquire(t.Context(), "shop", f.put([]byte(`{"config": {"Entrypoint": ["a"], "Cmd": ["b"], "Env": ["C=d"], "WorkingDir": "/e", "User": "f",
 		"ExposedPorts": {"443/tcp": {}, "80": {}, "80/tcp": {}, "53/udp": {}, "70000/tcp": {}}}}`)), nil)
 	must(t, err)
 	want := &Image{Entrypoint: []string{"a"}, Cmd: []string{"b"}, Env: []string{"C=d"}, WorkingDir: "/e", User: "f", Ports: []int{80, 443}}
@@ -45,12 +45,12 @@ func TestEachBlobIsOpenedOnceEvenIfCallersCancel(t *testing.T) {
 	var wg sync.WaitGroup
 	for _, top := range []string{"a", "b"} {
 		config, layers := f.image("base", top)
-		if _, err := f.Acquire(gone, config, layers); !errors.Is(err, context.Canceled) {
+		if _, err := f.Acquire(gone, "shop", config, layers); !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v, want the caller's error", err)
 		}
 		for range 4 {
 			wg.Go(func() {
-				if img, err := f.Acquire(t.Context(), config, layers); err != nil {
+				if img, err := f.Acquire(t.Context(), "shop", config, layers); err != nil {
 					t.Error(err)
 				} else {
 					img.Release()
@@ -81,7 +81,7 @@ func TestFalseConfigDoesNotAffectOtherImages(t *testing.T) {
 	f := newFixture(t)
 	good, evil := f.put(tarOf("f=good")), f.put(tarOf("f=evil"))
 	for _, tc := range [][]string{{f.config(good), evil}, {f.config(evil), good}, {f.config(good), good, evil}, {f.put([]byte("[")), good}} {
-		if _, err := f.Acquire(t.Context(), tc[0], tc[1:]); !errors.Is(err, ErrInvalid) {
+		if _, err := f.Acquire(t.Context(), "shop", tc[0], tc[1:]); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%v: got %v, want ErrInvalid", tc, err)
 		}
 	}
@@ -103,7 +103,7 @@ func TestFaultsOfTheNodeAreRetried(t *testing.T) {
 			f := newFixture(t)
 			config, layers := f.image("f=content")
 			must(t, fault(f, f.blobPath(layers[0])))
-			if _, err := f.Acquire(t.Context(), config, layers); err == nil || errors.Is(err, ErrInvalid) || len(f.files()) > 0 {
+			if _, err := f.Acquire(t.Context(), "shop", config, layers); err == nil || errors.Is(err, ErrInvalid) || len(f.files()) > 0 {
 				t.Errorf("got %v and the files %v", err, f.files())
 			}
 			f.free = disk(1e12, 1e6)
@@ -171,13 +171,41 @@ func TestFullDiskEvictsUnusedLayers(t *testing.T) {
 		t.Errorf("kept %v, want %v but not %v", f.files(), held.Dirs, unused.Dirs)
 	}
 	f.free = disk(keepFree+1<<30, 1e6)
-	if err := f.reserve(300<<20, 400<<20); !errors.Is(err, syscall.ENOSPC) {
+	if err := f.reserve(new(layer), 300<<20, 400<<20); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("got %v for more than half of the spare space", err)
 	}
 	f.free = disk(0, 1e6)
 	f.work.Go(func() { f.Run(t.Context()) })
 	held.Release()
 	testenv.Until(t, "the released layer is evicted", func() bool { return !f.has(held) })
+}
+
+func TestAnAppLeavesSlotsAndSpaceToOthers(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	end, err := f.awaitTurn(t.Context(), "shop") // stands for a slow layer
+	must(t, err)
+	var waiting sync.WaitGroup
+	for i := range maxUnpacking {
+		config, layers := f.image(fmt.Sprint("file", i))
+		waiting.Go(func() {
+			if _, err := f.Acquire(t.Context(), "shop", config, layers); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	testenv.Until(t, "the configs and layers are open", func() bool { return f.opened.Load() == 2*maxUnpacking })
+	config, layers := f.image("other")
+	if img, err := f.Acquire(t.Context(), "other", config, layers); err != nil || slices.ContainsFunc(f.files(), func(name string) bool { return !strings.HasPrefix(name, img.Dirs[0]) }) {
+		t.Errorf("unpacked %v, want only the other app's layer: %v", f.files(), err)
+	}
+	end()
+	waiting.Wait()
+
+	f.free = disk(keepFree+2<<20, 1e6)
+	if full, other := f.reserve(&layer{App: "shop"}, 0, 1<<20), f.reserve(&layer{App: "new"}, 0, 1<<20); !errors.Is(full, syscall.ENOSPC) || other != nil {
+		t.Errorf("half of the space for an app with layers: %v; for one without: %v", full, other)
+	}
 }
 
 func TestImagesInUseStayWhileOthersAreEvicted(t *testing.T) {
@@ -190,7 +218,7 @@ func TestImagesInUseStayWhileOthersAreEvicted(t *testing.T) {
 		config, layers := f.image("base", fmt.Sprint("top", i/2))
 		wg.Go(func() {
 			for range 50 {
-				img, err := f.Acquire(t.Context(), config, layers)
+				img, err := f.Acquire(t.Context(), "shop", config, layers)
 				if err != nil {
 					t.Error(err)
 					return
@@ -218,7 +246,7 @@ func TestCloseEndsUnpacking(t *testing.T) {
 		return nil
 	}
 	for range 2 {
-		if _, err := f.Acquire(t.Context(), config, layers); !errors.Is(err, errClosed) || errors.Is(err, ErrInvalid) {
+		if _, err := f.Acquire(t.Context(), "shop", config, layers); !errors.Is(err, errClosed) || errors.Is(err, ErrInvalid) {
 			t.Errorf("got %v, want errClosed", err)
 		}
 	}

@@ -205,7 +205,7 @@ func (u *unpacker) charge(size int64) error {
 		return nil
 	}
 	u.reserved = l.Bytes + reserveStep
-	return u.store.reserve(taken, u.reserved-taken)
+	return u.store.reserve(l, taken, u.reserved-taken)
 }
 
 // replace calls create to add an entry that is not a directory.

@@ -43,7 +43,7 @@ func TestCompressedLayers(t *testing.T) {
 		"gzip": gzipOf(plain), "gzip in parts": append(gzipOf(plain[:700]), gzipOf(plain[700:])...),
 		"zstd": z.EncodeAll(plain, nil), "zstd after a skippable frame": z.EncodeAll(plain, []byte("\x50\x2a\x4d\x18\x01\x00\x00\x00x")),
 	} {
-		img, err := f.Acquire(t.Context(), f.config(digestOf(plain)), []string{f.put(blob)})
+		img, err := f.Acquire(t.Context(), "shop", f.config(digestOf(plain)), []string{f.put(blob)})
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -98,7 +98,7 @@ func TestHostileLayersAreRefused(t *testing.T) {
 	for _, tc := range refusals() {
 		f.opened.Store(0)
 		for range 2 {
-			_, err := f.Acquire(t.Context(), f.config(digestOf(tc.blob)), []string{f.put(tc.blob)})
+			_, err := f.Acquire(t.Context(), "shop", f.config(digestOf(tc.blob)), []string{f.put(tc.blob)})
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tc.want) || len(f.files()) > 0 || f.opened.Load() != 2 {
 				t.Errorf("got %v and the files %v from %d blobs, want %q", err, f.files(), f.opened.Load(), tc.want)
 			}
@@ -115,7 +115,7 @@ func TestAttributesAreMadeHarmless(t *testing.T) {
 	blob := f.put(append(headerOf(tar.Header{Name: "d/", Typeflag: tar.TypeDir, PAXRecords: map[string]string{
 		"SCHILY.xattr.trusted.overlay.redirect": "/etc", "SCHILY.xattr.user.overlay.redirect": "/etc",
 	}}), tarOf("d/f,6755,100000,70000 d/mem%")...))
-	img, err := f.Acquire(t.Context(), f.config(blob), []string{blob})
+	img, err := f.Acquire(t.Context(), "shop", f.config(blob), []string{blob})
 	must(t, err)
 	d := filepath.Join(f.Dir(), img.Dirs[0], "d")
 	for _, name := range []string{"trusted.overlay.redirect", "user.overlay.redirect"} {
@@ -198,7 +198,7 @@ func checkContained(t *testing.T, blobs ...[]byte) {
 	for _, blob := range blobs {
 		digests = append(digests, f.put(blob))
 	}
-	if _, err := f.Acquire(t.Context(), f.config(digests...), digests); err != nil && !errors.Is(err, ErrInvalid) {
+	if _, err := f.Acquire(t.Context(), "shop", f.config(digests...), digests); err != nil && !errors.Is(err, ErrInvalid) {
 		t.Errorf("the node got the blame: %v", err)
 	}
 	if after := outside(); after != before || len(f.files()) != 2*len(f.layers) {

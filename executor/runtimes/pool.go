@@ -133,7 +133,7 @@ const maxDead = 3
 
 // Function describes what an instance runs.
 type Function struct {
-	Runtime, Digest, Handler string
+	App, Runtime, Digest, Handler string
 	// Image is true if Digest is the configuration of a container image with these Layers.
 	Image  bool
 	Layers []string
