@@ -11,7 +11,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build release examples test test-integration cover check generate demo bench sim validate chaos soak clean
+.PHONY: help build release examples test test-integration cover check audit releasable generate demo bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -20,8 +20,11 @@ build: ## build bin/covey, one static binary
 	@echo 'compiling bin/covey; the first time, about a thousand packages take a few minutes'
 	@scripts/compile -ldflags '$(LDFLAGS)' -o bin/covey ./cmd/covey
 
-release: build ## archives, .deb and .rpm packages and checksums in build/release (on Linux; PLATFORMS=linux/amd64 for one)
+release: releasable build ## archives, .deb and .rpm packages and checksums in build/release (on Linux; PLATFORMS=linux/amd64 for one)
 	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' scripts/release
+
+releasable:
+	@[ "$(ALLOW_VULNERABLE)" = 1 ] || scripts/audit || { echo 'to build the release anyway, run make release ALLOW_VULNERABLE=1' >&2; exit 1; }
 
 examples: ## build the example functions into build/functions
 	@mkdir -p build/functions
@@ -43,6 +46,9 @@ check: ## formatting, vet, staticcheck, house rules, generated code is current
 	$(GO) test -count=1 ./internal/repotest
 	$(MAKE) generate
 	git diff --exit-code
+
+audit: ## look for known vulnerabilities in Go and the dependencies (needs the internet, or VULNDB=file:///DIR)
+	@scripts/audit
 
 generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schemas and the reference
 	$(GO) build -C internal/tools -o $(CURDIR)/build/tools/ ./protogen google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc

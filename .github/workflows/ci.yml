@@ -13,6 +13,17 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  # Not part of .ci/run, because its result changes without a commit.
+  audit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    container: golang:1.26-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make audit
   checks:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
