@@ -24,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
+	"github.com/covey-dev/covey/node/api/gateway"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/certs"
 	"github.com/covey-dev/covey/node/keys"
@@ -82,6 +83,8 @@ type Config struct {
 	// PublicURL is where browsers reach buckets, and so the start of the URLs that functions
 	// presign. It defaults to this node's API. All nodes need the same value.
 	PublicURL string
+	// AppsDomain, if set, gives each app the host name APP.AppsDomain. All nodes need the same value.
+	AppsDomain string
 
 	// BlobStore is the URL of an S3-compatible store for code, layers, objects and large payloads.
 	// The first node that has one sets it for the whole cluster, for good.
@@ -285,6 +288,9 @@ func (c *Config) Validate() error {
 	}
 	if _, err := intercept.ParseURL(c.PublicURL); err != nil && c.PublicURL != "" {
 		bad("public-url", "%v", err)
+	}
+	if err := gateway.AppsDomain(c.AppsDomain).Check(append([]string{c.Name, c.Advertise, c.publicHost()}, c.TLSNames...)); err != nil {
+		bad("apps-domain", "%v", err)
 	}
 	if _, err := proxy.ParseTrusted(c.TrustedProxies); err != nil {
 		bad("trusted-proxies", "%v", err)

@@ -523,7 +523,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Tokens, cfg.Fresh, cfg.AwaitApplied = n.credentials, n.checkFresh, n.cluster.AwaitApplied
 	cfg.Services = n.services.handlers()
 	inside := n.services.interceptor
-	cfg.PublicHost, cfg.FunctionKeys = n.cfg.publicHost(), inside.Keys
+	cfg.PublicHost, cfg.AppsDomain, cfg.FunctionKeys = n.cfg.publicHost(), n.cfg.AppsDomain, inside.Keys
 	cfg.Inside = map[net.Listener]*tls.Config{inside.Plain: nil, inside.Secure: n.services.authority.TLS()}
 	cfg.HTTP, cfg.HTTPS, cfg.Certificates, cfg.ACME = n.domains.http, n.domains.https, n.domains.certificates, n.domains.acme
 	cfg.Files = &static.Server{View: n.cluster.View, Buckets: n.services.buckets, Unpack: n.exec.Unpack}

@@ -105,6 +105,8 @@ type Config struct {
 
 	// PublicHost, if set, serves buckets on every port. So do its subdomains.
 	PublicHost string
+	// AppsDomain, if set, gives each app the host name APP.AppsDomain.
+	AppsDomain string
 	// FunctionKeys holds the access keys of instances. It may be nil.
 	FunctionKeys *auth.FunctionKeys
 	// Inside maps the listeners for connections from instances to their TLS configuration,

@@ -31,7 +31,7 @@ func (consolePort) Share(*http.Request) budget.Share { return budget.Share{} }
 
 func (p consolePort) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
-	case p.cfg.Control.View().Domain(r.Host) != nil: // the app would get the session's cookie
+	case p.port.Domain(r.Host) != nil: // the app would get the session's cookie
 		http.Error(w, "the console is not available under an app's domain; use the node's own name or address", http.StatusMisdirectedRequest)
 	case p.port.Exposed(r):
 		http.Redirect(w, r, "https://"+r.Host+console.Prefix, http.StatusSeeOther)

@@ -164,3 +164,33 @@ func TestRoutesSpeakAPIGateway(t *testing.T) {
 	}
 	refused(t, do(s, "GET", "/app/default/files/a", "", ""), http.StatusBadGateway, wire.CodeFunctionError)
 }
+
+func TestEveryKindOfResponseConfinesCookies(t *testing.T) {
+	t.Parallel()
+	s, n := newRouteServer(t)
+	s.port.Apps = "apps.example"
+	const cookie = "a=b; Path=/; Domain=apps.example"
+	into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/fixed", n.deployer,
+		`{"route":"/fixed","response_status":200,"response_headers":{"set-cookie":"`+cookie+`","service-worker-allowed":"/"}}`), http.StatusOK)
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+		resp := answer(req, []byte(`{"statusCode":200,"cookies":["`+cookie+`"]}`))
+		resp.Attributes = plugins.Attributes{{Name: "set-cookie", Value: cookie}, {Name: "service-worker-allowed", Value: "/"}}
+		return resp, nil
+	}
+	for target, path := range map[string]string{
+		"/app/default/private": "/app/default", "/app/default/files/a": "/app/default", "/app/default/fixed": "/app/default",
+		"/function/echo/a": "/function/echo", "http://Default.apps.example.:80/private": "/",
+	} {
+		w := do(s, "GET", target, n.invoker, "")
+		if h := w.Header(); h.Get("Set-Cookie") != "a=b; Path="+path || (h["Service-Worker-Allowed"] != nil) != (path == "/") {
+			t.Errorf("%s: %d %v", target, w.Code, h)
+		}
+	}
+	if got := do(s, "GET", "/function/echo", n.invoker, "").Header().Get("Set-Cookie"); got != "a=b; Path=/function/echo; Path=/function/echo" {
+		t.Errorf("without a folder of its own: %s", got)
+	}
+	refused(t, do(s, "GET", "http://.apps.example/private", n.invoker, ""), http.StatusNotFound, wire.CodeNotFound)
+	for _, host := range []string{"default", "other", "a.default"} {
+		refused(t, do(s, "GET", "http://"+host+".apps.example/v1/status", n.deployer, ""), http.StatusNotFound, wire.CodeNotFound)
+	}
+}

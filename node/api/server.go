@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/aws/s3"
 	"github.com/covey-dev/covey/node/api/eventing"
@@ -54,6 +55,10 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Tokens == nil {
 		cfg.Tokens = auth.NewDirectory(cfg.Control.View, auth.NewSecret())
 	}
+	cfg.Valid = func(id state.TokenID) bool {
+		token := cfg.Tokens.Token(id)
+		return token != nil && !token.Expired(cfg.Clock.Now())
+	}
 	s := &Server{cfg: cfg, drain: httpserver.NewDrain()}
 	s.router = &rest.Router{
 		Tokens: cfg.Tokens, Fresh: cfg.Fresh, AwaitApplied: cfg.AwaitApplied, Forward: cfg.Forward,
@@ -65,7 +70,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.port = &gateway.Port{
 		API: s.router, PublicHost: cfg.PublicHost, Certificates: cfg.Certificates, ACME: cfg.ACME,
-		Proxies: cfg.Proxies, AllowPlain: cfg.AllowPlain,
+		Proxies: cfg.Proxies, AllowPlain: cfg.AllowPlain, Apps: gateway.AppsDomain(cfg.AppsDomain),
 	}
 	metrics, err := invocation.NewMetrics(cfg.Registry)
 	routes := s.routes(metrics)
@@ -125,7 +130,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		Secrets: cfg.Secrets, Files: cfg.Files, Proxies: cfg.Proxies, Audit: cfg.Audit, Logger: cfg.Logger,
 	}
 	s.port.ServeDomain = calls.ServeDomain
-	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, Clock: cfg.Clock}
+	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, AppsDomain: cfg.AppsDomain, Clock: cfg.Clock}
 	for _, subject := range []interface{ Routes() []rest.Route }{
 		calls,
 		domains,

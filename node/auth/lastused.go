@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"maps"
 	"sync"
 	"time"
@@ -61,8 +62,9 @@ func (u *Uses) Committed(uses map[state.TokenID]time.Time) {
 	maps.DeleteFunc(u.pending, func(id state.TokenID, t time.Time) bool { return uses[id].Equal(t) })
 }
 
-// used records the use of an access key whose signature is verified, and returns p.
-func (v *Verifier) used(p Principal) Principal {
+// used records the use of an access key whose signature is verified, tracks it, and returns p.
+func (v *Verifier) used(ctx context.Context, p Principal) Principal {
+	Track(ctx, p)
 	credentials := v.Credentials()
 	noteUse(credentials, credentials.Token(p.ID), v.Clock.Now())
 	return p

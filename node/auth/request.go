@@ -47,13 +47,14 @@ func (v *Verifier) Object(r *http.Request, hostBucket string) (Principal, *sigv4
 	}
 	if header := r.Header.Get("Authorization"); header != "" && !strings.HasPrefix(header, "AWS") {
 		principal, err := Authenticate(v.Credentials(), header, v.Clock.Now())
+		Track(r.Context(), principal)
 		return principal, sigv4.UnsignedBody(r), err
 	}
 	principal, claim, day, err := v.signer(r, sigv4.ServiceS3)
 	if err != nil {
 		return Principal{}, nil, err
 	}
-	return v.used(principal), claim.Body(day), nil
+	return v.used(r.Context(), principal), claim.Body(day), nil
 }
 
 // Signed authenticates a request to a service other than S3, where the signature covers
@@ -74,7 +75,7 @@ func (v *Verifier) Signed(r *http.Request, service string, read func() ([]byte, 
 	if err := claim.VerifyBody(day, body); err != nil {
 		return Principal{}, nil, err
 	}
-	return v.used(principal), body, nil
+	return v.used(r.Context(), principal), body, nil
 }
 
 // signer returns the principal of the request's access key. For S3 it also verifies the
@@ -117,7 +118,7 @@ func (v *Verifier) Form(ctx context.Context, fields http.Header) (principal Prin
 	if err != nil {
 		return Principal{}, err
 	}
-	return v.used(principal), nil
+	return v.used(ctx, principal), nil
 }
 
 // AppOf returns the app that a request's access key is limited to, or "". It verifies nothing.
@@ -168,5 +169,5 @@ func (v *Verifier) verifyV2(ctx context.Context, claim sigv2.Claim) (Principal, 
 	if ok, err := v.MatchesV2(ctx, key, claim); err != nil || !ok {
 		return Principal{}, cmp.Or(err, mismatch)
 	}
-	return v.used(PrincipalOf(key)), nil
+	return v.used(ctx, PrincipalOf(key)), nil
 }

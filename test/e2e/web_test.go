@@ -116,12 +116,16 @@ func (c *cluster) deploySite(t *testing.T, app string, flags ...string) []site {
 func TestIntegrationWebApps(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "env")
-	c := newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })
+	c := newClusterWith(t, 2, func(i int) []string {
+		return []string{"--node-label", fmt.Sprint("n=", i), "--apps-domain", "apps.localhost"}
+	})
 	sites := c.deploySite(t, "shop", "--idempotent")
 	// The order matters: later cases replace the instance and then the version.
 	t.Run("only documented headers differ", func(t *testing.T) { testFidelity(t, sites) })
 	t.Run("1 GiB passes in constant memory", func(t *testing.T) { testHugeBody(t, c, sites[1]) })
 	t.Run("streams", func(t *testing.T) { testStreams(t, sites) })
+	t.Run("revocation", func(t *testing.T) { testRevocation(t, c) })
+	t.Run("cookies", func(t *testing.T) { testCookies(t, c) })
 	t.Run("other ways to call", func(t *testing.T) { testOtherCalls(t, c, sites[1]) })
 	t.Run("POST is never resent", func(t *testing.T) { testNoResend(t, c, sites) })
 	t.Run("timeouts and deploys", func(t *testing.T) { testLongLived(t, c, sites[1]) })
@@ -205,6 +209,9 @@ func testFidelity(t *testing.T, sites []site) {
 				if got.Header[name] = got.Header[name][1:]; len(got.Header[name]) == 0 {
 					delete(got.Header, name)
 				}
+			}
+			if cookies := want.Header["Set-Cookie"]; cookies != nil {
+				cookies[0] = "b=2; Path=" + s.prefix
 			}
 			if diff := gocmp.Diff(want, got); diff != "" {
 				t.Fatalf("%s %s %.100q through %s (-direct +Covey):\n%.3000s", method, target, rest, s.addr, diff)

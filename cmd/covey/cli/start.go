@@ -70,10 +70,11 @@ func (d *daemon) logFlags(f *pflag.FlagSet) {
 func (d *daemon) domainFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.cfg.HTTP, "http", "", "HOST:PORT that serves only the domains of apps, such as :80")
 	f.StringVar(&d.cfg.HTTPS, "https", "", "HOST:PORT that serves only the domains of apps over TLS, such as :443")
+	f.StringVar(&d.cfg.AppsDomain, "apps-domain", "", "serve each app at its own host name, APP.`DOMAIN`, so that browsers keep apps apart")
 	f.StringVar(&d.cfg.ACME, "acme", "", "get certificates for domains from this CA and accept its terms: letsencrypt or a directory URL")
 	f.StringVar(&d.cfg.ACMEEmail, "acme-email", "", "contact address of the ACME account")
 	f.StringVar(&d.cfg.ACMERoots, "acme-roots", "", "PEM file that verifies a private ACME server (default the machine's CA certificates)")
-	for _, name := range []string{"http", "https", "acme", "acme-email", "acme-roots"} {
+	for _, name := range []string{"http", "https", "apps-domain", "acme", "acme-email", "acme-roots"} {
 		configurable(f, name)
 	}
 }
@@ -192,7 +193,7 @@ when the node joins. Later, use "covey node update".`,
 		Example: `  covey start --init
   covey start --join @join.token
   covey start --data-dir /srv/covey --api :8080 --advertise 10.0.0.7
-  covey start --http :80 --https :443 --acme letsencrypt
+  covey start --http :80 --https :443 --acme letsencrypt --apps-domain apps.example.com
   covey start --blob-store 's3://covey/prod?endpoint=https://s3.example.com' --blob-cache 50GiB
   covey start --seed 10.1.0.7
   covey start --node-label disk=ssd --node-label zone=a

@@ -12,6 +12,7 @@ import (
 	"unicode"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
@@ -29,6 +30,7 @@ type Port struct {
 	DomainsOnly bool
 	// PublicHost is described in api.Config.
 	PublicHost string
+	Apps       AppsDomain
 	// ServeDomain serves a request from the routes of a domain.
 	ServeDomain func(http.ResponseWriter, *http.Request, *clusterpb.Domain)
 	// Certificates is required for TLS. ACME may be nil.
@@ -53,9 +55,8 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		rest.FailureOf(rest.BadRequest("the method must be in upper case")).Write(w, rest.RequestID(r))
 		return
 	}
-	view := p.API.Control.View()
-	d := view.Domain(r.Host)
-	if d == nil && !p.DomainsOnly && (r.TLS == nil || view.Domain(r.TLS.ServerName) == nil) {
+	d := p.Domain(r.Host)
+	if d == nil && !p.DomainsOnly && (r.TLS == nil || p.Domain(r.TLS.ServerName) == nil) {
 		if h := p.API.Routed(r); h != nil {
 			h(w, r)
 		} else {
@@ -77,7 +78,7 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		err := rest.Error(http.StatusMisdirectedRequest, wire.CodeNotFound, "no app has this domain")
 		rest.FailureOf(err).Write(w, rest.RequestID(r))
 	case !secure && p.HTTPS != nil && d.GetCertificate() != nil && strings.HasPrefix(r.URL.Path, "/"):
-		host := d.GetName()
+		host := state.HostName(r.Host)
 		// A client that used the default port may have come through port forwarding.
 		if _, port, _ := strings.Cut(r.Host, ":"); port != "" && port != "80" {
 			host += ":" + strconv.Itoa(p.HTTPS.Port)
@@ -91,7 +92,7 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // forBuckets reports whether r is for the public URL. Its host may also be a domain, for the
 // sake of the certificate. A subdomain that has routes keeps them.
 func (p *Port) forBuckets(r *http.Request, d *clusterpb.Domain) bool {
-	if p.PublicHost == "" {
+	if _, ofApp := p.Apps.App(r.Host); ofApp || p.PublicHost == "" {
 		return false
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()
@@ -101,7 +102,7 @@ func (p *Port) forBuckets(r *http.Request, d *clusterpb.Domain) bool {
 // Fast implements [httpserver.Handler]. It accepts invocations, events and the routes of apps.
 // AWS's services stay with net/http, because they modify their requests.
 func (p *Port) Fast(r *http.Request) bool {
-	if d := p.API.Control.View().Domain(r.Host); d != nil {
+	if d := p.Domain(r.Host); d != nil {
 		return !p.forBuckets(r, d)
 	}
 	path := r.URL.Path
@@ -126,10 +127,11 @@ func (p *Port) TLS(base *tls.Config) *tls.Config {
 			return cert, err
 		}
 		d := p.API.Control.View().Domain(hello.ServerName)
+		_, ofApp := p.Apps.App(hello.ServerName)
 		switch {
 		case d.GetCertificate() != nil:
 			return p.Certificates.Get(hello.Context(), d)
-		case d == nil && p.DomainsOnly, base.GetCertificate == nil:
+		case d == nil && !ofApp && p.DomainsOnly, base.GetCertificate == nil:
 			return nil, nil // crypto/tls sends the alert "unrecognized name"
 		}
 		return base.GetCertificate(hello)

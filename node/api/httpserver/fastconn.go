@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -49,6 +50,7 @@ type fastConn struct {
 	remoteAddr string
 	closing    *atomic.Bool // the server is shutting down
 	hold       *budget.Hold // released after each call
+	credential *auth.Watch  // stopped after each call
 	// ctx is shared by all calls and is canceled when the connection closes.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -76,6 +78,7 @@ func newFastConn(l *fastListener, nc *conn) *fastConn {
 	}
 	c.ctx, c.cancel = context.WithCancel(withConn(l.base, nc))
 	c.ctx, c.hold = l.s.cfg.Budget.Hold(c.ctx, nc.share)
+	c.ctx, c.credential = auth.NewWatch(c.ctx, l.s.cfg.Valid, func() { _ = nc.Close(); c.cancel() })
 	c.response = fastResponse{conn: c, header: http.Header{}}
 	return c
 }
@@ -220,6 +223,7 @@ func (c *fastConn) readUntil(end time.Time, idle time.Duration) {
 func (c *fastConn) call(n int) (err error) {
 	c.beginWatch()
 	defer func() {
+		c.credential.Stop()
 		gone := c.endWatch()
 		if p := recover(); p != nil {
 			if p != http.ErrAbortHandler { //nolint:errorlint // The very value that handlers panic with.

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
 )
 
@@ -56,6 +57,9 @@ type Config struct {
 	// Budget bounds the memory of requests. Handlers find their part with [budget.From].
 	// Nil means unlimited.
 	Budget *budget.Budget
+	// Valid reports whether a token or access key still works. Without it, requests outlast
+	// their credentials; see [auth.Watch].
+	Valid func(state.TokenID) bool
 	// Linger is how long idle connections stay open once draining has begun. A request may
 	// already be on its way on one, and closing it would leave the client unsure whether the
 	// call ran. Default 500 ms, enough for clients and load balancers to notice the drain.
@@ -197,7 +201,7 @@ func (s *Server) httpServer() *http.Server {
 	protocols.SetUnencryptedHTTP2(true) // AWS's Kinesis clients assume it
 	return &http.Server{
 		Protocols:   protocols,
-		Handler:     http.HandlerFunc(s.serveBudgeted),
+		Handler:     http.HandlerFunc(s.serveWatched),
 		ConnContext: withConn,
 		HTTP2: &http.HTTP2Config{
 			MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: streamWindow,

@@ -37,7 +37,8 @@ func (s *Handler) serveApp(w http.ResponseWriter, r *http.Request) {
 	s.serveRoute(w, r, trigger.Site{App: app}, rest.PathAfter(r.URL, 2))
 }
 
-// ServeDomain serves a request from the routes that match a domain.
+// ServeDomain serves a request from the routes that match a domain. A domain without a name
+// stands for the app's host below --apps-domain, which has the routes without domains.
 func (s *Handler) ServeDomain(w http.ResponseWriter, r *http.Request, d *clusterpb.Domain) {
 	s.serveRoute(w, r, trigger.Site{App: state.AppName(d.GetApp()), Domain: d.GetName()}, rest.PathAfter(r.URL, 0))
 }
@@ -45,7 +46,7 @@ func (s *Handler) ServeDomain(w http.ResponseWriter, r *http.Request, d *cluster
 // serveRoute finds the route before authenticating, because the trigger decides whether a
 // token is needed.
 func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigger.Site, path string) {
-	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: site.App}
+	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: site.App, shared: site.Domain == "", path: path}
 	defer in.done()
 	to, err := s.routes.Find(s.Control.View(), site, routeMethod(r), path)
 	if err != nil {
@@ -73,6 +74,7 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigge
 			}
 		}
 		copyHeader(w.Header(), static.Header)
+		in.confine(w.Header())
 		w.WriteHeader(static.Status)
 		if r.Method != http.MethodHead {
 			_, _ = w.Write(static.Body) // fails only if the client disconnected
@@ -169,6 +171,7 @@ func (in *exchange) respondRoute(to *trigger.Match, path string) {
 			h[name] = values
 		}
 	}
+	in.confine(h)
 	in.describe(h, resp, in.contentLength(reply.Body, plugins.AppendHeader(nil, "", reply.Header)))
 	in.w.WriteHeader(reply.Status)
 	if in.r.Method != http.MethodHead {

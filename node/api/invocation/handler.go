@@ -125,6 +125,10 @@ type exchange struct {
 	body  []byte
 	// streamBody leaves the request body unread, for a web app.
 	streamBody bool
+	// shared means that other apps have the same host or parent domain. path is then the
+	// function's part of the request's path.
+	shared bool
+	path   string
 	// denied is the caller who lacked permission, if any.
 	denied auth.Principal
 }
@@ -201,6 +205,7 @@ func (in *exchange) admit() (auth.Principal, error) {
 	if in.s.Drain.Started() {
 		return caller, plugins.ErrDraining
 	}
+	auth.Track(in.r.Context(), caller)
 	return caller, in.hold().Assign(budget.App, string(in.app))
 }
 

@@ -19,6 +19,7 @@ func (s *Handler) invokeOpenFaaS(w http.ResponseWriter, r *http.Request) {
 	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: callID(r)}
 	defer in.done()
 	in.openFaaSName()
+	in.shared, in.path = true, in.openFaaSPath()
 	h := w.Header()
 	h["X-Call-Id"] = []string{in.id}
 	h["X-Start-Time"] = []string{strconv.FormatInt(in.begin.UnixNano(), 10)}
@@ -61,7 +62,7 @@ func (in *exchange) callOpenFaaS() (*plugins.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := in.forwarded(caller, in.openFaaSPath())
+	q := in.forwarded(caller, in.path)
 	if web {
 		return nil, in.proxy(q, req)
 	}

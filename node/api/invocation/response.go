@@ -68,6 +68,7 @@ func (in *exchange) functionHeaders(resp *plugins.Result) int {
 			h[name] = []string{a.Value}
 		}
 	}
+	in.confine(h)
 	if resp.Status < 200 || resp.Status > 599 {
 		return http.StatusOK
 	}

@@ -45,12 +45,20 @@ func (in *exchange) forwarded(caller auth.Principal, path string) proxy.Request 
 	return q
 }
 
+// confine keeps a response's cookies from the other apps of a shared site.
+func (in *exchange) confine(h http.Header) {
+	if in.shared && (h["Set-Cookie"] != nil || h["Service-Worker-Allowed"] != nil) {
+		q := proxy.NewRequest(in.r, in.path, in.s.Proxies)
+		proxy.ConfineCookies(h, q.Prefix(), in.path == "")
+	}
+}
+
 // proxy passes an admitted request to a web app. If it returns an error, the caller has
 // yet to respond. The receiver is a copy, which keeps other exchanges off the heap.
 func (in exchange) proxy(q proxy.Request, call *plugins.Call) error {
 	app := in.s.Control.View().App(in.app)
 	x := proxy.Exchange{
-		Request: q, Call: call, Invoke: in.s.Invoker.Invoke, Bodies: in.s.Bodies,
+		Request: q, Call: call, Invoke: in.s.Invoker.Invoke, Bodies: in.s.Bodies, Confine: in.confine,
 		Describe: func(h http.Header, resp *plugins.Result) { in.describe(h, resp, -1) },
 		CheckSize: func(size int) error {
 			if err := app.CheckBody(size); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -29,6 +30,7 @@ type Domains struct {
 	Certificates *certs.Store
 	TLS          *tls.Config
 	ACME         *certs.ACME
+	AppsDomain   string
 	Clock        clock.Clock
 }
 
@@ -129,6 +131,9 @@ func (s *Domains) create(c *rest.Request) error {
 // explicit request.
 func (s *Domains) assignFor(c *rest.Request, t *clusterpb.Trigger) error {
 	names := t.GetRoute().GetDomains()
+	if own := s.hostOf(t); own != "" && s.ACME != nil && s.Control.View().Domain(own) == nil && !s.certifies(own) {
+		return s.assign(c, own, t.GetApp()) // only a domain gets a certificate
+	}
 	if len(names) == 0 || c.Caller.Allows(auth.Admin, auth.Cluster) != nil {
 		return nil
 	}
@@ -151,6 +156,23 @@ func (s *Domains) assignFor(c *rest.Request, t *clusterpb.Trigger) error {
 	return nil
 }
 
+// hostOf returns the host below the apps' domain that serves t, or "".
+func (s *Domains) hostOf(t *clusterpb.Trigger) string {
+	if s.AppsDomain == "" || t.GetRoute() == nil || len(t.GetRoute().GetDomains()) > 0 {
+		return ""
+	}
+	return t.GetApp() + "." + s.AppsDomain
+}
+
+// certifies reports whether --tls-cert is valid for name.
+func (s *Domains) certifies(name string) bool {
+	if s.TLS == nil || s.TLS.GetCertificate == nil {
+		return false
+	}
+	cert, err := s.TLS.GetCertificate(&tls.ClientHelloInfo{})
+	return err == nil && cert.Leaf.VerifyHostname(name) == nil
+}
+
 func (s *Domains) inAPICertificate(name string) bool {
 	if s.TLS == nil || s.TLS.GetCertificate == nil {
 		return false
@@ -160,10 +182,13 @@ func (s *Domains) inAPICertificate(name string) bool {
 }
 
 // assign gives a domain to an app, unless it has it already. The caller must be a
-// cluster admin.
+// cluster admin, unless the name is the app's own.
 func (s *Domains) assign(c *rest.Request, name, app string) error {
 	if err := state.CheckDomainName(name); err != nil {
 		return rest.BadRequest(err.Error())
+	}
+	if owner, below := strings.CutSuffix(name, "."+s.AppsDomain); below && owner != app && !strings.HasSuffix(owner, "."+app) {
+		return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf("%s is below --apps-domain, where app %s has only %[2]s.%s", name, app, s.AppsDomain))
 	}
 	if name == state.HostName(c.R.Host) {
 		return rest.Error(http.StatusConflict, wire.CodeConflict,

@@ -96,6 +96,9 @@ func NewRequest(r *http.Request, path string, proxies Trusted) Request {
 	return q
 }
 
+// Prefix returns the part of the client's path that precedes the function's.
+func (q *Request) Prefix() string { return q.added[len(q.added)-1].value }
+
 // Header returns the end-to-end headers, without Covey's own, plus the X-Forwarded ones.
 func (q *Request) Header() http.Header {
 	h := make(http.Header, len(q.In.Header)+len(q.added))

@@ -45,7 +45,7 @@ func Buffered(r *http.Request) bool {
 	return r.ContentLength >= 0 && r.ContentLength <= plugins.MaxBufferedRequest
 }
 
-// Exchange proxies one request to a web app. All exported fields are required.
+// Exchange proxies one request to a web app. All exported fields but Confine are required.
 type Exchange struct {
 	Request
 	// Call names the function. If it has no Body, the request's body is streamed.
@@ -54,6 +54,8 @@ type Exchange struct {
 	Invoke func(context.Context, *plugins.Call) (*plugins.Result, error)
 	// Describe adds Covey's headers to the response.
 	Describe func(http.Header, *plugins.Result)
+	// Confine, if set, may change the header that the web app sent.
+	Confine func(http.Header)
 	// CheckSize returns an error if a request body of that size is too large.
 	CheckSize func(int) error
 	// Bodies supplies buffers, and limits how long an upload may stall.
@@ -117,6 +119,9 @@ func (x *Exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 		return nil, d.result.FunctionError
 	}
 	h := responseHeader(d.result.Attributes)
+	if x.Confine != nil {
+		x.Confine(h)
+	}
 	d.cancel, d.response = x.cancel, &http.Response{
 		StatusCode: int(d.result.Status), ProtoMajor: 1, ProtoMinor: 1, Header: h, Trailer: http.Header{}, Body: d, Request: out,
 	}

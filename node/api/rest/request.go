@@ -144,6 +144,7 @@ func (c *Request) awaitWrites() {
 	if !c.writes {
 		return
 	}
+	auth.Track(c.R.Context(), auth.Principal{}) // a token that deletes itself still gets the response
 	index := c.written
 	if now := c.router.Control.View().Index(); now != c.before {
 		index = max(index, now)

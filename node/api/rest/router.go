@@ -259,6 +259,7 @@ func (s *Router) authorize(rt Route, c *Request) error {
 		return err
 	}
 	c.Caller = caller
+	auth.Track(c.R.Context(), caller)
 	if rt.Path == "/" {
 		return nil // any valid token may see a 404
 	}

@@ -35,6 +35,12 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "env":
 		fmt.Println("asked for the environment")
 		fmt.Fprint(w, os.Getenv("FUNCTIONS_CUSTOMHANDLER_PORT") == os.Args[1])
+	case "login":
+		h.Add("Set-Cookie", "session=hunter2; Path=/; HttpOnly")
+		h.Add("Set-Cookie", "wide=hunter2; Path=/; Domain=apps.localhost")
+		fallthrough
+	case "cookies":
+		fmt.Fprintf(w, "cookies: [%s]", r.Header.Get("Cookie"))
 	case "websocket":
 		websocket.Handler(func(c *websocket.Conn) { _, _ = io.Copy(c, c) }).ServeHTTP(w, r)
 	case "events":
