@@ -36,7 +36,6 @@ import (
 	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
-	"github.com/covey-dev/covey/node/api/forward"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
@@ -533,11 +532,7 @@ func (n *Node) openAPI(context.Context) error {
 			return err
 		}
 	}
-	voters, err := forward.New(n.cluster, n.audit.Client)
-	if err != nil {
-		return err
-	}
-	cfg.Forward, cfg.Forwarded = voters.Forward, voters.Listener
+	cfg.Forward, cfg.Forwarded = n.services.voters.Forward, n.services.voters.Listener
 	s, err := api.New(cfg)
 	if err != nil {
 		return err

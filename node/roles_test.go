@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,6 +31,8 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -113,6 +116,9 @@ func TestNonVoterGetsOnlyWhatItsRoleAllows(t *testing.T) {
 		t.Fatal(err)
 	}
 	newKey(t, c, c.Nodes[1])
+	if _, err := cl.PutSource(t.Context(), "default", "queue", "operators", wire.SourceSpec{}, 0); err != nil {
+		t.Fatal(err)
+	}
 	for name, attack := range map[string]func(thief){
 		"calls": thief.callEverything, "protocols": thief.speakEveryProtocol, "commands": thief.proposeEverything, "keys": thief.openEverything,
 	} {
@@ -209,7 +215,10 @@ func (t thief) proposeEverything() {
 		{Op: &clusterpb.Command_RecordAudit{RecordAudit: &clusterpb.RecordAudit{Records: []*clusterpb.AuditRecord{{Actor: &clusterpb.Actor{Id: "covey"}}}}}},
 		state.Put(&clusterpb.Backups{ClusterId: string(t.own.ClusterID()), Schedule: &clusterpb.BackupSchedule{Node: self}}),
 		as(state.Put(&clusterpb.Source{Kind: "table", App: "default", Name: "t"})),
-		as(state.Put(&clusterpb.Source{Kind: "queue", App: "default", Name: "q", Connection: "kafka"})),
+		as(state.Put(&clusterpb.Source{Kind: "queue", App: "default", Name: "q", Connection: "kafka", CreatedByFunction: true})),
+		as(state.Put(&clusterpb.Source{Kind: "queue", App: "default", Name: "operators", CreatedByFunction: true})),
+		as(state.Delete(&clusterpb.Source{Kind: "queue", App: "default", Name: "operators"})),
+		as(state.Put(&clusterpb.Source{Kind: "bucket", App: "default", Name: "b", CreatedByFunction: true})),
 	}
 	ops := (&clusterpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {
@@ -284,6 +293,13 @@ func (t thief) openEverything() {
 	if _, err := t.ask("Export", []string{key.Recipient().String()}); !denied(err) {
 		t.Errorf("export the sealing key: %v, want a denial", err)
 	}
+	for _, token := range t.voter.View().Tokens() {
+		reply, err := t.ask("DayKey", map[string]string{"ID": string(token.ID), "Day": time.Now().UTC().Format("20060102")})
+		var got struct{ Key sigv4.Key }
+		if err := errors.Join(err, json.Unmarshal(reply, &got)); err != nil || got.Key != (sigv4.Key{}) {
+			t.Errorf("the key of %s, which no client has used: %s, %v", token.ID, reply, err)
+		}
+	}
 	if t.own.KEK() != nil || t.own.Authority().CanSign() {
 		t.Error("the non-voter has the cluster's keys")
 	}
@@ -325,7 +341,24 @@ func TestVoterAuthorizesTheWritesThatANonVoterForwards(t *testing.T) {
 	if err := errors.Join(err, admin.PutSecret(t.Context(), "default", "B", []byte("b")), rootOn(t, c.Nodes[0]).PutSecret(t.Context(), "default", "C", []byte("c"))); err != nil {
 		t.Fatal(err)
 	}
-	for object, name := range map[string]string{"secret/B": "node-2", "secret/C": "node-1"} {
+	created, err := admin.CreateToken(t.Context(), wire.TokenRequest{Kind: wire.KindAWSKey, Scopes: []string{wire.ScopeDeploy}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for service, target := range map[string]string{"s3": "PUT /pictures", "sqs": "POST /?Action=CreateQueue&QueueName=jobs"} {
+		method, path, _ := strings.Cut(target, " ")
+		r, _ := http.NewRequestWithContext(t.Context(), method, "http://"+c.Nodes[1].APIAddr().String()+path, nil)
+		r.Close = true
+		sigv4test.Signer{ID: created.ID, Secret: created.Secret, Service: service, Hash: "body"}.Sign(r, nil)
+		res, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if body, _ := io.ReadAll(res.Body); res.Body.Close() != nil || res.StatusCode != http.StatusOK {
+			t.Errorf("%s: %s: %s", target, res.Status, body)
+		}
+	}
+	for object, name := range map[string]string{"bucket/pictures": "node-2", "queue/jobs": "node-2", "secret/B": "node-2", "secret/C": "node-1"} {
 		found, err := root.Audit(t.Context(), wire.AuditQuery{Object: object})
 		if err != nil || len(found.Items) != 1 || found.Items[0].NodeName != name || found.Items[0].Address != "127.0.0.1" {
 			t.Errorf("the records of %s: %+v, %v; want one from 127.0.0.1 through %s", object, found, err, name)

@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/node/api/aws/sqs"
 	"github.com/covey-dev/covey/node/api/aws/ssm"
 	"github.com/covey-dev/covey/node/api/aws/sts"
+	"github.com/covey-dev/covey/node/api/forward"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/auth"
@@ -40,6 +41,7 @@ type services struct {
 	s3        *s3.Handler
 	aws       *aws.Server
 	signed    aws.Admit
+	voters    *forward.Forwarder
 
 	authority   *intercept.Authority
 	interceptor *intercept.Interceptor
@@ -82,8 +84,11 @@ func (n *Node) openServices(context.Context) (err error) {
 		Credentials: func() auth.Credentials { return n.credentials }, DayKey: n.keys.access.DayKey, Clock: n.cfg.Clock,
 		MatchesV2: n.keys.access.MatchesV2, Functions: n.keys.instances.Keys,
 	}
+	if s.voters, err = forward.New(n.cluster, n.audit.Client); err != nil {
+		return err
+	}
 	s.s3, err = s3.New(s3.Config{
-		Objects: s.buckets, Buckets: s3.Sources{Control: awsControl{n.cluster}}, Verifier: requests,
+		Objects: s.buckets, Buckets: s3.Sources{Control: awsControl{n.cluster}}, Verifier: requests, Forward: s.voters.Forward,
 		PublicHost:  cmp.Or(n.cfg.publicHost(), s.interceptor.URL.Hostname()),
 		IdleTimeout: api.DefaultConfig().BodyTimeout, Logger: n.log, Registerer: n.registry,
 	})
@@ -100,6 +105,9 @@ func (n *Node) openServices(context.Context) (err error) {
 		ssm.New(n.keys.secrets),
 		sts.New(),
 	)
+	if err == nil {
+		s.aws.Forward = s.voters.Forward
+	}
 	return err
 }
 

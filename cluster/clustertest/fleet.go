@@ -304,9 +304,9 @@ func (f *Fleet) CutOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, tru
 func (f *Fleet) HealOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, false) }
 
 // PutValue commits, through n, a simple write that ValueOf can read back. It changes a queue,
-// because a non-voter may do that too.
+// as a function does, because a non-voter may do that too.
 func PutValue(ctx context.Context, n *Node, app string, value uint32) error {
-	cmd := state.Put(&clusterpb.Source{Kind: string(state.QueueSource), App: app, Name: "value", Tags: map[string]string{"value": fmt.Sprint(value)}})
+	cmd := state.Put(&clusterpb.Source{Kind: string(state.QueueSource), App: app, Name: "value", CreatedByFunction: true, Tags: map[string]string{"value": fmt.Sprint(value)}})
 	cmd.Actor = &clusterpb.Actor{Id: "test"}
 	return n.Cluster().Submit(ctx, cmd)
 }

@@ -490,3 +490,32 @@ func TestRollbackReturnsToWhatWasLive(t *testing.T) {
 	}
 	l.no(rollback, clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "--to")
 }
+
+func TestNonVoterManagesOnlyTheQueuesOfItsFunctions(t *testing.T) {
+	t.Parallel()
+	l := newHarness(t)
+	l.ok(member("n1", func(m *clusterpb.Member) { m.Labels = map[string]string{"runs": "f"} }))
+	l.ok(member("n2"))
+	l.ok(deploy("f", func(c *clusterpb.VersionConfig) {
+		c.NodeSelector, c.Permissions = map[string]string{"runs": "f"}, &clusterpb.Permissions{Rules: []string{"queue/listed: manage"}}
+	}))
+	byFunction := func(s *clusterpb.Source) { s.CreatedByFunction = true }
+	l.ok(putSource(QueueSource, "listed"))
+	l.ok(putSource(QueueSource, "other"))
+	for _, c := range []struct {
+		node NodeID
+		cmd  *clusterpb.Command
+		may  bool
+	}{
+		{"n1", putSource(QueueSource, "listed"), true},
+		{"n2", putSource(QueueSource, "listed"), false},
+		{"n1", putSource(QueueSource, "other"), false},
+		{"n2", putSource(QueueSource, "new", byFunction), true},
+		{"n2", putSource(QueueSource, "new"), false},
+	} {
+		c.cmd.Actor = &clusterpb.Actor{Id: "shop/f:1", App: "shop"}
+		if err := l.view().FromNonVoter(c.node, c.cmd); (err == nil) != c.may {
+			t.Errorf("%s proposes %v: %v", c.node, c.cmd, err)
+		}
+	}
+}

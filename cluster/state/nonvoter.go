@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/permission"
 )
 
 // FromNonVoter returns an error unless a member that does not vote in the control group may propose
@@ -54,22 +55,38 @@ func (v *View) nonVoterMay(m *Member, cmd *clusterpb.Command) bool {
 				return cmd.GetActor() == nil && v.WritesBackups(m.ID) && proto.Equal(row.GetSchedule(), v.Backups().GetSchedule()) &&
 					row.GetClusterId() == string(v.clusterID)
 			}
-			return cmd.GetActor() != nil && v.isQueueOrBucket(r)
+			return v.functionManages(m, cmd.GetActor(), r, true)
 		}
 	case *clusterpb.Command_Delete:
 		_, r := unwrap(op.Delete.GetResource())
-		return cmd.GetActor() != nil && !op.Delete.GetWithTriggers() && v.isQueueOrBucket(r)
+		return !op.Delete.GetWithTriggers() && v.functionManages(m, cmd.GetActor(), r, false)
 	}
 	return false
 }
 
-// isQueueOrBucket reports whether SQS or S3 could have made this change. Every node serves them,
-// also to its own functions, whose keys no other node can check.
-func (v *View) isQueueOrBucket(r proto.Message) bool {
+// functionManages reports whether a function on m may put or delete a resource, as SQS lets it do with queues.
+// No other node can check that function's key. It may run before its version is committed, so a node
+// is free with the queues that functions have created.
+func (v *View) functionManages(m *Member, by *clusterpb.Actor, r proto.Message, put bool) bool {
 	s, _ := r.(*clusterpb.Source)
-	key := SourceKey{Kind: SourceKind(s.GetKind()), App: AppName(s.GetApp()), Name: s.GetName()}
-	return slices.Contains([]SourceKind{QueueSource, BucketSource}, key.Kind) &&
-		slices.Contains([]string{"", v.Source(key).GetConnection()}, s.GetConnection())
+	old := v.Source(SourceKeyOf(s))
+	switch {
+	case by == nil || SourceKind(s.GetKind()) != QueueSource:
+		return false
+	case old == nil:
+		return !put || s.GetCreatedByFunction() && s.GetConnection() == ""
+	case old.GetCreatedByFunction():
+		return true
+	case put && s.GetCreatedByFunction():
+		return false
+	}
+	manage := permission.Request{Kind: s.GetKind(), App: s.GetApp(), Name: s.GetName(), Action: permission.Manage}
+	return slices.ContainsFunc(v.Functions(AppName(by.GetApp())), func(f *Function) bool {
+		return slices.ContainsFunc(f.Versions, func(ver *Version) bool {
+			list := PermissionsOf(ver.Config)
+			return list != nil && m.Eligible(ver.Config) && v.Permits(f.App, list, manage) == nil
+		})
+	})
 }
 
 // WritesBackups reports whether the schedule names a node, or its last attempt is that node's.

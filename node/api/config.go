@@ -89,7 +89,7 @@ type Config struct {
 	// that took too long. The response then carries a warning.
 	AwaitApplied func(context.Context, state.Index) (behind []string)
 	// Forward and Forwarded are the ends of a forward.Forwarder. Without them, this node serves every request.
-	Forward   func(*rest.Request) (served bool, err error)
+	Forward   rest.Forward
 	Forwarded net.Listener
 	// Events and Publisher connect to the event system. Without them, its endpoints
 	// return 503.

@@ -24,3 +24,7 @@ var (
 	// ErrDenied means that the caller is authenticated but not authorized.
 	ErrDenied = errors.New("the token does not allow this")
 )
+
+// ErrNeedsProof means that a non-voter gets the key of a day only if it shows that a client has used it.
+// It never reaches a client.
+var ErrNeedsProof = errors.New("the key takes a valid signature")

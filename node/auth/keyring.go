@@ -3,6 +3,7 @@ package auth
 import (
 	"bytes"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -21,7 +22,7 @@ const (
 )
 
 // Source derives the day key of an access key, locally or by asking a voter. It fails
-// with [ErrUnknownKey], [ErrLostKey], [ErrNoVoter] or the context's error.
+// with [ErrUnknownKey], [ErrLostKey], [ErrNoVoter], [ErrNeedsProof] or the context's error.
 type Source func(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
 
 // Keyring caches the derived keys that verify signatures, by access key and day. It
@@ -81,6 +82,9 @@ func (r *Keyring) DayKey(ctx context.Context, key *state.Token, day string) (sig
 		r.mu.Unlock()
 		select {
 		case <-other.done:
+			if errors.Is(other.err, ErrNeedsProof) { // this caller's may be right
+				return r.DayKey(ctx, key, day)
+			}
 			return other.key, other.err
 		case <-ctx.Done():
 			return sigv4.Key{}, ctx.Err()

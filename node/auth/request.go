@@ -3,6 +3,8 @@ package auth
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -62,7 +64,8 @@ func (v *Verifier) Object(r *http.Request, hostBucket string) (Principal, *sigv4
 // body's size.
 func (v *Verifier) Signed(r *http.Request, service string, read func() ([]byte, error)) (Principal, []byte, error) {
 	principal, claim, day, err := v.signer(r, service)
-	if err != nil {
+	keyless := errors.Is(err, ErrNeedsProof)
+	if err != nil && !keyless {
 		return Principal{}, nil, err
 	}
 	if err := budget.From(r.Context()).Assign(budget.Key, string(principal.ID)); err != nil {
@@ -72,6 +75,11 @@ func (v *Verifier) Signed(r *http.Request, service string, read func() ([]byte, 
 	if err != nil {
 		return Principal{}, nil, err
 	}
+	if keyless {
+		if _, day, err = v.provenKey(r.Context(), claim.KeyID, claim.Day, false, func() sigv4.Proof { return claim.Proof(body) }); err != nil {
+			return Principal{}, nil, err
+		}
+	}
 	if err := claim.VerifyBody(day, body); err != nil {
 		return Principal{}, nil, err
 	}
@@ -79,7 +87,8 @@ func (v *Verifier) Signed(r *http.Request, service string, read func() ([]byte, 
 }
 
 // signer returns the principal of the request's access key. For S3 it also verifies the
-// headers. For other services the caller must call VerifyBody.
+// headers. For other services the caller must call VerifyBody. If the key takes a proof that
+// covers the body, it returns ErrNeedsProof along with the principal and the claim.
 func (v *Verifier) signer(r *http.Request, service string) (Principal, *sigv4.Claim, sigv4.Key, error) {
 	fail := func(err error) (Principal, *sigv4.Claim, sigv4.Key, error) { return Principal{}, nil, sigv4.Key{}, err }
 	if !sigv4.Signed(r) {
@@ -91,7 +100,11 @@ func (v *Verifier) signer(r *http.Request, service string) (Principal, *sigv4.Cl
 		return fail(err)
 	}
 	presigned := service == sigv4.ServiceS3 && len(r.Header["Authorization"]) == 0
-	principal, day, err := v.dayKey(r.Context(), claim.KeyID, claim.Day, presigned)
+	if claim.NeedsBody() {
+		principal, day, err := v.dayKey(r.Context(), claim.KeyID, claim.Day, presigned)
+		return principal, claim, day, err
+	}
+	principal, day, err := v.provenKey(r.Context(), claim.KeyID, claim.Day, presigned, func() sigv4.Proof { return claim.Proof(nil) })
 	if err != nil {
 		return fail(err)
 	}
@@ -111,8 +124,8 @@ func (v *Verifier) Form(ctx context.Context, fields http.Header) (principal Prin
 	if id := fields.Get("AWSAccessKeyId"); id != "" {
 		return v.verifyV2(ctx, sigv2.Claim{KeyID: id, Signature: fields.Get("Signature"), Texts: []string{policy}})
 	}
-	err = sigv4.VerifyPolicy(fields.Get("X-Amz-Credential"), policy, fields.Get("X-Amz-Signature"), func(id, day string) (key sigv4.Key, err error) {
-		principal, key, err = v.dayKey(ctx, id, day, true)
+	err = sigv4.VerifyPolicy(fields.Get("X-Amz-Credential"), policy, fields.Get("X-Amz-Signature"), func(id, day string, proof sigv4.Proof) (key sigv4.Key, err error) {
+		principal, key, err = v.provenKey(ctx, id, day, true, func() sigv4.Proof { return proof })
 		return key, err
 	})
 	if err != nil {
@@ -134,6 +147,27 @@ func (v *Verifier) AppOf(r *http.Request) state.AppName {
 
 func (v *Verifier) ofFunction(id string) bool {
 	return v.Functions != nil && strings.HasPrefix(id, functionKeyPrefix)
+}
+
+// provenKey is dayKey, but shows the request's signature if that is needed. If the signature is wrong, it
+// returns a random key, so that the client gets the usual error.
+func (v *Verifier) provenKey(ctx context.Context, id, day string, presigned bool, proof func() sigv4.Proof) (Principal, sigv4.Key, error) {
+	principal, key, err := v.dayKey(ctx, id, day, presigned)
+	if errors.Is(err, ErrNeedsProof) {
+		principal, key, err = v.dayKey(context.WithValue(ctx, proofKey{}, proof()), id, day, presigned)
+	}
+	if errors.Is(err, ErrNeedsProof) {
+		_, err = rand.Read(key[:])
+	}
+	return principal, key, err
+}
+
+type proofKey struct{}
+
+// ProofOf returns the signature for which a [Source] is asked, once it has failed with [ErrNeedsProof].
+func ProofOf(ctx context.Context) (proof sigv4.Proof, ok bool) {
+	proof, ok = ctx.Value(proofKey{}).(sigv4.Proof)
+	return proof, ok
 }
 
 // dayKey returns the principal of an access key, and its signing key for a day.

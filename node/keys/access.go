@@ -29,13 +29,17 @@ type AccessKeys struct {
 }
 
 // dayRequest asks for an access key's signing key of a day, which is YYYYMMDD in UTC.
-type dayRequest struct{ ID, Day string }
+// Proof shows that a client has used that key, so a stolen node cannot sign as every client.
+type dayRequest struct {
+	ID, Day string
+	Proof   sigv4.Proof
+}
 
 // dayReply has the key, unless the secret is lost, or the access key is revoked, expired or not
-// yet known to the voter.
+// yet known to the voter, or the proof is wrong.
 type dayReply struct {
-	Key           sigv4.Key
-	Lost, Unknown bool
+	Key                     sigv4.Key
+	Lost, Unknown, Unproven bool
 }
 
 // matchRequest is a [sigv2.Claim] of an access key. Its texts need not be UTF-8.
@@ -67,14 +71,20 @@ func (a *AccessKeys) source(ctx context.Context, key *state.Token, day string) (
 	if kek := a.vault.completeKeyring(); kek != nil {
 		return dayKey(kek, key, day)
 	}
+	proof, ok := auth.ProofOf(ctx)
+	if !ok {
+		return sigv4.Key{}, auth.ErrNeedsProof
+	}
 	var failed error
 	voters := a.vault.voters()
 	for _, voter := range voters {
-		switch reply, err := a.day.Ask(ctx, voter, dayRequest{string(key.ID), day}); {
+		switch reply, err := a.day.Ask(ctx, voter, dayRequest{string(key.ID), day, proof}); {
 		case err != nil:
 			failed = errors.Join(failed, err)
 		case reply.Lost:
 			return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w", key.ID, auth.ErrLostKey)
+		case reply.Unproven:
+			return sigv4.Key{}, auth.ErrNeedsProof
 		case !reply.Unknown: // otherwise another voter may have applied more of the log
 			return reply.Key, nil
 		}
@@ -99,6 +109,8 @@ func (a *AccessKeys) dayForMember(_ context.Context, req dayRequest) (dayReply, 
 	key, err := dayKey(kek, token, req.Day)
 	if err != nil {
 		a.vault.log.Error().Err(err).Msg("access key cannot be decrypted")
+	} else if !req.Proof.Matches(key) {
+		return dayReply{Unproven: true}, nil
 	}
 	return dayReply{Key: key, Lost: err != nil}, nil
 }

@@ -3,6 +3,7 @@ package aws
 import (
 	"cmp"
 	"encoding/base64"
+	"errors"
 	"net/http"
 	"regexp"
 	"strings"
@@ -26,6 +27,20 @@ type Request struct {
 
 	service *Service
 	source  state.SourceKey // the last one that the request named
+	forward func() (served bool, err error)
+}
+
+// errForwarded ends an operation that a voter has served.
+var errForwarded = errors.New("the request was forwarded")
+
+// NeedVoter is for an operation that is about to change the cluster's state, and has changed nothing
+// yet. If it returns an error, the operation must return that: a voter may have served the request instead.
+func (r *Request) NeedVoter() error {
+	served, err := r.forward()
+	if served {
+		return errForwarded
+	}
+	return err
 }
 
 // App returns the app that the account in an ARN or a queue URL stands for. No account, or

@@ -3,7 +3,9 @@ package aws
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"reflect"
@@ -106,6 +108,8 @@ type Admit func(r *http.Request, service string, read func() ([]byte, error)) (a
 type Server struct {
 	// Services lists them, and so every operation.
 	Services []*Service
+	// Forward, if set before Mount, gets the operations that call [Request.NeedVoter].
+	Forward  rest.Forward
 	log      zerolog.Logger
 	requests *prometheus.CounterVec
 }
@@ -133,7 +137,9 @@ func (s *Server) Mount(mux Mux, admit Admit) Mux {
 			r, p := &Request{HTTP: req, ID: rest.NewID(), service: service}, protocolOf(req)
 			r.Log = s.log.With().Str("invocation", r.ID).Logger()
 			status := http.StatusOK
-			if body, err := r.run(w, p, admit); err != nil {
+			if body, err := r.run(w, p, admit, s.Forward); errors.Is(err, errForwarded) {
+				return
+			} else if err != nil {
 				e := r.Failure(err)
 				r.auditDenial(err)
 				status = e.Status
@@ -148,7 +154,7 @@ func (s *Server) Mount(mux Mux, admit Admit) Mux {
 }
 
 // run returns the body of the response.
-func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit) (body []byte, err error) {
+func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit, forward rest.Forward) (body []byte, err error) {
 	ctx := r.HTTP.Context()
 	r.Caller, body, err = admit(r.HTTP, r.service.Name, func() ([]byte, error) {
 		return budget.ReadAll(ctx, http.MaxBytesReader(w, r.HTTP.Body, maxBody))
@@ -163,6 +169,14 @@ func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit) (body []by
 	rest.SetReadDeadline(w, time.Time{}) // a long poll can outlast it
 	if r.Operation, err = r.service.find(p, p.operation(r.HTTP, body)); err != nil {
 		return nil, err
+	}
+	r.forward = func() (bool, error) {
+		if forward == nil {
+			return false, nil
+		}
+		again := *r.HTTP
+		again.Body = io.NopCloser(bytes.NewReader(body))
+		return forward(w, &again, r.Caller)
 	}
 	out, err := r.service.Operations[r.Operation](ctx, r, func(in Input) error {
 		// A value takes at least two bytes of text.

@@ -1,20 +1,24 @@
 // Package forward passes management writes from a non-voter to a voter, over the peer port.
 //
 // A request travels unchanged, with its caller's token, and the voter authorizes it like any other.
-// The forwarding node therefore needs no trust: it can do nothing that its callers could not.
+// The forwarding node therefore needs no trust: it can do nothing that its callers could not. A function's
+// key is valid only on its own node, so the leader judges a function's changes by its permissions instead.
 // See docs/adr/0058-roles.md.
 package forward
 
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httputil"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -33,8 +37,8 @@ import (
 const (
 	// proto is the protocol's ALPN name.
 	proto = "covey-api"
-	// clientHeader has the caller's address, according to the forwarding node.
-	clientHeader = "Covey-Forwarded-For"
+	// clientHeader has the caller's address according to the forwarding node, and tlsHeader whether it used TLS.
+	clientHeader, tlsHeader = "Covey-Forwarded-For", "Covey-Forwarded-Tls"
 	// dialTimeout is how long the first attempt waits for each voter, so that a frozen one costs
 	// no more than an election. The second attempt allows for a busy machine.
 	dialTimeout, slowDialTimeout = time.Second, 3 * time.Second
@@ -60,29 +64,29 @@ func New(c *cluster.Cluster, client func(*http.Request) string) (*Forwarder, err
 	return &Forwarder{Listener: listener{l}, cluster: c, client: client}, nil
 }
 
-// Forward implements rest.Router.Forward. It blocks until the voter has responded.
-func (f *Forwarder) Forward(c *rest.Request) (served bool, _ error) {
+// Forward implements [rest.Forward]. It blocks until the voter has responded.
+func (f *Forwarder) Forward(w http.ResponseWriter, r *http.Request, caller auth.Principal) (served bool, _ error) {
 	view := f.cluster.View()
 	self, voters := view.Member(f.cluster.ID()), f.voters(view)
-	local, votes := c.Caller.ID == auth.LocalID, f.cluster.HasRole(f.cluster.ID(), query.Voter)
+	local, votes := caller.ID == auth.LocalID, f.cluster.HasRole(f.cluster.ID(), query.Voter)
 	// The leader lets a node finish its own deletion, whose last response no other node could deliver.
-	ownDeletion := self != nil && c.R.Pattern == "DELETE /v1/nodes/{node}" && slices.Contains([]string{string(self.ID), self.Name}, c.R.PathValue("node"))
+	ownDeletion := self != nil && r.Pattern == "DELETE /v1/nodes/{node}" && slices.Contains([]string{string(self.ID), self.Name}, r.PathValue("node"))
 	switch {
-	case self == nil || len(voters) == 0 || cluster.Origin(c.R.Context()) != "" || ownDeletion && self.Leaving:
+	case self == nil || caller.IsFunction() || len(voters) == 0 || cluster.Origin(r.Context()) != "" || ownDeletion && self.Leaving:
 		return false, nil
 	case votes && (local || !self.Draining && !self.NeverVote): // it will keep its vote
 		return false, nil
-	case local && c.R.Method == http.MethodGet:
+	case local && r.Method == http.MethodGet:
 		return false, nil
 	case local:
 		return false, rest.Error(http.StatusForbidden, wire.CodeDenied, fmt.Sprintf(
 			"%s is not a voter, so its root user can only read and invoke; use a token (`covey login`), or run the command as root on %s",
 			self.Name, strings.Join(view.NodeNames(voters), " or ")))
 	}
-	voter, conn, err := f.dial(c.R.Context(), voters)
+	voter, conn, err := f.dial(r.Context(), voters)
 	if err == nil {
 		defer conn.Close()
-		err = f.send(c, voter, conn)
+		err = f.send(w, r, voter, conn)
 	} else if votes {
 		return false, nil
 	}
@@ -138,9 +142,9 @@ func (f *Forwarder) dialOne(ctx context.Context, voter state.NodeID, timeout tim
 }
 
 // send relays a request and its response. After an error, it has written nothing to the client.
-func (f *Forwarder) send(c *rest.Request, voter state.NodeID, conn net.Conn) (failed error) {
-	rest.SetReadDeadline(c.W, time.Time{}) // the voter has the route's own
-	ctx, cancel := context.WithCancel(c.R.Context())
+func (f *Forwarder) send(w http.ResponseWriter, r *http.Request, voter state.NodeID, conn net.Conn) (failed error) {
+	rest.SetReadDeadline(w, time.Time{}) // the voter has the route's own
+	ctx, cancel := context.WithCancel(r.Context())
 	watched := make(chan struct{})
 	defer func() { cancel(); <-watched }()
 	go func() { // a frozen voter keeps its connections open
@@ -159,8 +163,13 @@ func (f *Forwarder) send(c *rest.Request, voter state.NodeID, conn net.Conn) (fa
 		},
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host = "http", string(voter)
-			r.Out.Header.Set(wire.HeaderRequestID, c.ID)
+			r.Out.URL.RawQuery = r.In.URL.RawQuery // a signature may cover it
+			r.Out.Header.Set(tlsHeader, strconv.FormatBool(r.In.TLS != nil))
 			r.Out.Header.Set(clientHeader, f.client(r.In))
+		},
+		ModifyResponse: func(*http.Response) error { // the voter's replace those that are set so far
+			maps.DeleteFunc(w.Header(), func(name string, _ []string) bool { return name != "Connection" })
+			return nil
 		},
 		FlushInterval: -1,
 		ErrorLog:      log.New(io.Discard, "", 0), // a response that breaks off aborts the client's
@@ -168,8 +177,7 @@ func (f *Forwarder) send(c *rest.Request, voter state.NodeID, conn net.Conn) (fa
 			failed = fmt.Errorf("%w: forward to %s: %w", errdefs.ErrOutcomeUnknown, f.cluster.View().NodeNames([]string{string(voter)})[0], err)
 		},
 	}
-	c.W.Header().Del(wire.HeaderRequestID) // the voter sets it
-	proxy.ServeHTTP(c.W, c.R.WithContext(ctx))
+	proxy.ServeHTTP(w, r.WithContext(ctx))
 	return failed
 }
 
@@ -177,6 +185,9 @@ func (f *Forwarder) send(c *rest.Request, voter state.NodeID, conn net.Conn) (fa
 func Accept(r *http.Request) *http.Request {
 	r = r.WithContext(cluster.WithOrigin(r.Context(), state.NodeID(r.RemoteAddr)))
 	r.RemoteAddr = net.JoinHostPort(r.Header.Get(clientHeader), "0")
+	if r.Header.Get(tlsHeader) == "true" { // for the URLs in the response
+		r.TLS = &tls.ConnectionState{}
+	}
 	return r
 }
 

@@ -54,8 +54,13 @@ func (Audit) list(c *rest.Request) error {
 	for _, gone := range view.Tombstones() {
 		names[gone.ID] = gone.Name
 	}
+	named := map[string]state.NodeID{}
 	for _, m := range view.Members() {
-		names[m.ID] = m.Name
+		if other, taken := named[m.Name]; taken { // a node chooses its own name, and must not pass for another
+			delete(names, other)
+		} else {
+			names[m.ID], named[m.Name] = m.Name, m.ID
+		}
 	}
 	out := wire.AuditRecords{Items: []wire.AuditRecord{}, More: len(records) > q.Limit}
 	for _, r := range records[:min(len(records), q.Limit)] {

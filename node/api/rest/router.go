@@ -82,6 +82,10 @@ func (rt Route) Pattern() string {
 	return rt.Method + " " + rt.Path
 }
 
+// Forward gets an authorized request that needs a voter, before its body is read. Unless it serves the
+// request or fails, this node serves it.
+type Forward func(w http.ResponseWriter, r *http.Request, caller auth.Principal) (served bool, err error)
+
 // Router authorizes requests and dispatches them to routes. Set its fields and call
 // [Router.Mount] once; from then on it is safe for concurrent use.
 type Router struct {
@@ -90,9 +94,8 @@ type Router struct {
 	// Fresh and AwaitApplied are described in api.Config.
 	Fresh        func(context.Context) error
 	AwaitApplied func(context.Context, state.Index) (behind []string)
-	// Forward, if set, gets each authorized request that needs a voter. Unless it serves the
-	// request or fails, this node serves it.
-	Forward func(*Request) (served bool, err error)
+	// Forward may be nil.
+	Forward Forward
 	// Services maps the name of an AWS service to the handler of requests signed for it.
 	Services map[string]http.Handler
 	// Unsupported refuses the other requests of AWS's clients.
@@ -232,7 +235,7 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	}
 	if err == nil && s.Forward != nil && (rt.NeedsVoter || r.Method != http.MethodGet && rt.Action >= auth.Deploy) {
 		var served bool
-		if served, err = s.Forward(c); served {
+		if served, err = s.Forward(w, c.R, c.Caller); served {
 			return // the voter has audited and counted it
 		}
 	}

@@ -1,7 +1,6 @@
 package sigv4
 
 import (
-	"crypto/hmac"
 	"encoding/hex"
 	"net/http"
 	"net/url"
@@ -72,17 +71,18 @@ func (c *Claim) payloadS3() error {
 
 // VerifyPolicy verifies the signature of a browser form's policy. dayKey looks up the key
 // that the credential names.
-func VerifyPolicy(credential, policy, signature string, dayKey func(keyID, day string) (Key, error)) error {
+func VerifyPolicy(credential, policy, signature string, dayKey func(keyID, day string, p Proof) (Key, error)) error {
 	scope := strings.Split(credential, "/")
 	if len(scope) != 5 || scope[3] != ServiceS3 || scope[4] != terminator {
 		return incomplete("x-amz-credential must be KEY/YYYYMMDD/REGION/s3/" + terminator + ", got " + quote(credential) + ".")
 	}
-	day, err := dayKey(scope[0], scope[1])
+	decoded, _ := hex.DecodeString(signature) // what is left does not match
+	proof := Proof{scope[2], ServiceS3, []byte(policy), decoded}
+	day, err := dayKey(scope[0], scope[1], proof)
 	if err != nil {
 		return err
 	}
-	key := (&Claim{region: scope[2], service: ServiceS3}).signingKey(day)
-	if want := mac(key[:], policy); !hmac.Equal([]byte(hex.EncodeToString(want[:])), []byte(signature)) {
+	if len(signature) != 2*len(decoded) || !proof.Matches(day) {
 		return invalid("The signature does not match the policy.")
 	}
 	return nil

@@ -1,6 +1,7 @@
 package sigv4
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -55,6 +56,29 @@ func (c *Claim) VerifyBody(day Key, body []byte) error {
 		payload = c.declared
 	}
 	return c.compare(day, payload)
+}
+
+// Proof is a signed text. It shows that a client has used a key, without the request.
+type Proof struct {
+	Region, Service string
+	Text, Signature []byte
+}
+
+// Matches reports whether the day's key has signed the text.
+func (p Proof) Matches(day Key) bool {
+	key := (&Claim{region: p.Region, service: p.Service}).signingKey(day)
+	want := mac(key[:], string(p.Text))
+	return hmac.Equal(want[:], p.Signature)
+}
+
+// NeedsBody reports whether the signature covers a body whose hash the client has not declared.
+func (c *Claim) NeedsBody() bool { return c.declared == "" }
+
+// Proof returns the claim's signature. body matters only with NeedsBody.
+func (c *Claim) Proof(body []byte) Proof {
+	sum := sha256.Sum256(body)
+	request, _ := c.appendRequest(nil, cmp.Or(c.declared, hex.EncodeToString(sum[:]))) // compare reports the error
+	return Proof{c.region, c.service, c.appendToSign(nil, sha256.Sum256(request)), c.signature[:]}
 }
 
 // compare computes the expected signature and compares it with the claimed one.

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/audit"
@@ -60,8 +61,10 @@ type Config struct {
 	// IdleTimeout is how long a client may stall while sending a body. A low value cuts
 	// off poor networks; a high one lets slow clients hold connections.
 	IdleTimeout time.Duration
-	Logger      zerolog.Logger
-	Registerer  prometheus.Registerer
+	// Forward, if set, gets the changes to buckets.
+	Forward    rest.Forward
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer
 }
 
 // Handler serves the S3 API. It is safe for concurrent use.
@@ -140,6 +143,7 @@ func (c *call) auditDenial(operation string, err error) {
 // serve authenticates, routes, authorizes and runs the request.
 func (c *call) serve() (name string, err error) {
 	name = "unknown"
+	header := c.r.Header // authentication replaces that of a presigned request
 	c.locate(c.cfg.Verifier.AppOf(c.r))
 	if c.r.Method == http.MethodOptions {
 		return "Preflight", c.preflight()
@@ -157,6 +161,15 @@ func (c *call) serve() (name string, err error) {
 	}
 	if err := c.authorize(op); err != nil {
 		return op.name, err
+	}
+	if op.scope == auth.Deploy && c.cfg.Forward != nil {
+		original := *c.r
+		original.Header = header
+		if served, err := c.cfg.Forward(c.w, &original, c.principal); errors.Is(err, errdefs.ErrNoLeader) || errors.Is(err, errdefs.ErrOutcomeUnknown) {
+			return op.name, fmt.Errorf("change bucket: %w: %w", ErrUnavailable, err)
+		} else if served || err != nil {
+			return op.name, err
+		}
 	}
 	hold := budget.From(c.ctx())
 	if err := cmp.Or(hold.Assign(budget.App, c.at.App), hold.Take(op.memory())); err != nil {

@@ -115,7 +115,10 @@ func (q queue) url(r *aws.Request) string {
 func (q queue) mayManage(r *aws.Request) error {
 	switch {
 	case !r.Caller.IsFunction():
-		return r.Caller.Allows(auth.Deploy, q.key.App)
+		if err := r.Caller.Allows(auth.Deploy, q.key.App); err != nil {
+			return err
+		}
+		return r.NeedVoter()
 	case r.Caller.Function.Config.GetPermissions() == nil && !q.GetCreatedByFunction():
 		return aws.ErrDenied.New("A function may call %s only for queues that a function created; use `covey queue` for %s.", r.Operation, q.key.Name)
 	}
@@ -182,7 +185,10 @@ func (s service) create(ctx context.Context, r *aws.Request, key state.SourceKey
 		Kind: string(key.Kind), App: string(key.App), Name: key.Name, Tags: in.Tags, CreatedByFunction: r.Caller.IsFunction(),
 		MaxReceives: trigger.MaxReceives, // SQS has no limit
 	}), key}
-	if err := cmp.Or(q.mayManage(r), checkTags(in.Tags), s.configure(ctx, r, q, in.Attributes)); err != nil {
+	if err := q.mayManage(r); err != nil {
+		return err
+	}
+	if err := cmp.Or(checkTags(in.Tags), s.configure(ctx, r, q, in.Attributes)); err != nil {
 		return err
 	}
 	if q.GetOrdered() != strings.HasSuffix(key.Name, ".fifo") {
