@@ -257,7 +257,8 @@ func (m *machine) fillDisk() error {
 		if err = unix.Statfs(m.dir, &st); err != nil {
 			return fmt.Errorf("fill the disk of %s: %w", m.name, err)
 		}
-		if err = m.resizeDisk(int64(st.Blocks-st.Bfree)*st.Bsize + try*try<<16); err == nil {
+		// A size of 0, for a disk that was just replaced, would lift the limit for good.
+		if err = m.resizeDisk(int64(max(st.Blocks-st.Bfree, 1))*st.Bsize + try*try<<16); err == nil {
 			return nil
 		}
 	}
