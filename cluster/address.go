@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -94,22 +93,12 @@ func machineAddress() string {
 // tls returns the base TLS configuration of the peer port.
 func (c *Cluster) tls() *tls.Config { return c.creds.TLS(c.certificateTime) }
 
-// identify returns the node that a certificate was issued to. It rejects removed nodes.
-func (c *Cluster) identify(leaf *x509.Certificate) (raftgroup.NodeID, error) {
-	node, err := c.creds.Identify(leaf)
-	if err != nil {
-		return "", err
+// recordedAddress returns another member's peer address in the state, or "".
+func (c *Cluster) recordedAddress(id raftgroup.NodeID) string {
+	if m := c.View().Member(state.NodeID(id)); m != nil && m.ID != c.id.ID {
+		return m.PeerAddress
 	}
-	return raftgroup.NodeID(node), c.admit(node)
-}
-
-// admit rejects removed nodes. It accepts unknown ones, because the CA signed their
-// certificates and the local state may lag.
-func (c *Cluster) admit(node state.NodeID) error {
-	if c.fsm.View().Removed(node) || slices.Contains(c.retired, node) {
-		return fmt.Errorf("node %s: %w", node, ErrRemoved)
-	}
-	return nil
+	return ""
 }
 
 // Dial opens a mutually authenticated connection to node for the given protocol. If a
@@ -230,7 +219,7 @@ type addressBook struct {
 }
 
 // servers returns the members as Raft servers. Membership comes only from the
-// replicated state; gossip can supply a newer address.
+// replicated state; gossip can supply a newer address, which the node itself has signed.
 func (c *Cluster) servers() []raftgroup.Server {
 	view, generation, clocks := c.View(), c.gossip.Generation(), c.clock.last.Load()
 	if b := c.book.Load(); b != nil && b.view == view && b.gossip == generation && b.clocks == clocks {

@@ -21,7 +21,7 @@ func (c *Cluster) CreateJoinToken(ctx context.Context, ttl time.Duration, uses i
 	if ttl <= 0 || uses < 0 {
 		return "", fmt.Errorf("create join token: ttl %v or uses %d is out of range", ttl, uses)
 	}
-	token, command := newJoinToken(c.creds.Authority(), c.joinAddresses(), c.clock.Now().Add(ttl), uses)
+	token, command := newJoinToken(c.Authority(), c.joinAddresses(), c.clock.Now().Add(ttl), uses)
 	if err := c.Submit(ctx, command); err != nil {
 		return "", fmt.Errorf("create join token: %w", err)
 	}

@@ -165,7 +165,7 @@ func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) (_ 
 		}}},
 		{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: &clusterpb.Token{
 			Id: ulid.Make().String(), Hash: secretHash(result.AdminToken), Kind: clusterpb.TokenKind_TOKEN_KIND_API,
-			Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_ADMIN}, Description: "first admin token",
+			Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_ADMIN}, Description: "first admin token", CaHash: authority.Hash(),
 		}}}},
 	}
 	address, err := cfg.Peer.advertisedUnbound()
@@ -192,7 +192,7 @@ func newJoinToken(authority *pki.Authority, addresses []string, expires time.Tim
 	return token.String(), &clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{
 		Token: &clusterpb.Token{
 			Id: string(token.ID), Hash: secretHash(token.Secret), Kind: clusterpb.TokenKind_TOKEN_KIND_JOIN,
-			Description: "join token", ExpiresUnixMs: expires.UnixMilli(), Uses: uint32(uses),
+			Description: "join token", ExpiresUnixMs: expires.UnixMilli(), Uses: uint32(uses), CaHash: token.CAHash,
 		},
 	}}}
 }

@@ -39,6 +39,7 @@ func (c *Cluster) sendCAKeys(ctx context.Context, node state.NodeID) error {
 
 // storeCAKeys stores the CA keys before this node becomes a voter.
 func (c *Cluster) storeCAKeys(keys pki.CAKeys) error {
+	c.Authority() // finishing an earlier rotation afterwards would delete a new key
 	if err := c.creds.StoreCAKeys(keys); err != nil {
 		return err
 	}

@@ -3,20 +3,22 @@ package cluster
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
-
-// Authority returns the cluster's CA. It can sign only on a voter.
-func (c *Cluster) Authority() *pki.Authority { return c.creds.Authority() }
 
 // renewLoop renews the node's certificate whenever it is due, until ctx is done.
 func (c *Cluster) renewLoop(ctx context.Context) error {
@@ -41,6 +43,7 @@ func (c *Cluster) renewLoop(ctx context.Context) error {
 		select {
 		case <-time.After(c.cfg.Timings.Renew):
 		case <-c.clock.jumped:
+		case <-c.renewal:
 		case <-ctx.Done():
 			return nil
 		}
@@ -48,7 +51,8 @@ func (c *Cluster) renewLoop(ctx context.Context) error {
 }
 
 func (c *Cluster) renewalDue() bool {
-	return !c.clock.Now().Before(c.creds.Identity().RenewAt())
+	own := c.creds.Identity()
+	return !c.Authority().Issued(own.Leaf()) || !c.clock.Now().Before(own.RenewAt())
 }
 
 // renewLocally renews the certificate if it is due and this node has the CA key.
@@ -56,108 +60,107 @@ func (c *Cluster) renewLocally() error {
 	if !c.renewalDue() || !c.creds.Authority().CanSign() {
 		return nil
 	}
-	return c.renewWith(func(req *clusterpb.RenewRequest) ([]byte, error) {
-		return c.issue(req.GetCsr(), c.id.ID)
-	})
+	csr, err := c.creds.Identity().Request()
+	if err != nil {
+		return err
+	}
+	certificate, err := c.issue(csr, c.id.ID)
+	if err != nil {
+		return err
+	}
+	return installCertificate(c.creds, certificate)
 }
 
-// renew obtains a certificate for a new key, either locally or from any reachable node.
-// It uses the join protocol because the current certificate may have expired.
+// installCertificate checks a renewed certificate, which may come from any member, and stores it.
+func installCertificate(creds *pki.Credentials, der []byte) error {
+	own, err := creds.Identity().Renewed(der)
+	if err != nil {
+		return err
+	}
+	if node, err := creds.Authority().Verify(own.Leaf(), time.Time{}); err != nil || node != creds.Identity().Node() {
+		return errors.Join(fmt.Errorf("renewed certificate: %w", ErrForeign), err)
+	}
+	return creds.SetIdentity(own)
+}
+
+// renew obtains a certificate, either locally or through any reachable member.
 func (c *Cluster) renew(ctx context.Context) error {
 	if c.creds.Authority().CanSign() {
 		return c.renewLocally()
 	}
-	return c.renewWith(func(req *clusterpb.RenewRequest) ([]byte, error) {
-		err := errNoSource
-		for _, address := range c.peerAddresses() {
-			var certificate []byte
-			if certificate, err = c.renewAt(ctx, address, req); err == nil || errors.Is(err, ErrRemoved) {
-				return certificate, err
-			}
-			if ctx.Err() != nil {
-				break
-			}
+	err := errNoSource
+	for _, address := range c.peerAddresses() {
+		if err = c.renewAt(ctx, address); err == nil || errors.Is(err, ErrRemoved) || ctx.Err() != nil {
+			break
 		}
+	}
+	return err
+}
+
+// renewAt asks a member for a certificate, and installs it if one is due. Only a voter, or the CA's
+// signature, can convince this node that it was removed.
+func (c *Cluster) renewAt(ctx context.Context, address string) error {
+	var peer state.NodeID
+	res, err := c.cfg.askRenewal(ctx, c.creds, address, func(leaf *x509.Certificate) error {
+		id, err := c.identify(leaf)
+		peer = state.NodeID(id)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	voter := c.HasRole(peer, query.Voter)
+	if removal := res.GetRemoval(); removal != nil {
+		if voter || c.Authority().VerifyRemoval(c.id.ID, removal) {
+			return fmt.Errorf("node %s: %w", c.id.ID, ErrRemoved)
+		}
+		return fmt.Errorf("node %s cannot prove that this node was removed: %w", peer, ErrTryAnother)
+	}
+	if voter { // this node may be too far behind to get the CA from the state
+		err = c.creds.SetAuthority(res.GetAuthority())
+	}
+	if err == nil && c.renewalDue() {
+		if err = installCertificate(c.creds, res.GetCertificate()); err == nil && c.renewalDue() {
+			err = fmt.Errorf("the certificate from node %s is out of date: %w", peer, ErrTryAnother)
+		}
+	}
+	return err
+}
+
+// askRenewal uses the join protocol, and knows the other node only by its key. The certificates of
+// both may have expired, or come from a CA that the other does not know. Its error never
+// wraps ErrRemoved.
+func (c *Config) askRenewal(ctx context.Context, creds *pki.Credentials, address string, check func(*x509.Certificate) error) (res *clusterpb.RenewResponse, _ error) {
+	csr, err := creds.Identity().Request()
+	if err != nil {
 		return nil, err
-	})
-}
-
-// renewWith generates a key, gets it certified by sign, and installs the result.
-func (c *Cluster) renewWith(sign func(*clusterpb.RenewRequest) ([]byte, error)) error {
-	key, err := pki.NewKey()
-	if err != nil {
-		return err
 	}
-	csr, err := pki.NewRequest(key, c.id.ID)
-	if err != nil {
-		return err
-	}
-	old := c.creds.Identity()
-	signature, err := old.SignRenewal(csr)
-	if err != nil {
-		return err
-	}
-	certificate, err := sign(&clusterpb.RenewRequest{Csr: csr, Certificate: old.Certificate(), Signature: signature})
-	if err != nil {
-		return err
-	}
-	identity, err := pki.NewIdentity(key, certificate)
-	if err != nil {
-		return err
-	}
-	if identity.Node() != c.id.ID {
-		return fmt.Errorf("certificate was issued to node %s: %w", identity.Node(), ErrForeign)
-	}
-	return c.creds.SetIdentity(identity)
-}
-
-func (c *Cluster) renewAt(ctx context.Context, address string, req *clusterpb.RenewRequest) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.RPC)
+	ctx, cancel := context.WithTimeout(ctx, c.Timings.RPC)
 	defer cancel()
-	var certificate []byte
-	err := c.cfg.callJoin(ctx, address, c.renewConfig(), func(client clusterpb.JoinServiceClient) error {
-		res, err := client.Renew(ctx, req)
-		certificate = res.GetCertificate()
+	err = c.callJoin(ctx, address, &tls.Config{
+		MinVersion: tls.VersionTLS13, NextProtos: []string{joinProto},
+		InsecureSkipVerify: true, // VerifyConnection pins the key instead.
+		VerifyConnection:   func(s tls.ConnectionState) error { return check(s.PeerCertificates[0]) },
+	}, func(client clusterpb.JoinServiceClient) (err error) {
+		res, err = client.Renew(ctx, &clusterpb.RenewRequest{Csr: csr})
 		return err
 	})
-	return certificate, err
-}
-
-// renewConfig returns the TLS configuration for a renewal. Like the one for joining it
-// accepts expired certificates, but it rejects removed nodes.
-func (c *Cluster) renewConfig() *tls.Config {
-	authority := c.creds.Authority()
-	config := pki.JoinClientConfig(authority.Hash(), authority.Cluster(), joinProto)
-	verify := config.VerifyConnection
-	config.VerifyConnection = func(s tls.ConnectionState) error {
-		if err := verify(s); err != nil {
-			return err
-		}
-		if _, err := c.identify(s.PeerCertificates[0]); err != nil {
-			return errors.New(err.Error()) // ErrRemoved would say that this node was removed
-		}
-		return nil
+	if errors.Is(err, ErrRemoved) { // that is about the other node, or else unproven
+		err = errdefs.New(ErrTryAnother, err.Error())
 	}
-	return config
+	return res, err
 }
 
 // checkRemoved asks peers whether this node was removed. A removed node otherwise sees
-// only failed handshakes, which carry no reason. It returns ErrRemoved if a peer says
-// so, and nil in every other case.
+// only failed handshakes, which carry no reason. It returns ErrRemoved if a peer proves
+// it, and nil in every other case.
 func (c *Cluster) checkRemoved(ctx context.Context) error {
-	err := c.renewWith(func(req *clusterpb.RenewRequest) ([]byte, error) {
-		for _, address := range c.peerAddresses() {
-			if _, err := c.renewAt(ctx, address, req); errors.Is(err, ErrRemoved) {
-				return nil, err
-			}
-			if ctx.Err() != nil {
-				break
-			}
+	for _, address := range c.peerAddresses() {
+		if err := c.renewAt(ctx, address); errors.Is(err, ErrRemoved) {
+			return err
+		} else if ctx.Err() != nil {
+			break
 		}
-		return nil, errNoSource
-	})
-	if errors.Is(err, ErrRemoved) {
-		return err
 	}
 	return nil
 }
@@ -171,7 +174,7 @@ func (c *Cluster) peerAddresses() []string {
 		}
 	}
 	for _, p := range c.dir.peers() {
-		if p.ID != c.id.ID {
+		if p.ID != c.id.ID && !slices.Contains(found, p.Peer) {
 			found = append(found, p.Peer)
 		}
 	}
@@ -179,7 +182,7 @@ func (c *Cluster) peerAddresses() []string {
 }
 
 // callJoin calls the join service at an address. The TLS configuration pins the
-// cluster's authority.
+// cluster's authority or a node's key.
 func (c *Config) callJoin(ctx context.Context, address string, config *tls.Config, call func(clusterpb.JoinServiceClient) error) error {
 	// Dial here, because gRPC would hide the cause of a failure.
 	tlsConn, err := c.dialTLS(ctx, address, config)

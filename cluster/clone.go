@@ -39,8 +39,11 @@ func (c *Cluster) claimIdentity() (func() error, error) {
 		c.moved = m.PeerAddress != c.peerAddress
 	}
 	for _, res := range c.hello(context.Background(), nil, peers[:min(len(peers), maxSeedMembers)]...) {
-		suspect(res.GetCallerAddress())
-		seen = max(seen, res.GetCallerBoot())
+		// Only this node's own signature can show that it has started since this copy was made.
+		if authentic(c.id.ID, res.GetCallerBoot(), res.GetCallerMeta()) {
+			suspect(res.GetCallerMeta().GetPeerAddress())
+			seen = max(seen, res.GetCallerBoot())
+		}
 	}
 	// This process does not serve RPCs yet, so any response comes from another one.
 	for i, res := range c.hello(context.Background(), nil, twins...) {
@@ -180,7 +183,7 @@ func (c *Cluster) hello(ctx context.Context, claim *clusterpb.IdentityClaim, ser
 // helloFrom answers a greeting.
 func (c *Cluster) helloFrom(caller state.NodeID, claim *clusterpb.IdentityClaim) *clusterpb.HelloResponse {
 	p, _ := c.gossip.Peer(caller)
-	res := &clusterpb.HelloResponse{CallerAddress: p.Meta.GetPeerAddress(), CallerBoot: p.Boot}
+	res := &clusterpb.HelloResponse{CallerMeta: p.Meta, CallerBoot: p.Boot}
 	// A process can reach itself at its former address.
 	if caller == c.id.ID && claim != nil && claim.GetAddress() != c.peerAddress {
 		select {

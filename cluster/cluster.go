@@ -59,8 +59,15 @@ type Cluster struct {
 	clock       *wallClock
 	caKeysAt    atomic.Pointer[time.Time] // When the CA keys arrived.
 
-	// reconcile and peersChanged wake loops in Run. They have capacity 1, so wake-ups
+	ahead                    atomic.Pointer[[]state.NodeID]      // See introduce.
+	adopted                  atomic.Pointer[clusterpb.Authority] // The last one that creds has been given.
+	proposedKey              atomic.Pointer[[]byte]              // The gossip key that this node last proposed.
+	gossipKey                *query.Query[[]byte, []byte]
+	publicKey, bootSignature []byte // See bootStatement.
+
+	// renewal, reconcile and peersChanged wake loops in Run. They have capacity 1, so wake-ups
 	// coalesce and are never lost.
+	renewal      chan struct{}
 	reconcile    chan struct{}
 	peersChanged chan struct{}
 
@@ -87,6 +94,7 @@ func Open(cfg Config) (*Cluster, error) {
 		clock:        newWallClock(cfg.Clock),
 		roles:        map[string]query.Role{},
 		clones:       make(chan *clusterpb.IdentityClaim, 4),
+		renewal:      make(chan struct{}, 1),
 		reconcile:    make(chan struct{}, 1),
 		peersChanged: make(chan struct{}, 1),
 		ready:        make(chan struct{}),
@@ -162,6 +170,7 @@ func (c *Cluster) openFSM() (func() error, error) {
 		return nil, errors.Join(err, m.Close()) // no other node can send it again
 	}
 	c.fsm = m
+	c.introduce()
 	return m.Close, nil
 }
 
@@ -180,7 +189,8 @@ func (c *Cluster) openPeerPort() (func() error, error) {
 		return nil, errors.Join(err, l.Close())
 	}
 	c.mux, err = raftgroup.NewMux(raftgroup.MuxConfig{
-		Listener: l, TLS: c.tls, Identify: c.identify, Dial: c.cfg.Dial, Logger: c.cfg.Logger, Registerer: c.cfg.Registerer,
+		Listener: l, TLS: c.tls, Identify: c.identify, Recorded: c.recordedAddress,
+		Dial: c.cfg.Dial, Logger: c.cfg.Logger, Registerer: c.cfg.Registerer,
 	})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -197,10 +207,13 @@ func (c *Cluster) openGossip() (func() error, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.publicKey, c.bootSignature, err = c.creds.Identity().Attest(bootStatement(c.boot, c.gossipMeta())); err != nil {
+		return nil, fmt.Errorf("sign gossip metadata: %w", err)
+	}
 	g, err := gossip.New(gossip.Config{
 		ID: c.id.ID, Boot: c.boot, Cluster: c.id.Cluster, Key: c.creds.GossipKey(),
 		Bind: c.cfg.Gossip.Bind, Advertise: advertise, Meta: c.gossipMeta(),
-		Admit: c.admit, Known: c.knownGossip, Seeds: c.cfg.Seeds,
+		Admit: c.admit, Authentic: authentic, Known: c.knownGossip, Seeds: c.cfg.Seeds,
 		OnPeers: c.wakePeers, OnWarm: c.cfg.OnWarm,
 		Timings: c.cfg.Timings.Gossip, Logger: c.cfg.Logger, Listen: c.cfg.ListenGossip,
 	})
@@ -248,6 +261,7 @@ func (c *Cluster) openRPC() (func() error, error) {
 		clusterpb.ControlService_Check_FullMethodName, clusterpb.ControlService_Hello_FullMethodName)
 	c.applied = query.New(c, "Applied", query.Member, AppliedTimeout, c.answerApplied)
 	c.sighted = query.New(c, "Sighting", query.Member, query.Timeout, c.answerSighting)
+	c.gossipKey = query.New(c, "GossipKey", query.Member, query.Timeout, c.answerGossipKey)
 	clusterpb.RegisterJoinServiceServer(c.joiners, &joinServer{c: c})
 	return func() error {
 		c.members.Stop()
@@ -296,6 +310,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	for _, task := range []func(context.Context) error{
 		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.syncMember,
 		c.wipeCAKeys, c.renewLoop, c.watchClock, c.watchClones, c.relay,
+		c.endIntroductions, c.expel, c.followGossipKey,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}

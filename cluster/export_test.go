@@ -47,3 +47,9 @@ func (c *Cluster) TransferLeadership(ctx context.Context) error {
 
 // Epoch returns the epoch of the node's state.
 func (c *Cluster) Epoch() string { return *c.epoch.Load() }
+
+// CheckRemoved asks the peers whether this node was removed.
+func (c *Cluster) CheckRemoved(ctx context.Context) error { return c.checkRemoved(ctx) }
+
+// BootStatement is what a node signs in its gossip.
+func BootStatement(boot uint64, meta *clusterpb.GossipMeta) string { return bootStatement(boot, meta) }

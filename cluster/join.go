@@ -80,7 +80,7 @@ func join(ctx context.Context, cfg Config, text string) error {
 	}
 }
 
-// joiningKey returns the new node's first key. The key is saved before the first
+// joiningKey returns the new node's key. The key is saved before the first
 // attempt, so an interrupted join resumes with the same node ID.
 func (d *dataDir) joiningKey() (*ecdsa.PrivateKey, error) {
 	path := d.file(joiningFile)
@@ -167,11 +167,11 @@ func tryJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *clusterp
 
 // completeJoin validates the response and writes the new member's data directory.
 func (d *dataDir) completeJoin(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, req *clusterpb.JoinRequest, res *clusterpb.JoinResponse) error {
-	authority, err := pki.ParseAuthority(res.GetAuthority(), nil)
+	authority, err := pki.ParseAuthority(res.GetAuthority()...)
 	if err != nil {
 		return err
 	}
-	if authority.Hash() != token.CAHash || authority.Cluster() != token.Cluster {
+	if !authority.Includes(token.CAHash) || authority.Cluster() != token.Cluster {
 		return fmt.Errorf("response has the wrong CA: %w", ErrForeign)
 	}
 	own, err := pki.NewIdentity(key, res.GetCertificate())
@@ -188,13 +188,7 @@ func (d *dataDir) completeJoin(cfg Config, token pki.JoinToken, key *ecdsa.Priva
 	if _, err := pki.CreateCredentials(d.file(keysDir), authority, own, res.GetGossipKey(), nil); err != nil {
 		return err
 	}
-	var peers []knownPeer
-	for _, m := range res.GetMembers() {
-		if m.GetId() != string(node) {
-			peers = append(peers, knownPeer{ID: state.NodeID(m.GetId()), Peer: m.GetPeerAddress(), Gossip: m.GetGossipAddress()})
-		}
-	}
-	if err := d.setPeers(peers); err != nil {
+	if err := d.setPeers(peersFrom(res.GetMembers(), node)); err != nil {
 		return err
 	}
 	if err := d.setEpoch(res.GetEpoch()); err != nil {

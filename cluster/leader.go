@@ -33,8 +33,12 @@ func (c *Cluster) lead(ctx context.Context) {
 	keyed := map[state.NodeID]bool{c.id.ID: true}
 	tick := time.NewTicker(c.cfg.Timings.Reconcile)
 	defer tick.Stop()
-	for {
+	for authority := c.View().Authority(); ; {
+		if next := c.View().Authority(); next != authority { // a node may have become a voter during the rotation
+			authority, keyed = next, map[state.NodeID]bool{c.id.ID: true}
+		}
 		c.reconcileRoles(ctx)
+		c.reconcileGossipKey(ctx)
 		c.reconcileKeys(ctx, keyed)
 		c.reconcileLevel(ctx)
 		c.reconcileEvents(ctx)

@@ -33,7 +33,7 @@ func (c *Cluster) gossipMeta() *clusterpb.GossipMeta {
 	}
 	return &clusterpb.GossipMeta{
 		Name: c.cfg.Name, ApiAddress: c.cfg.APIAdvertise, PeerAddress: c.peerAddress,
-		FeatureLevel: state.FeatureLevel, Draining: draining,
+		FeatureLevel: state.FeatureLevel, Draining: draining, PublicKey: c.publicKey, Signature: c.bootSignature,
 		Os: c.cfg.Info.OS, Arch: c.cfg.Info.Arch, Cpus: uint32(c.cfg.Info.CPUs), MemoryBytes: c.cfg.Info.MemoryBytes,
 		Runtimes: c.cfg.Info.Runtimes, SandboxLevel: uint32(c.cfg.Info.SandboxLevel),
 	}
@@ -104,6 +104,10 @@ func (c *Cluster) watchState(ctx context.Context) error {
 			c.readyOnce.Do(func() { close(c.ready) })
 		}
 		c.conns.keep(func(node state.NodeID) bool { return !view.Removed(node) })
+		c.Authority() // follows a rotation
+		if int(view.GossipKey().GetRemoved()) != view.RemovedCount() {
+			wake.Up(c.reconcile)
+		}
 		c.gossip.SetMeta(c.gossipMeta())
 		c.wakePeers()
 		select {
@@ -236,6 +240,11 @@ func (c *Cluster) known(peers []Peer) []knownPeer {
 			k = written[i]
 		}
 		known = append(known, k)
+	}
+	for _, w := range written {
+		if c.introduced(w.ID) && !view.Removed(w.ID) && !slices.ContainsFunc(known, func(k knownPeer) bool { return k.ID == w.ID }) {
+			known = append(known, w)
+		}
 	}
 	return known
 }

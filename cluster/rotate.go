@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -79,7 +80,7 @@ func (c *Cluster) shareKeys(ctx context.Context) error {
 			continue
 		}
 		if err := c.sendCAKeys(ctx, m.ID); err != nil {
-			return fmt.Errorf("every voter needs the new key; start or remove %s: %w", m.Name, err)
+			return errdefs.New(errdefs.ErrConflict, fmt.Sprintf("every voter needs the new key; start or remove %s: %v", m.Name, err))
 		}
 	}
 	return nil

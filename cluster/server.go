@@ -60,11 +60,7 @@ func (s *controlServer) Sign(ctx context.Context, req *clusterpb.SignRequest) (*
 	if !s.c.creds.Authority().CanSign() {
 		return nil, fmt.Errorf("sign: %w", ErrTryAnother)
 	}
-	certificate, err := s.c.signHere(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	return &clusterpb.SignResponse{Certificate: certificate}, nil
+	return s.c.signHere(ctx, req)
 }
 
 // StoreCAKeys implements clusterpb.ControlServiceServer.
@@ -104,13 +100,13 @@ type joinServer struct {
 // Join implements clusterpb.JoinServiceServer.
 func (s *joinServer) Join(ctx context.Context, req *clusterpb.JoinRequest) (*clusterpb.JoinResponse, error) {
 	sign := &clusterpb.SignRequest{Kind: &clusterpb.SignRequest_Join{Join: req}}
-	certificate, err := s.c.sign(ctx, sign)
+	res, err := s.c.sign(ctx, sign)
 	if err != nil {
 		return nil, err
 	}
 	return &clusterpb.JoinResponse{
-		Certificate: certificate,
-		Authority:   s.c.creds.Authority().Certificate(),
+		Certificate: res.GetCertificate(),
+		Authority:   s.c.Authority().Chain(),
 		GossipKey:   s.c.creds.GossipKey(),
 		ClusterId:   string(s.c.id.Cluster),
 		Members:     s.c.seedMembers(),
@@ -120,9 +116,9 @@ func (s *joinServer) Join(ctx context.Context, req *clusterpb.JoinRequest) (*clu
 
 // Renew implements clusterpb.JoinServiceServer.
 func (s *joinServer) Renew(ctx context.Context, req *clusterpb.RenewRequest) (*clusterpb.RenewResponse, error) {
-	certificate, err := s.c.sign(ctx, &clusterpb.SignRequest{Kind: &clusterpb.SignRequest_Renew{Renew: req}})
-	if err != nil {
-		return nil, err
+	res, err := s.c.sign(ctx, &clusterpb.SignRequest{Kind: &clusterpb.SignRequest_Renew{Renew: req}})
+	if err != nil || res.GetRemoval() != nil {
+		return &clusterpb.RenewResponse{Removal: res.GetRemoval()}, err
 	}
-	return &clusterpb.RenewResponse{Certificate: certificate}, nil
+	return &clusterpb.RenewResponse{Certificate: res.GetCertificate(), Authority: s.c.Authority().Chain(), Members: s.c.seedMembers()}, nil
 }

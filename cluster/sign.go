@@ -17,11 +17,11 @@ const maxSeedMembers = 16
 
 // sign issues a certificate, locally on a voter and otherwise by forwarding to one. The
 // signer authenticates the request itself, so it need not trust the forwarder.
-func (c *Cluster) sign(ctx context.Context, req *clusterpb.SignRequest) ([]byte, error) {
+func (c *Cluster) sign(ctx context.Context, req *clusterpb.SignRequest) (*clusterpb.SignResponse, error) {
 	if c.creds.Authority().CanSign() {
-		certificate, err := c.signHere(ctx, req)
+		res, err := c.signHere(ctx, req)
 		if !errors.Is(err, ErrTryAnother) {
-			return certificate, err
+			return res, err
 		}
 	}
 	err := fmt.Errorf("sign: %w", ErrNoLeader)
@@ -32,7 +32,7 @@ func (c *Cluster) sign(ctx context.Context, req *clusterpb.SignRequest) ([]byte,
 		}
 		res, cerr := clusterpb.NewControlServiceClient(conn).Sign(ctx, req)
 		if cerr == nil {
-			return res.GetCertificate(), nil
+			return res, nil
 		}
 		if err = fromStatus(cerr); !askAnother(err) || ctx.Err() != nil {
 			return nil, err
@@ -64,10 +64,11 @@ func (c *Cluster) signers() []state.NodeID {
 }
 
 // signHere validates a request against the state and signs it.
-func (c *Cluster) signHere(ctx context.Context, req *clusterpb.SignRequest) ([]byte, error) {
+func (c *Cluster) signHere(ctx context.Context, req *clusterpb.SignRequest) (*clusterpb.SignResponse, error) {
 	switch kind := req.GetKind().(type) {
 	case *clusterpb.SignRequest_Join:
-		return c.signJoin(ctx, kind.Join)
+		certificate, err := c.signJoin(ctx, kind.Join)
+		return &clusterpb.SignResponse{Certificate: certificate}, err
 	case *clusterpb.SignRequest_Renew:
 		return c.signRenewal(kind.Renew)
 	default:
@@ -79,9 +80,11 @@ func (c *Cluster) signHere(ctx context.Context, req *clusterpb.SignRequest) ([]b
 // token use is counted once per node. The node ID is derived from the key, so a token
 // cannot be used to impersonate a member.
 func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]byte, error) {
-	node := state.NodeID(req.GetMember().GetId())
-	if err := pki.CheckNodeID(req.GetCsr(), node); err != nil {
+	node, err := pki.Requester(req.GetCsr())
+	if err != nil {
 		return nil, fmt.Errorf("join: %w: %w", ErrBadCredential, err)
+	} else if string(node) != req.GetMember().GetId() {
+		return nil, fmt.Errorf("join: %w: the node ID does not match the key", ErrBadCredential)
 	}
 	// The token may have just been created or revoked.
 	view, err := c.Consistent(ctx)
@@ -100,6 +103,9 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]b
 		{Op: &clusterpb.Command_UseJoinToken{UseJoinToken: &clusterpb.UseJoinToken{Id: req.GetTokenId(), Node: string(node)}}},
 		{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: req.GetMember()}}},
 	} {
+		if command.GetPutMember() != nil && view.Member(node) != nil {
+			break // a retry; or a replay, which must not change the member's address
+		}
 		result, err := c.Propose(ctx, command)
 		if err != nil {
 			return nil, fmt.Errorf("join: %w", err)
@@ -112,24 +118,26 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]b
 	return c.issue(req.GetCsr(), node)
 }
 
-// signRenewal renews the certificate of a member.
-func (c *Cluster) signRenewal(req *clusterpb.RenewRequest) ([]byte, error) {
-	node, err := c.creds.Authority().VerifyRenewal(req.GetCsr(), req.GetCertificate(), req.GetSignature())
-	if err != nil {
-		return nil, fmt.Errorf("renew: %w: %w", ErrBadCredential, err)
+// signRenewal renews the certificate of a member, or certifies that the node was removed.
+func (c *Cluster) signRenewal(req *clusterpb.RenewRequest) (*clusterpb.SignResponse, error) {
+	node, err := pki.Requester(req.GetCsr())
+	res := new(clusterpb.SignResponse)
+	switch view := c.View(); {
+	case err != nil:
+		err = fmt.Errorf("renew: %w: %w", ErrBadCredential, err)
+	case view.Removed(node):
+		res.Removal, err = c.Authority().SignRemoval(node)
+	case view.Member(node) == nil:
+		err = fmt.Errorf("renew: node %s is not a member: %w", node, ErrTryAnother)
+	default:
+		res.Certificate, err = c.issue(req.GetCsr(), node)
 	}
-	if err := c.admit(node); err != nil {
-		return nil, fmt.Errorf("renew: %w", err)
-	}
-	if c.View().Member(node) == nil {
-		return nil, fmt.Errorf("renew: node %s: %w", node, ErrTryAnother)
-	}
-	return c.issue(req.GetCsr(), node)
+	return res, err
 }
 
 // issue signs csr with the CA key.
 func (c *Cluster) issue(csr []byte, node state.NodeID) ([]byte, error) {
-	certificate, err := c.creds.Authority().Sign(csr, node, c.clock.Now())
+	certificate, err := c.Authority().Sign(csr, node, c.clock.Now())
 	switch {
 	case errors.Is(err, pki.ErrNoAuthority):
 		return nil, fmt.Errorf("sign: %w", ErrTryAnother)

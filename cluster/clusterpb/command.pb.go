@@ -162,6 +162,8 @@ type Command struct {
 	//	*Command_Delete
 	//	*Command_BootstrapEvents
 	//	*Command_SetVoters
+	//	*Command_PutAuthority
+	//	*Command_UseGossipKey
 	//	*Command_UpdateMember
 	//	*Command_SetEventsVoter
 	Op            isCommand_Op `protobuf_oneof:"op"`
@@ -545,6 +547,24 @@ func (x *Command) GetSetVoters() *SetVoters {
 	return nil
 }
 
+func (x *Command) GetPutAuthority() *Authority {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutAuthority); ok {
+			return x.PutAuthority
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUseGossipKey() *GossipKey {
+	if x != nil {
+		if x, ok := x.Op.(*Command_UseGossipKey); ok {
+			return x.UseGossipKey
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetUpdateMember() *UpdateMember {
 	if x != nil {
 		if x, ok := x.Op.(*Command_UpdateMember); ok {
@@ -702,6 +722,15 @@ type Command_SetVoters struct {
 	SetVoters *SetVoters `protobuf:"bytes,230,opt,name=set_voters,json=setVoters,proto3,oneof"`
 }
 
+type Command_PutAuthority struct {
+	// Begins or finishes a rotation of the CA. Every voter must have the new key.
+	PutAuthority *Authority `protobuf:"bytes,240,opt,name=put_authority,json=putAuthority,proto3,oneof"`
+}
+
+type Command_UseGossipKey struct {
+	UseGossipKey *GossipKey `protobuf:"bytes,241,opt,name=use_gossip_key,json=useGossipKey,proto3,oneof"`
+}
+
 type Command_UpdateMember struct {
 	UpdateMember *UpdateMember `protobuf:"bytes,261,opt,name=update_member,json=updateMember,proto3,oneof"`
 }
@@ -775,6 +804,10 @@ func (*Command_Delete) isCommand_Op() {}
 func (*Command_BootstrapEvents) isCommand_Op() {}
 
 func (*Command_SetVoters) isCommand_Op() {}
+
+func (*Command_PutAuthority) isCommand_Op() {}
+
+func (*Command_UseGossipKey) isCommand_Op() {}
 
 func (*Command_UpdateMember) isCommand_Op() {}
 
@@ -2798,7 +2831,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xc1\x14\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xcc\x15\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2842,7 +2875,9 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x06delete\x18) \x01(\v2\x18.covey.cluster.v1.DeleteH\x00R\x06delete\x12N\n" +
 	"\x10bootstrap_events\x18, \x01(\v2!.covey.cluster.v1.BootstrapEventsH\x00R\x0fbootstrapEvents\x12=\n" +
 	"\n" +
-	"set_voters\x18\xe6\x01 \x01(\v2\x1b.covey.cluster.v1.SetVotersH\x00R\tsetVoters\x12F\n" +
+	"set_voters\x18\xe6\x01 \x01(\v2\x1b.covey.cluster.v1.SetVotersH\x00R\tsetVoters\x12C\n" +
+	"\rput_authority\x18\xf0\x01 \x01(\v2\x1b.covey.cluster.v1.AuthorityH\x00R\fputAuthority\x12D\n" +
+	"\x0euse_gossip_key\x18\xf1\x01 \x01(\v2\x1b.covey.cluster.v1.GossipKeyH\x00R\fuseGossipKey\x12F\n" +
 	"\rupdate_member\x18\x85\x02 \x01(\v2\x1e.covey.cluster.v1.UpdateMemberH\x00R\fupdateMember\x12M\n" +
 	"\x10set_events_voter\x18\x86\x02 \x01(\v2 .covey.cluster.v1.SetEventsVoterH\x00R\x0esetEventsVoterB\x04\n" +
 	"\x02op\"V\n" +
@@ -3051,17 +3086,19 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*AwsSdk)(nil),            // 41: covey.cluster.v1.AwsSdk
 	(*BlobStore)(nil),         // 42: covey.cluster.v1.BlobStore
 	(*Advisories)(nil),        // 43: covey.cluster.v1.Advisories
-	(*Member)(nil),            // 44: covey.cluster.v1.Member
-	(Role)(0),                 // 45: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 46: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 47: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 48: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 49: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 50: covey.cluster.v1.Token
-	(*Limits)(nil),            // 51: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 52: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 53: covey.cluster.v1.Usage
-	(*Resource)(nil),          // 54: covey.cluster.v1.Resource
+	(*Authority)(nil),         // 44: covey.cluster.v1.Authority
+	(*GossipKey)(nil),         // 45: covey.cluster.v1.GossipKey
+	(*Member)(nil),            // 46: covey.cluster.v1.Member
+	(Role)(0),                 // 47: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 48: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 49: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 50: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 51: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 52: covey.cluster.v1.Token
+	(*Limits)(nil),            // 53: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 54: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 55: covey.cluster.v1.Usage
+	(*Resource)(nil),          // 56: covey.cluster.v1.Resource
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	38, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
@@ -3098,32 +3135,34 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	28, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
 	32, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
 	5,  // 33: covey.cluster.v1.Command.set_voters:type_name -> covey.cluster.v1.SetVoters
-	6,  // 34: covey.cluster.v1.Command.update_member:type_name -> covey.cluster.v1.UpdateMember
-	7,  // 35: covey.cluster.v1.Command.set_events_voter:type_name -> covey.cluster.v1.SetEventsVoter
-	44, // 36: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	37, // 37: covey.cluster.v1.UpdateMember.set_labels:type_name -> covey.cluster.v1.UpdateMember.SetLabelsEntry
-	45, // 38: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	46, // 39: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	47, // 40: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	48, // 41: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	49, // 42: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	47, // 43: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	17, // 44: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	18, // 45: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	50, // 46: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	22, // 47: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	51, // 48: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	52, // 49: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	53, // 50: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	54, // 51: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
-	54, // 52: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
-	0,  // 53: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	34, // 54: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	44, // 34: covey.cluster.v1.Command.put_authority:type_name -> covey.cluster.v1.Authority
+	45, // 35: covey.cluster.v1.Command.use_gossip_key:type_name -> covey.cluster.v1.GossipKey
+	6,  // 36: covey.cluster.v1.Command.update_member:type_name -> covey.cluster.v1.UpdateMember
+	7,  // 37: covey.cluster.v1.Command.set_events_voter:type_name -> covey.cluster.v1.SetEventsVoter
+	46, // 38: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	37, // 39: covey.cluster.v1.UpdateMember.set_labels:type_name -> covey.cluster.v1.UpdateMember.SetLabelsEntry
+	47, // 40: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	48, // 41: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	49, // 42: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	50, // 43: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	51, // 44: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	49, // 45: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	17, // 46: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	18, // 47: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	52, // 48: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	22, // 49: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	53, // 50: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	54, // 51: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	55, // 52: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	56, // 53: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
+	56, // 54: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
+	0,  // 55: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	34, // 56: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3169,6 +3208,8 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_Delete)(nil),
 		(*Command_BootstrapEvents)(nil),
 		(*Command_SetVoters)(nil),
+		(*Command_PutAuthority)(nil),
+		(*Command_UseGossipKey)(nil),
 		(*Command_UpdateMember)(nil),
 		(*Command_SetEventsVoter)(nil),
 	}

@@ -98,9 +98,10 @@ func (x *JoinRequest) GetMember() *Member {
 type JoinResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Certificate []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Authority   []byte                 `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`
-	GossipKey   []byte                 `protobuf:"bytes,3,opt,name=gossip_key,json=gossipKey,proto3" json:"gossip_key,omitempty"`
-	ClusterId   string                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// See Authority.chain.
+	Authority [][]byte `protobuf:"bytes,2,rep,name=authority,proto3" json:"authority,omitempty"`
+	GossipKey []byte   `protobuf:"bytes,3,opt,name=gossip_key,json=gossipKey,proto3" json:"gossip_key,omitempty"`
+	ClusterId string   `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Members to contact first.
 	Members []*Member `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
 	// Identifies the log's history; see FollowRequest.
@@ -146,7 +147,7 @@ func (x *JoinResponse) GetCertificate() []byte {
 	return nil
 }
 
-func (x *JoinResponse) GetAuthority() []byte {
+func (x *JoinResponse) GetAuthority() [][]byte {
 	if x != nil {
 		return x.Authority
 	}
@@ -181,12 +182,10 @@ func (x *JoinResponse) GetEpoch() string {
 	return ""
 }
 
-// RenewRequest is signed by the key of the old certificate.
+// RenewRequest comes from a node, whose ID derives from the key in the request.
 type RenewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Csr           []byte                 `protobuf:"bytes,1,opt,name=csr,proto3" json:"csr,omitempty"`
-	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -228,24 +227,15 @@ func (x *RenewRequest) GetCsr() []byte {
 	return nil
 }
 
-func (x *RenewRequest) GetCertificate() []byte {
-	if x != nil {
-		return x.Certificate
-	}
-	return nil
-}
-
-func (x *RenewRequest) GetSignature() []byte {
-	if x != nil {
-		return x.Signature
-	}
-	return nil
-}
-
-// RenewResponse carries the new certificate.
+// RenewResponse carries the new certificate, and what a node needs after a long absence.
 type RenewResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Certificate   []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Certificate []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// See SignResponse. If it is set, the other fields are not.
+	Removal []byte `protobuf:"bytes,240,opt,name=removal,proto3" json:"removal,omitempty"`
+	// See JoinResponse.
+	Authority     [][]byte  `protobuf:"bytes,241,rep,name=authority,proto3" json:"authority,omitempty"`
+	Members       []*Member `protobuf:"bytes,242,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -283,6 +273,27 @@ func (*RenewResponse) Descriptor() ([]byte, []int) {
 func (x *RenewResponse) GetCertificate() []byte {
 	if x != nil {
 		return x.Certificate
+	}
+	return nil
+}
+
+func (x *RenewResponse) GetRemoval() []byte {
+	if x != nil {
+		return x.Removal
+	}
+	return nil
+}
+
+func (x *RenewResponse) GetAuthority() [][]byte {
+	if x != nil {
+		return x.Authority
+	}
+	return nil
+}
+
+func (x *RenewResponse) GetMembers() []*Member {
+	if x != nil {
+		return x.Members
 	}
 	return nil
 }
@@ -789,8 +800,10 @@ func (*SignRequest_Renew) isSignRequest_Kind() {}
 
 // SignResponse carries the signed certificate.
 type SignResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Certificate   []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Certificate []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// For a node that was removed, the CA's signature of that fact replaces the certificate.
+	Removal       []byte `protobuf:"bytes,240,opt,name=removal,proto3" json:"removal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -832,10 +845,18 @@ func (x *SignResponse) GetCertificate() []byte {
 	return nil
 }
 
+func (x *SignResponse) GetRemoval() []byte {
+	if x != nil {
+		return x.Removal
+	}
+	return nil
+}
+
 // StoreCAKeysRequest carries the CA key and the key-encryption key.
 type StoreCAKeysRequest struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	AuthorityKey []byte                 `protobuf:"bytes,1,opt,name=authority_key,json=authorityKey,proto3" json:"authority_key,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In PEM. There are several during a rotation.
+	AuthorityKey []byte `protobuf:"bytes,1,opt,name=authority_key,json=authorityKey,proto3" json:"authority_key,omitempty"`
 	// The key-encryption keys, concatenated.
 	Kek           []byte `protobuf:"bytes,2,opt,name=kek,proto3" json:"kek,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1231,9 +1252,9 @@ type HelloResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set if the request had a claim.
 	Claim *IdentityClaim `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
-	// The peer address and boot number that gossip last saw for the caller's node ID.
-	CallerAddress string `protobuf:"bytes,2,opt,name=caller_address,json=callerAddress,proto3" json:"caller_address,omitempty"`
-	CallerBoot    uint64 `protobuf:"varint,3,opt,name=caller_boot,json=callerBoot,proto3" json:"caller_boot,omitempty"`
+	// The metadata and boot number that gossip last saw for the caller's node ID.
+	CallerMeta    *GossipMeta `protobuf:"bytes,240,opt,name=caller_meta,json=callerMeta,proto3" json:"caller_meta,omitempty"`
+	CallerBoot    uint64      `protobuf:"varint,3,opt,name=caller_boot,json=callerBoot,proto3" json:"caller_boot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1275,11 +1296,11 @@ func (x *HelloResponse) GetClaim() *IdentityClaim {
 	return nil
 }
 
-func (x *HelloResponse) GetCallerAddress() string {
+func (x *HelloResponse) GetCallerMeta() *GossipMeta {
 	if x != nil {
-		return x.CallerAddress
+		return x.CallerMeta
 	}
-	return ""
+	return nil
 }
 
 func (x *HelloResponse) GetCallerBoot() uint64 {
@@ -1292,18 +1313,21 @@ func (x *HelloResponse) GetCallerBoot() uint64 {
 // GossipMeta is the metadata that a node gossips about itself. It is only a hint and
 // must fit in 512 bytes.
 type GossipMeta struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	ApiAddress    string                 `protobuf:"bytes,2,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
-	PeerAddress   string                 `protobuf:"bytes,3,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	FeatureLevel  uint32                 `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	Draining      bool                   `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
-	Os            string                 `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
-	Arch          string                 `protobuf:"bytes,7,opt,name=arch,proto3" json:"arch,omitempty"`
-	Cpus          uint32                 `protobuf:"varint,8,opt,name=cpus,proto3" json:"cpus,omitempty"`
-	MemoryBytes   uint64                 `protobuf:"varint,9,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	Runtimes      []string               `protobuf:"bytes,10,rep,name=runtimes,proto3" json:"runtimes,omitempty"`
-	SandboxLevel  uint32                 `protobuf:"varint,11,opt,name=sandbox_level,json=sandboxLevel,proto3" json:"sandbox_level,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	ApiAddress   string                 `protobuf:"bytes,2,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
+	PeerAddress  string                 `protobuf:"bytes,3,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
+	FeatureLevel uint32                 `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	Draining     bool                   `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
+	Os           string                 `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
+	Arch         string                 `protobuf:"bytes,7,opt,name=arch,proto3" json:"arch,omitempty"`
+	Cpus         uint32                 `protobuf:"varint,8,opt,name=cpus,proto3" json:"cpus,omitempty"`
+	MemoryBytes  uint64                 `protobuf:"varint,9,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	Runtimes     []string               `protobuf:"bytes,10,rep,name=runtimes,proto3" json:"runtimes,omitempty"`
+	SandboxLevel uint32                 `protobuf:"varint,11,opt,name=sandbox_level,json=sandboxLevel,proto3" json:"sandbox_level,omitempty"`
+	// The node's key in PKIX DER, and its signature of the boot number and both addresses.
+	PublicKey     []byte `protobuf:"bytes,240,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	Signature     []byte `protobuf:"bytes,241,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1413,6 +1437,20 @@ func (x *GossipMeta) GetSandboxLevel() uint32 {
 		return x.SandboxLevel
 	}
 	return 0
+}
+
+func (x *GossipMeta) GetPublicKey() []byte {
+	if x != nil {
+		return x.PublicKey
+	}
+	return nil
+}
+
+func (x *GossipMeta) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
 }
 
 // GossipWarm is one change of a node's warm set.
@@ -1619,19 +1657,20 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\x06member\x18\x04 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\"\xd6\x01\n" +
 	"\fJoinResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x1c\n" +
-	"\tauthority\x18\x02 \x01(\fR\tauthority\x12\x1d\n" +
+	"\tauthority\x18\x02 \x03(\fR\tauthority\x12\x1d\n" +
 	"\n" +
 	"gossip_key\x18\x03 \x01(\fR\tgossipKey\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x122\n" +
 	"\amembers\x18\x05 \x03(\v2\x18.covey.cluster.v1.MemberR\amembers\x12\x14\n" +
-	"\x05epoch\x18\x06 \x01(\tR\x05epoch\"`\n" +
+	"\x05epoch\x18\x06 \x01(\tR\x05epoch\" \n" +
 	"\fRenewRequest\x12\x10\n" +
-	"\x03csr\x18\x01 \x01(\fR\x03csr\x12 \n" +
-	"\vcertificate\x18\x02 \x01(\fR\vcertificate\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\fR\tsignature\"1\n" +
+	"\x03csr\x18\x01 \x01(\fR\x03csr\"\xa0\x01\n" +
 	"\rRenewResponse\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"E\n" +
+	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x19\n" +
+	"\aremoval\x18\xf0\x01 \x01(\fR\aremoval\x12\x1d\n" +
+	"\tauthority\x18\xf1\x01 \x03(\fR\tauthority\x123\n" +
+	"\amembers\x18\xf2\x01 \x03(\v2\x18.covey.cluster.v1.MemberR\amembers\"E\n" +
 	"\x0eProposeRequest\x123\n" +
 	"\acommand\x18\x01 \x01(\v2\x19.covey.cluster.v1.CommandR\acommand\"C\n" +
 	"\x0fProposeResponse\x120\n" +
@@ -1657,9 +1696,10 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\vSignRequest\x123\n" +
 	"\x04join\x18\x01 \x01(\v2\x1d.covey.cluster.v1.JoinRequestH\x00R\x04join\x126\n" +
 	"\x05renew\x18\x02 \x01(\v2\x1e.covey.cluster.v1.RenewRequestH\x00R\x05renewB\x06\n" +
-	"\x04kind\"0\n" +
+	"\x04kind\"K\n" +
 	"\fSignResponse\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"K\n" +
+	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x19\n" +
+	"\aremoval\x18\xf0\x01 \x01(\fR\aremoval\"K\n" +
 	"\x12StoreCAKeysRequest\x12#\n" +
 	"\rauthority_key\x18\x01 \x01(\fR\fauthorityKey\x12\x10\n" +
 	"\x03kek\x18\x02 \x01(\fR\x03kek\"\x15\n" +
@@ -1690,12 +1730,13 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
 	"\tlast_term\x18\x03 \x01(\x04R\blastTerm\x12\x1d\n" +
 	"\n" +
-	"last_index\x18\x04 \x01(\x04R\tlastIndex\"\x8e\x01\n" +
+	"last_index\x18\x04 \x01(\x04R\tlastIndex\"\xa7\x01\n" +
 	"\rHelloResponse\x125\n" +
-	"\x05claim\x18\x01 \x01(\v2\x1f.covey.cluster.v1.IdentityClaimR\x05claim\x12%\n" +
-	"\x0ecaller_address\x18\x02 \x01(\tR\rcallerAddress\x12\x1f\n" +
+	"\x05claim\x18\x01 \x01(\v2\x1f.covey.cluster.v1.IdentityClaimR\x05claim\x12>\n" +
+	"\vcaller_meta\x18\xf0\x01 \x01(\v2\x1c.covey.cluster.v1.GossipMetaR\n" +
+	"callerMeta\x12\x1f\n" +
 	"\vcaller_boot\x18\x03 \x01(\x04R\n" +
-	"callerBoot\"\xc1\x02\n" +
+	"callerBoot\"\x80\x03\n" +
 	"\n" +
 	"GossipMeta\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
@@ -1710,7 +1751,10 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\fmemory_bytes\x18\t \x01(\x04R\vmemoryBytes\x12\x1a\n" +
 	"\bruntimes\x18\n" +
 	" \x03(\tR\bruntimes\x12#\n" +
-	"\rsandbox_level\x18\v \x01(\rR\fsandboxLevel\"v\n" +
+	"\rsandbox_level\x18\v \x01(\rR\fsandboxLevel\x12\x1e\n" +
+	"\n" +
+	"public_key\x18\xf0\x01 \x01(\fR\tpublicKey\x12\x1d\n" +
+	"\tsignature\x18\xf1\x01 \x01(\fR\tsignature\"v\n" +
 	"\n" +
 	"GossipWarm\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
@@ -1786,42 +1830,44 @@ var file_cluster_clusterpb_control_proto_goTypes = []any{
 var file_cluster_clusterpb_control_proto_depIdxs = []int32{
 	28, // 0: covey.cluster.v1.JoinRequest.member:type_name -> covey.cluster.v1.Member
 	28, // 1: covey.cluster.v1.JoinResponse.members:type_name -> covey.cluster.v1.Member
-	29, // 2: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
-	30, // 3: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
-	10, // 4: covey.cluster.v1.FollowResponse.snapshot:type_name -> covey.cluster.v1.SnapshotChunk
-	11, // 5: covey.cluster.v1.FollowResponse.entries:type_name -> covey.cluster.v1.Entry
-	0,  // 6: covey.cluster.v1.SignRequest.join:type_name -> covey.cluster.v1.JoinRequest
-	2,  // 7: covey.cluster.v1.SignRequest.renew:type_name -> covey.cluster.v1.RenewRequest
-	26, // 8: covey.cluster.v1.CheckResponse.groups:type_name -> covey.cluster.v1.CheckResponse.GroupsEntry
-	19, // 9: covey.cluster.v1.HelloRequest.claim:type_name -> covey.cluster.v1.IdentityClaim
-	27, // 10: covey.cluster.v1.IdentityClaim.groups:type_name -> covey.cluster.v1.IdentityClaim.GroupsEntry
-	19, // 11: covey.cluster.v1.HelloResponse.claim:type_name -> covey.cluster.v1.IdentityClaim
-	24, // 12: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
-	20, // 13: covey.cluster.v1.CheckResponse.GroupsEntry.value:type_name -> covey.cluster.v1.GroupPosition
-	20, // 14: covey.cluster.v1.IdentityClaim.GroupsEntry.value:type_name -> covey.cluster.v1.GroupPosition
-	0,  // 15: covey.cluster.v1.JoinService.Join:input_type -> covey.cluster.v1.JoinRequest
-	2,  // 16: covey.cluster.v1.JoinService.Renew:input_type -> covey.cluster.v1.RenewRequest
-	4,  // 17: covey.cluster.v1.ControlService.Propose:input_type -> covey.cluster.v1.ProposeRequest
-	6,  // 18: covey.cluster.v1.ControlService.ReadIndex:input_type -> covey.cluster.v1.ReadIndexRequest
-	8,  // 19: covey.cluster.v1.ControlService.Follow:input_type -> covey.cluster.v1.FollowRequest
-	12, // 20: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
-	14, // 21: covey.cluster.v1.ControlService.StoreCAKeys:input_type -> covey.cluster.v1.StoreCAKeysRequest
-	16, // 22: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
-	18, // 23: covey.cluster.v1.ControlService.Hello:input_type -> covey.cluster.v1.HelloRequest
-	1,  // 24: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
-	3,  // 25: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
-	5,  // 26: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
-	7,  // 27: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
-	9,  // 28: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
-	13, // 29: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
-	15, // 30: covey.cluster.v1.ControlService.StoreCAKeys:output_type -> covey.cluster.v1.StoreCAKeysResponse
-	17, // 31: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
-	21, // 32: covey.cluster.v1.ControlService.Hello:output_type -> covey.cluster.v1.HelloResponse
-	24, // [24:33] is the sub-list for method output_type
-	15, // [15:24] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	28, // 2: covey.cluster.v1.RenewResponse.members:type_name -> covey.cluster.v1.Member
+	29, // 3: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
+	30, // 4: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
+	10, // 5: covey.cluster.v1.FollowResponse.snapshot:type_name -> covey.cluster.v1.SnapshotChunk
+	11, // 6: covey.cluster.v1.FollowResponse.entries:type_name -> covey.cluster.v1.Entry
+	0,  // 7: covey.cluster.v1.SignRequest.join:type_name -> covey.cluster.v1.JoinRequest
+	2,  // 8: covey.cluster.v1.SignRequest.renew:type_name -> covey.cluster.v1.RenewRequest
+	26, // 9: covey.cluster.v1.CheckResponse.groups:type_name -> covey.cluster.v1.CheckResponse.GroupsEntry
+	19, // 10: covey.cluster.v1.HelloRequest.claim:type_name -> covey.cluster.v1.IdentityClaim
+	27, // 11: covey.cluster.v1.IdentityClaim.groups:type_name -> covey.cluster.v1.IdentityClaim.GroupsEntry
+	19, // 12: covey.cluster.v1.HelloResponse.claim:type_name -> covey.cluster.v1.IdentityClaim
+	22, // 13: covey.cluster.v1.HelloResponse.caller_meta:type_name -> covey.cluster.v1.GossipMeta
+	24, // 14: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
+	20, // 15: covey.cluster.v1.CheckResponse.GroupsEntry.value:type_name -> covey.cluster.v1.GroupPosition
+	20, // 16: covey.cluster.v1.IdentityClaim.GroupsEntry.value:type_name -> covey.cluster.v1.GroupPosition
+	0,  // 17: covey.cluster.v1.JoinService.Join:input_type -> covey.cluster.v1.JoinRequest
+	2,  // 18: covey.cluster.v1.JoinService.Renew:input_type -> covey.cluster.v1.RenewRequest
+	4,  // 19: covey.cluster.v1.ControlService.Propose:input_type -> covey.cluster.v1.ProposeRequest
+	6,  // 20: covey.cluster.v1.ControlService.ReadIndex:input_type -> covey.cluster.v1.ReadIndexRequest
+	8,  // 21: covey.cluster.v1.ControlService.Follow:input_type -> covey.cluster.v1.FollowRequest
+	12, // 22: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
+	14, // 23: covey.cluster.v1.ControlService.StoreCAKeys:input_type -> covey.cluster.v1.StoreCAKeysRequest
+	16, // 24: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
+	18, // 25: covey.cluster.v1.ControlService.Hello:input_type -> covey.cluster.v1.HelloRequest
+	1,  // 26: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
+	3,  // 27: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
+	5,  // 28: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
+	7,  // 29: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
+	9,  // 30: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
+	13, // 31: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
+	15, // 32: covey.cluster.v1.ControlService.StoreCAKeys:output_type -> covey.cluster.v1.StoreCAKeysResponse
+	17, // 33: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
+	21, // 34: covey.cluster.v1.ControlService.Hello:output_type -> covey.cluster.v1.HelloResponse
+	26, // [26:35] is the sub-list for method output_type
+	17, // [17:26] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_control_proto_init() }

@@ -35,8 +35,7 @@ type JoinServiceClient interface {
 	// Join adds a machine to the cluster. It consumes one use of a join token, records
 	// the member and signs its certificate. It is idempotent per node.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Renew issues a new certificate to a member that proves possession of its old one,
-	// which may have expired.
+	// Renew issues a new certificate for a member's key. It needs no quorum.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
 }
 
@@ -77,8 +76,7 @@ type JoinServiceServer interface {
 	// Join adds a machine to the cluster. It consumes one use of a join token, records
 	// the member and signs its certificate. It is idempotent per node.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Renew issues a new certificate to a member that proves possession of its old one,
-	// which may have expired.
+	// Renew issues a new certificate for a member's key. It needs no quorum.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
 	mustEmbedUnimplementedJoinServiceServer()
 }

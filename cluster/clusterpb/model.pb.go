@@ -2048,6 +2048,8 @@ type Token struct {
 	CreatedUnixMs int64  `protobuf:"varint,7,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
 	// 0 means never.
 	ExpiresUnixMs int64 `protobuf:"varint,8,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
+	// The hash of the CA that the token's text names, in hex. Empty for an access key.
+	CaHash string `protobuf:"bytes,240,opt,name=ca_hash,json=caHash,proto3" json:"ca_hash,omitempty"`
 	// Number of nodes that may join with it; 0 means unlimited. Join tokens only.
 	Uses uint32 `protobuf:"varint,9,opt,name=uses,proto3" json:"uses,omitempty"`
 	// Nodes that joined with it, if uses is bounded.
@@ -2145,6 +2147,13 @@ func (x *Token) GetExpiresUnixMs() int64 {
 		return x.ExpiresUnixMs
 	}
 	return 0
+}
+
+func (x *Token) GetCaHash() string {
+	if x != nil {
+		return x.CaHash
+	}
+	return ""
 }
 
 func (x *Token) GetUses() uint32 {
@@ -2740,6 +2749,116 @@ func (x *SealingKey) GetRetired() [][]byte {
 	return nil
 }
 
+// Authority holds the certificates of the cluster's CA, once it has been rotated.
+type Authority struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The CA alone or, until the rotation is finished: the new CA signed by the old one, the new
+	// CA, and the old one. All are in DER.
+	Chain [][]byte `protobuf:"bytes,1,rep,name=chain,proto3" json:"chain,omitempty"`
+	// Set by the state machine.
+	ChangedUnixMs int64 `protobuf:"varint,2,opt,name=changed_unix_ms,json=changedUnixMs,proto3" json:"changed_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Authority) Reset() {
+	*x = Authority{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Authority) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Authority) ProtoMessage() {}
+
+func (x *Authority) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Authority.ProtoReflect.Descriptor instead.
+func (*Authority) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Authority) GetChain() [][]byte {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
+func (x *Authority) GetChangedUnixMs() int64 {
+	if x != nil {
+		return x.ChangedUnixMs
+	}
+	return 0
+}
+
+// GossipKey names the key that encrypts gossip. Members get the key itself from each other.
+type GossipKey struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Fingerprint []byte                 `protobuf:"bytes,1,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// How many nodes had been removed when the key was created. None of them knows it.
+	Removed       uint32 `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GossipKey) Reset() {
+	*x = GossipKey{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GossipKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GossipKey) ProtoMessage() {}
+
+func (x *GossipKey) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
+func (*GossipKey) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *GossipKey) GetFingerprint() []byte {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return nil
+}
+
+func (x *GossipKey) GetRemoved() uint32 {
+	if x != nil {
+		return x.Removed
+	}
+	return 0
+}
+
 var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
@@ -2924,7 +3043,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
 	"everywhere\x18\x02 \x01(\bR\n" +
 	"everywhere\x123\n" +
-	"\x06shares\x18\x03 \x03(\v2\x1b.covey.cluster.v1.NodeShareR\x06shares\"\x82\x03\n" +
+	"\x06shares\x18\x03 \x03(\v2\x1b.covey.cluster.v1.NodeShareR\x06shares\"\x9c\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12/\n" +
@@ -2933,7 +3052,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x03app\x18\x05 \x01(\tR\x03app\x12 \n" +
 	"\vdescription\x18\x06 \x01(\tR\vdescription\x12&\n" +
 	"\x0fcreated_unix_ms\x18\a \x01(\x03R\rcreatedUnixMs\x12&\n" +
-	"\x0fexpires_unix_ms\x18\b \x01(\x03R\rexpiresUnixMs\x12\x12\n" +
+	"\x0fexpires_unix_ms\x18\b \x01(\x03R\rexpiresUnixMs\x12\x18\n" +
+	"\aca_hash\x18\xf0\x01 \x01(\tR\x06caHash\x12\x12\n" +
 	"\x04uses\x18\t \x01(\rR\x04uses\x12\x17\n" +
 	"\aused_by\x18\n" +
 	" \x03(\tR\x06usedBy\x12\x16\n" +
@@ -2985,7 +3105,13 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\acurrent\x18\x01 \x01(\fR\acurrent\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12&\n" +
 	"\x0frotated_unix_ms\x18\x03 \x01(\x03R\rrotatedUnixMs\x12\x18\n" +
-	"\aretired\x18\x04 \x03(\fR\aretired*Q\n" +
+	"\aretired\x18\x04 \x03(\fR\aretired\"I\n" +
+	"\tAuthority\x12\x14\n" +
+	"\x05chain\x18\x01 \x03(\fR\x05chain\x12&\n" +
+	"\x0fchanged_unix_ms\x18\x02 \x01(\x03R\rchangedUnixMs\"G\n" +
+	"\tGossipKey\x12 \n" +
+	"\vfingerprint\x18\x01 \x01(\fR\vfingerprint\x12\x18\n" +
+	"\aremoved\x18\x02 \x01(\rR\aremoved*Q\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rROLE_OBSERVER\x10\x01\x12\x10\n" +
@@ -3022,7 +3148,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),              // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
@@ -3055,29 +3181,31 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*AwsSdk)(nil),         // 28: covey.cluster.v1.AwsSdk
 	(*Secret)(nil),         // 29: covey.cluster.v1.Secret
 	(*SealingKey)(nil),     // 30: covey.cluster.v1.SealingKey
-	nil,                    // 31: covey.cluster.v1.Member.VersionsEntry
-	nil,                    // 32: covey.cluster.v1.Member.LabelsEntry
-	nil,                    // 33: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                    // 34: covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	(*AdvisoryPolicy)(nil), // 35: covey.cluster.v1.AdvisoryPolicy
+	(*Authority)(nil),      // 31: covey.cluster.v1.Authority
+	(*GossipKey)(nil),      // 32: covey.cluster.v1.GossipKey
+	nil,                    // 33: covey.cluster.v1.Member.VersionsEntry
+	nil,                    // 34: covey.cluster.v1.Member.LabelsEntry
+	nil,                    // 35: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                    // 36: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AdvisoryPolicy)(nil), // 37: covey.cluster.v1.AdvisoryPolicy
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	31, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	33, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	32, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	34, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
 	7,  // 4: covey.cluster.v1.Artifact.image:type_name -> covey.cluster.v1.Image
 	8,  // 5: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Layer
-	33, // 6: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	35, // 6: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
 	6,  // 7: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
 	12, // 8: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
 	13, // 9: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	34, // 10: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	36, // 10: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
 	10, // 11: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
 	9,  // 12: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
 	14, // 13: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
 	15, // 14: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	35, // 15: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	37, // 15: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
 	5,  // 16: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
 	17, // 17: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
 	18, // 18: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
@@ -3106,7 +3234,7 @@ func file_cluster_clusterpb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -333,7 +333,9 @@ type SnapshotHeader struct {
 	SealingKey          *SealingKey   `protobuf:"bytes,140,opt,name=sealing_key,json=sealingKey,proto3" json:"sealing_key,omitempty"`
 	BlobStore           *BlobStore    `protobuf:"bytes,220,opt,name=blob_store,json=blobStore,proto3" json:"blob_store,omitempty"`
 	// See SetVoters.
-	Voters        uint32 `protobuf:"varint,230,opt,name=voters,proto3" json:"voters,omitempty"`
+	Voters        uint32     `protobuf:"varint,230,opt,name=voters,proto3" json:"voters,omitempty"`
+	Authority     *Authority `protobuf:"bytes,240,opt,name=authority,proto3" json:"authority,omitempty"`
+	GossipKey     *GossipKey `protobuf:"bytes,241,opt,name=gossip_key,json=gossipKey,proto3" json:"gossip_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,6 +452,20 @@ func (x *SnapshotHeader) GetVoters() uint32 {
 		return x.Voters
 	}
 	return 0
+}
+
+func (x *SnapshotHeader) GetAuthority() *Authority {
+	if x != nil {
+		return x.Authority
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetGossipKey() *GossipKey {
+	if x != nil {
+		return x.GossipKey
+	}
+	return nil
 }
 
 // SnapshotTrailer ends a stream, so that readers can detect truncation.
@@ -839,7 +855,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x128\n" +
 	"\bresource\x18\r \x01(\v2\x1a.covey.cluster.v1.ResourceH\x00R\bresource\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailerB\b\n" +
-	"\x06record\"\x9a\x04\n" +
+	"\x06record\"\x93\x05\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x1d\n" +
@@ -858,7 +874,10 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"sealingKey\x12;\n" +
 	"\n" +
 	"blob_store\x18\xdc\x01 \x01(\v2\x1b.covey.cluster.v1.BlobStoreR\tblobStore\x12\x17\n" +
-	"\x06voters\x18\xe6\x01 \x01(\rR\x06voters\"C\n" +
+	"\x06voters\x18\xe6\x01 \x01(\rR\x06voters\x12:\n" +
+	"\tauthority\x18\xf0\x01 \x01(\v2\x1b.covey.cluster.v1.AuthorityR\tauthority\x12;\n" +
+	"\n" +
+	"gossip_key\x18\xf1\x01 \x01(\v2\x1b.covey.cluster.v1.GossipKeyR\tgossipKey\"C\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"[\n" +
@@ -919,8 +938,10 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Advisories)(nil),      // 18: covey.cluster.v1.Advisories
 	(*SealingKey)(nil),      // 19: covey.cluster.v1.SealingKey
 	(*BlobStore)(nil),       // 20: covey.cluster.v1.BlobStore
-	(*Usage)(nil),           // 21: covey.cluster.v1.Usage
-	(*Result)(nil),          // 22: covey.cluster.v1.Result
+	(*Authority)(nil),       // 21: covey.cluster.v1.Authority
+	(*GossipKey)(nil),       // 22: covey.cluster.v1.GossipKey
+	(*Usage)(nil),           // 23: covey.cluster.v1.Usage
+	(*Result)(nil),          // 24: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -943,13 +964,15 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	18, // 17: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
 	19, // 18: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
 	20, // 19: covey.cluster.v1.SnapshotHeader.blob_store:type_name -> covey.cluster.v1.BlobStore
-	21, // 20: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	22, // 21: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	21, // 20: covey.cluster.v1.SnapshotHeader.authority:type_name -> covey.cluster.v1.Authority
+	22, // 21: covey.cluster.v1.SnapshotHeader.gossip_key:type_name -> covey.cluster.v1.GossipKey
+	23, // 22: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	24, // 23: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }

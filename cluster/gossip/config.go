@@ -21,7 +21,7 @@ type Config struct {
 	// ID and Boot identify this node. Boot increases with every start.
 	ID   state.NodeID
 	Boot uint64
-	// Cluster keeps clusters apart. Key is the 32-byte AES-256 encryption key.
+	// Cluster keeps clusters apart. Key is the first 32-byte AES-256 encryption key; see Gossip.SetKey.
 	Cluster state.ClusterID
 	Key     []byte
 	// Bind is the address to listen on, TCP and UDP; port 0 picks one.
@@ -34,6 +34,9 @@ type Config struct {
 	// Admit returns an error to reject a node. It runs under memberlist's lock and must
 	// not block.
 	Admit func(state.NodeID) error
+	// Authentic, if set, reports whether a boot number and metadata come from the node itself.
+	// Others are ignored. It runs under memberlist's lock.
+	Authentic func(node state.NodeID, boot uint64, meta *clusterpb.GossipMeta) bool
 	// Known returns each member's possible gossip addresses, for contacting members
 	// that appear to be down.
 	Known func() map[state.NodeID][]string

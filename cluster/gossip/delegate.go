@@ -83,13 +83,23 @@ func (d delegate) MergeRemoteState(data []byte, _ bool) {
 	d.g.wake()
 }
 
-// NotifyAlive rejects malformed names and removed nodes.
+// NotifyAlive rejects malformed names, nodes that are not members, and forged metadata.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
-	id, _, err := parseName(n.Name)
+	id, boot, err := parseName(n.Name)
 	if err != nil {
 		return err
 	}
-	return d.g.cfg.Admit(id)
+	if err := d.g.cfg.Admit(id); err != nil || d.g.cfg.Authentic == nil || id == d.g.cfg.ID && boot == d.g.cfg.Boot {
+		return err // memberlist refutes what others say about this process
+	}
+	d.g.mu.Lock()
+	checked, ok := d.g.running[n.Name] // every push/pull repeats all nodes
+	d.g.mu.Unlock()
+	meta := &clusterpb.GossipMeta{}
+	if proto.Unmarshal(n.Meta, meta) == nil && (ok && proto.Equal(meta, checked.Meta) || d.g.cfg.Authentic(id, boot, meta)) {
+		return nil
+	}
+	return fmt.Errorf("node %s has not signed this metadata", id)
 }
 
 // NotifyJoin records that a node is alive.

@@ -1,8 +1,8 @@
 // Package gossip spreads hints between nodes: which nodes are alive, their addresses,
 // and where each function is warm. It is the only package that imports memberlist.
 //
-// Gossip is never trusted for privileged decisions. Any holder of the gossip key can
-// impersonate any node, so gossip only determines which node to try first. Every
+// Gossip is never trusted for privileged decisions. Nodes sign their boot numbers and
+// addresses, but any member can lie about the rest, so gossip only determines which node to try first. Every
 // connection is authenticated separately, and membership and roles come from the
 // replicated state.
 //

@@ -7,8 +7,11 @@ import (
 	"crypto/sha256"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 )
 
 const (
@@ -18,12 +21,12 @@ const (
 	proofTimeout = 5 * time.Second
 )
 
-// streamKey is the gossip key, used to authenticate TCP connections.
-type streamKey []byte
+// streamKey authenticates TCP connections with the gossip keys.
+type streamKey struct{ ring *memberlist.Keyring }
 
 // answer returns the proof for a challenge.
-func (k streamKey) answer(challenge []byte) []byte {
-	mac := hmac.New(sha256.New, k)
+func answer(key, challenge []byte) []byte {
+	mac := hmac.New(sha256.New, key)
 	mac.Write([]byte("covey gossip stream"))
 	mac.Write(challenge)
 	return mac.Sum(nil)
@@ -36,7 +39,7 @@ func (k streamKey) prove(c net.Conn, timeout time.Duration) error {
 	if _, err := io.ReadFull(c, challenge); err != nil {
 		return err
 	}
-	_, err := c.Write(k.answer(challenge))
+	_, err := c.Write(answer(k.ring.GetPrimaryKey(), challenge))
 	return err
 }
 
@@ -49,7 +52,7 @@ func (k streamKey) check(c net.Conn) bool {
 		return false
 	}
 	_, err := io.ReadFull(c, proof)
-	return err == nil && hmac.Equal(proof, k.answer(challenge))
+	return err == nil && slices.ContainsFunc(k.ring.GetKeys(), func(key []byte) bool { return hmac.Equal(proof, answer(key, challenge)) })
 }
 
 // gate passes on only the connections of cluster members. memberlist would buffer up to

@@ -1,17 +1,25 @@
 package gossip
 
 import (
+	"fmt"
 	"net"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 )
+
+func keyOf(name string) streamKey {
+	ring, _ := memberlist.NewKeyring(nil, fmt.Appendf(nil, "%32s", name))
+	return streamKey{ring}
+}
 
 func TestGateAdmitsOnlyMembers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		accepted := make(chan net.Conn)
-		g := newGate(streamKey("right"), accepted)
+		g := newGate(keyOf("right"), accepted)
 		defer g.close()
 		connect := func() net.Conn {
 			ours, theirs := net.Pipe()
@@ -27,7 +35,7 @@ func TestGateAdmitsOnlyMembers(t *testing.T) {
 			t.Error("the oldest silent connection is still open")
 		}
 		for _, key := range []string{"wrong", "right"} {
-			if err := streamKey(key).prove(connect(), time.Second); err != nil {
+			if err := keyOf(key).prove(connect(), time.Second); err != nil {
 				t.Fatal(err)
 			}
 			admitted := true

@@ -52,6 +52,10 @@ type Gossip struct {
 	list  *memberlist.Memberlist
 	queue *memberlist.TransmitLimitedQueue
 	warm  *warmSets
+	keys  *memberlist.Keyring
+	// newKey carries keys to rotateKeys. rekeyed tells Run that one is in use, and has capacity 1.
+	newKey  chan []byte
+	rekeyed chan struct{}
 	// address is the advertised address. It never changes.
 	address string
 	// signal wakes Run. It has capacity 1, so wake-ups coalesce.
@@ -82,12 +86,19 @@ func New(cfg Config) (*Gossip, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	keys, err := memberlist.NewKeyring(nil, cfg.Key)
+	if err != nil {
+		return nil, fmt.Errorf("start gossip: %w", err)
+	}
 	dialCtx, stopDial := context.WithCancel(context.Background())
 	g := &Gossip{
 		cfg:      cfg,
 		log:      cfg.Logger.With().Str("component", "gossip").Logger(),
 		warm:     newWarmSets(cfg.ID, cfg.Boot),
 		signal:   make(chan struct{}, 1),
+		keys:     keys,
+		newKey:   make(chan []byte),
+		rekeyed:  make(chan struct{}, 1),
 		stopDial: stopDial,
 		meta:     proto.CloneOf(cfg.Meta),
 		peers:    map[state.NodeID]Peer{},
@@ -148,7 +159,7 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 	c.Logger = logadapt.NewStandard(g.log, "memberlist")
 	listen := g.cfg.Listen
 	if listen == nil {
-		listen = streamKey(g.cfg.Key).listen
+		listen = streamKey{g.keys}.listen
 	}
 	transport, bound, err := listen(dialCtx, host, port, c.Logger)
 	if err != nil {
@@ -165,7 +176,7 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 	}
 	c.Name = nodeName(g.cfg.ID, g.cfg.Boot)
 	c.Label = string(g.cfg.Cluster)
-	c.SecretKey = g.cfg.Key
+	c.Keyring = g.keys
 	// Joins do not require a node name, because the caller cannot know the boot number;
 	// NotifyAlive checks names instead. Compression gains nothing on small messages and
 	// adds attack surface.
@@ -256,6 +267,9 @@ func (g *Gossip) Generation() uint64 { return g.generation.Load() }
 // Run delivers changes to the callbacks and contacts missing members until ctx is done.
 // It leaves memberlist running, so that the node can still call Leave.
 func (g *Gossip) Run(ctx context.Context) error {
+	var rotating sync.WaitGroup
+	defer rotating.Wait()
+	rotating.Go(func() { g.rotateKeys(ctx) })
 	wait := backoff.New(2*firstRejoin, g.cfg.Timings.Rejoin)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -267,6 +281,8 @@ func (g *Gossip) Run(ctx context.Context) error {
 			if g.dispatch() {
 				wait.Reset()
 			}
+		case <-g.rekeyed: // a node that missed a rotation can only now reach the others
+			timer.Reset(0)
 		case <-timer.C:
 			g.forgetRemoved()
 			g.rejoin(ctx)

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"math/big"
 	"net/url"
+	"strconv"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -26,7 +27,7 @@ const (
 	validFrom = 0
 
 	// neverExpires is the CA's expiry time (RFC 5280, 4.1.2.5), because replacing the CA
-	// requires a new cluster.
+	// takes an operator, who must update the clients.
 	neverExpires = 253402300799
 )
 
@@ -35,12 +36,16 @@ const (
 type Authority struct {
 	cluster state.ClusterID
 	cert    *x509.Certificate
-	pool    *x509.CertPool    // Contains only cert.
-	key     *ecdsa.PrivateKey // Nil on nodes that may not sign.
+	chain   []*x509.Certificate // See Chain.
+	pool    *x509.CertPool      // Contains cert and, during a rotation, its predecessor.
+	key     *ecdsa.PrivateKey   // Nil on nodes that may not sign.
 }
 
 // NewAuthority creates the CA for a new cluster.
-func NewAuthority(cluster state.ClusterID) (*Authority, error) {
+func NewAuthority(cluster state.ClusterID) (*Authority, error) { return createAuthority(cluster, 1) }
+
+// createAuthority puts the generation into the subject, by which verifiers tell CAs apart.
+func createAuthority(cluster state.ClusterID, generation int) (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("generate authority key: %w", err)
@@ -51,7 +56,7 @@ func NewAuthority(cluster state.ClusterID) (*Authority, error) {
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial,
-		Subject:      pkix.Name{CommonName: "covey cluster", SerialNumber: string(cluster)},
+		Subject:      pkix.Name{CommonName: "covey cluster", SerialNumber: string(cluster), OrganizationalUnit: []string{strconv.Itoa(generation)}},
 		URIs:         []*url.URL{{Scheme: uriScheme, Host: string(cluster)}},
 		// Far in the past, to tolerate any clock error.
 		NotBefore:             time.Unix(validFrom, 0),
@@ -59,31 +64,40 @@ func NewAuthority(cluster state.ClusterID) (*Authority, error) {
 		KeyUsage:              x509.KeyUsageCertSign,
 		BasicConstraintsValid: true,
 		IsCA:                  true,
-		MaxPathLenZero:        true,
+		MaxPathLen:            1, // for its successor
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
 		return nil, fmt.Errorf("create authority certificate: %w", err)
 	}
-	return ParseAuthority(der, key)
+	a, err := ParseAuthority(der)
+	if err != nil {
+		return nil, err
+	}
+	return a.withKeyFrom(key), nil
 }
 
-// ParseAuthority parses a CA certificate. With a nil key the result can only verify. It
-// is an error if the key does not match the certificate.
-func ParseAuthority(der []byte, key *ecdsa.PrivateKey) (*Authority, error) {
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		return nil, fmt.Errorf("parse authority certificate: %w", err)
+// ParseAuthority parses the result of Chain. The CA can only verify.
+func ParseAuthority(chain ...[]byte) (*Authority, error) {
+	if len(chain) != 1 && len(chain) != 3 {
+		return nil, fmt.Errorf("parse authority: %d certificates: %w", len(chain), ErrWrongCA)
 	}
-	if !cert.IsCA || len(cert.URIs) != 1 || cert.URIs[0].Scheme != uriScheme || cert.URIs[0].Host == "" {
-		return nil, fmt.Errorf("parse authority certificate: %w", ErrWrongCA)
+	a := &Authority{pool: x509.NewCertPool()}
+	for i, der := range chain {
+		cert, err := x509.ParseCertificate(der)
+		if err != nil {
+			return nil, fmt.Errorf("parse authority certificate: %w", err)
+		}
+		if !cert.IsCA || len(cert.URIs) != 1 || cert.URIs[0].Scheme != uriScheme || cert.URIs[0].Host == "" {
+			return nil, fmt.Errorf("parse authority certificate: %w", ErrWrongCA)
+		}
+		if a.chain = append(a.chain, cert); i >= len(chain)/2 {
+			a.pool.AddCert(cert)
+		}
 	}
-	if key != nil && !key.PublicKey.Equal(cert.PublicKey) {
-		return nil, fmt.Errorf("parse authority key: %w", ErrWrongCA)
-	}
-	pool := x509.NewCertPool()
-	pool.AddCert(cert)
-	return &Authority{cluster: state.ClusterID(cert.URIs[0].Host), cert: cert, pool: pool, key: key}, nil
+	a.cert = a.chain[len(chain)/2]
+	a.cluster = state.ClusterID(a.cert.URIs[0].Host)
+	return a, nil
 }
 
 // Cluster returns the ID of the CA's cluster.
@@ -99,8 +113,18 @@ func (a *Authority) Hash() string { return hash(a.cert.Raw) }
 func (a *Authority) CanSign() bool { return a.key != nil }
 
 // WithoutKey returns a copy that can only verify.
-func (a *Authority) WithoutKey() *Authority {
-	return &Authority{cluster: a.cluster, cert: a.cert, pool: a.pool}
+func (a *Authority) WithoutKey() *Authority { return a.withKeyFrom() }
+
+// withKeyFrom returns a copy that can sign if one of keys is the CA's.
+func (a *Authority) withKeyFrom(keys ...*ecdsa.PrivateKey) *Authority {
+	next := *a
+	next.key = nil
+	for _, key := range keys {
+		if key.PublicKey.Equal(a.cert.PublicKey) {
+			next.key = key
+		}
+	}
+	return &next
 }
 
 // Sign issues a certificate for node. It uses only the public key from the request and
@@ -110,16 +134,9 @@ func (a *Authority) Sign(request []byte, node state.NodeID, now time.Time) ([]by
 	if a.key == nil {
 		return nil, ErrNoAuthority
 	}
-	csr, err := x509.ParseCertificateRequest(request)
+	public, err := requestedKey(request)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrBadRequest, err)
-	}
-	if err := csr.CheckSignature(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrBadRequest, err)
-	}
-	public, ok := csr.PublicKey.(*ecdsa.PublicKey)
-	if !ok || public.Curve != elliptic.P256() {
-		return nil, fmt.Errorf("%w: key is not ECDSA P-256", ErrBadRequest)
+		return nil, err
 	}
 	if node == "" {
 		return nil, fmt.Errorf("%w: no node id", ErrBadRequest)
@@ -145,16 +162,20 @@ func (a *Authority) Sign(request []byte, node state.NodeID, now time.Time) ([]by
 }
 
 // Verify checks that leaf was issued by this CA and is valid at now, and returns its
-// node ID. A zero now skips the validity check, so that a node with an expired
-// certificate can still authenticate its renewal.
-func (a *Authority) Verify(leaf *x509.Certificate, now time.Time) (state.NodeID, error) {
+// node ID. A zero now skips the validity check.
+func (a *Authority) Verify(leaf *x509.Certificate, now time.Time, intermediates ...*x509.Certificate) (state.NodeID, error) {
+	between := x509.NewCertPool()
+	for _, cert := range intermediates {
+		between.AddCert(cert)
+	}
 	if now.IsZero() {
 		now = leaf.NotBefore.Add(time.Second)
 	}
 	_, err := leaf.Verify(x509.VerifyOptions{
-		Roots:       a.pool,
-		CurrentTime: now,
-		KeyUsages:   []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		Roots:         a.pool,
+		Intermediates: between,
+		CurrentTime:   now,
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	})
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
 		return "", fmt.Errorf("verify certificate: %w", ErrWrongCA)
@@ -170,6 +191,22 @@ func (a *Authority) Verify(leaf *x509.Certificate, now time.Time) (state.NodeID,
 		return "", fmt.Errorf("verify certificate: %w", ErrNotOurs)
 	}
 	return node, nil
+}
+
+// requestedKey returns the key of a signing request, which must be signed with it.
+func requestedKey(request []byte) (*ecdsa.PublicKey, error) {
+	csr, err := x509.ParseCertificateRequest(request)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrBadRequest, err)
+	}
+	public, ok := csr.PublicKey.(*ecdsa.PublicKey)
+	if !ok || public.Curve != elliptic.P256() {
+		return nil, fmt.Errorf("%w: key is not ECDSA P-256", ErrBadRequest)
+	}
+	if err := csr.CheckSignature(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrBadRequest, err)
+	}
+	return public, nil
 }
 
 // newSerial returns a random 120-bit serial number.

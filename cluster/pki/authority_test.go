@@ -34,6 +34,9 @@ func newIdentity(t *testing.T, a *Authority, node state.NodeID, now time.Time) *
 	if err != nil {
 		t.Fatal(err)
 	}
+	if node == "" {
+		node, _ = DeriveNodeID(&key.PublicKey)
+	}
 	csr, err := NewRequest(key, node)
 	if err != nil {
 		t.Fatal(err)
@@ -127,32 +130,6 @@ func TestSignRefusesBadRequests(t *testing.T) {
 	}
 	if _, err := a.WithoutKey().Sign(good, "n", noon); !errors.Is(err, ErrNoAuthority) {
 		t.Errorf("without key: error is %v, want ErrNoAuthority", err)
-	}
-}
-
-func TestRenewalNeedsTheOldKey(t *testing.T) {
-	t.Parallel()
-	a := newAuthority(t, "c")
-	old := newIdentity(t, a, "n1", noon.Add(-2*CertificateLifetime)) // Long expired.
-	thief := newIdentity(t, a, "n2", noon)
-	key, _ := NewKey()
-	csr, _ := NewRequest(key, "n1")
-	signature, err := old.SignRenewal(csr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	node, err := a.VerifyRenewal(csr, old.Certificate(), signature)
-	if err != nil || node != "n1" {
-		t.Fatalf("renewal gives %q, %v; want n1", node, err)
-	}
-	stolen, _ := thief.SignRenewal(csr)
-	if _, err := a.VerifyRenewal(csr, old.Certificate(), stolen); !errors.Is(err, ErrBadRequest) {
-		t.Errorf("another node's signature: %v, want ErrBadRequest", err)
-	}
-	foreign := newIdentity(t, newAuthority(t, "c"), "n1", noon)
-	signature, _ = foreign.SignRenewal(csr)
-	if _, err := a.VerifyRenewal(csr, foreign.Certificate(), signature); !errors.Is(err, ErrWrongCA) {
-		t.Errorf("another authority's node: %v, want ErrWrongCA", err)
 	}
 }
 
@@ -273,10 +250,10 @@ func TestForeignCAKeysAreRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := newAuthority(t, "c")
-	if err := c.StoreCAKeys(CAKeys{AuthorityKey: other.key, KEK: NewSymmetricKey()}); !errors.Is(err, ErrWrongCA) {
+	if err := c.StoreCAKeys(CAKeys{AuthorityKeys: []*ecdsa.PrivateKey{other.key}, KEK: NewSymmetricKey()}); !errors.Is(err, ErrWrongCA) {
 		t.Errorf("error is %v, want ErrWrongCA", err)
 	}
-	if err := c.StoreCAKeys(CAKeys{AuthorityKey: a.key}); !errors.Is(err, ErrBadRequest) {
+	if err := c.StoreCAKeys(CAKeys{AuthorityKeys: []*ecdsa.PrivateKey{a.key}}); !errors.Is(err, ErrBadRequest) {
 		t.Errorf("without KEK: error is %v, want ErrBadRequest", err)
 	}
 	if c.Authority().CanSign() {

@@ -33,20 +33,21 @@ const SymmetricKeySize = 32
 
 // CAKeys holds the keys that only voters have. The zero value means no keys.
 type CAKeys struct {
-	AuthorityKey *ecdsa.PrivateKey
-	KEK          Keyring // Seals the secrets in the replicated state.
+	AuthorityKeys []*ecdsa.PrivateKey // There are several only during a rotation.
+	KEK           Keyring             // Seals the secrets in the replicated state.
 }
 
 // Credentials holds a node's keys in memory and persists them in a directory. It is
 // safe for concurrent use.
 type Credentials struct {
-	dir       string
-	gossipKey []byte
+	dir string
 
 	mu        sync.RWMutex
 	authority *Authority
 	identity  *Identity
-	kek       Keyring // Nil unless this node has the CA keys.
+	gossipKey []byte
+	caKeys    []*ecdsa.PrivateKey // Nil unless this node has the CA keys.
+	kek       Keyring             // Nil unless this node has the CA keys.
 }
 
 // NewSymmetricKey returns a random AES-256 key.
@@ -68,18 +69,18 @@ func CreateCredentials(dir string, authority *Authority, identity *Identity, gos
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create credentials: %w", err)
 	}
-	c := &Credentials{dir: dir, gossipKey: gossipKey, authority: authority.WithoutKey()}
-	if err := integrity.WriteFile(filepath.Join(dir, authorityCertFile), encodeCert(authority.Certificate())); err != nil {
+	c := &Credentials{dir: dir, authority: authority.WithoutKey()}
+	if err := c.writeAuthority(); err != nil {
 		return nil, err
 	}
-	if err := integrity.WriteFile(filepath.Join(dir, gossipKeyFile), encodePEM("COVEY GOSSIP KEY", gossipKey)); err != nil {
+	if err := c.SetGossipKey(gossipKey); err != nil {
 		return nil, err
 	}
 	if err := c.SetIdentity(identity); err != nil {
 		return nil, err
 	}
 	if authority.CanSign() {
-		if err := c.StoreCAKeys(CAKeys{AuthorityKey: authority.key, KEK: kek}); err != nil {
+		if err := c.StoreCAKeys(CAKeys{AuthorityKeys: []*ecdsa.PrivateKey{authority.key}, KEK: kek}); err != nil {
 			return nil, err
 		}
 	}
@@ -88,11 +89,11 @@ func CreateCredentials(dir string, authority *Authority, identity *Identity, gos
 
 // OpenCredentials loads the credentials stored in dir.
 func OpenCredentials(dir string) (*Credentials, error) {
-	caDER, err := readPEM(filepath.Join(dir, authorityCertFile))
+	text, err := integrity.ReadFile(filepath.Join(dir, authorityCertFile))
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("read key file: %w", err)
 	}
-	authority, err := ParseAuthority(caDER, nil)
+	authority, err := ParseAuthority(decodePEM(text)...)
 	if err != nil {
 		return nil, err
 	}
@@ -128,33 +129,26 @@ func openIdentity(dir string) (*Identity, error) {
 
 // loadCAKeys reads the CA keys, if this node has them.
 func (c *Credentials) loadCAKeys() error {
-	keyDER, err := readPEM(filepath.Join(c.dir, authorityKeyFile))
+	text, err := integrity.ReadFile(filepath.Join(c.dir, authorityKeyFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return err
-	}
-	key, err := x509.ParseECPrivateKey(keyDER)
-	if err != nil {
-		return fmt.Errorf("parse authority key: %w", err)
+		return fmt.Errorf("read key file: %w", err)
 	}
 	kek, err := readPEM(filepath.Join(c.dir, kekFile))
 	if err != nil {
 		return err
 	}
-	authority, err := ParseAuthority(c.authority.Certificate(), key)
-	if err != nil {
-		return err
-	}
-	c.authority, c.kek = authority, kek
-	return nil
+	keys, err := ParseCAKeys(text, kek)
+	c.authority, c.caKeys, c.kek = c.authority.withKeyFrom(keys.AuthorityKeys...), keys.AuthorityKeys, keys.KEK
+	return err
 }
 
 // LostCAKey returns an error if the key-encryption key is stored without the CA key. A
 // crash while the keys are stored or wiped also leaves them that way.
 func (c *Credentials) LostCAKey() error {
-	if _, err := os.Stat(filepath.Join(c.dir, kekFile)); err != nil || c.Authority().CanSign() {
+	if _, err := os.Stat(filepath.Join(c.dir, kekFile)); err != nil || c.KEK() != nil {
 		return nil
 	}
 	return integrity.ReadError(filepath.Join(c.dir, authorityKeyFile), fs.ErrNotExist)
@@ -175,7 +169,19 @@ func (c *Credentials) Identity() *Identity {
 }
 
 // GossipKey returns the gossip encryption key.
-func (c *Credentials) GossipKey() []byte { return c.gossipKey }
+func (c *Credentials) GossipKey() []byte {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.gossipKey
+}
+
+// SetGossipKey replaces the gossip key. If it cannot write the file, that lasts until the next start.
+func (c *Credentials) SetGossipKey(key []byte) error {
+	c.mu.Lock()
+	c.gossipKey = key
+	c.mu.Unlock()
+	return integrity.WriteFile(filepath.Join(c.dir, gossipKeyFile), encodePEM("COVEY GOSSIP KEY", key))
+}
 
 // KEK returns the key-encryption keys, or nil if this node does not have the CA keys.
 func (c *Credentials) KEK() Keyring {
@@ -184,7 +190,7 @@ func (c *Credentials) KEK() Keyring {
 	return c.kek
 }
 
-// SetIdentity stores a new key and certificate and uses them for subsequent handshakes.
+// SetIdentity stores a new certificate and uses it for subsequent handshakes.
 func (c *Credentials) SetIdentity(identity *Identity) error {
 	keyDER, err := x509.MarshalECPrivateKey(identity.key)
 	if err != nil {
@@ -206,24 +212,25 @@ func (c *Credentials) SetIdentity(identity *Identity) error {
 func (c *Credentials) CAKeys() (keys CAKeys, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return CAKeys{AuthorityKey: c.authority.key, KEK: c.kek}, c.authority.key != nil
+	return CAKeys{AuthorityKeys: slices.Clone(c.caKeys), KEK: c.kek}, c.caKeys != nil
 }
 
-// StoreCAKeys stores the CA keys, and keeps any other key-encryption keys. It returns ErrWrongCA if they do not match the
-// cluster's CA.
+// StoreCAKeys stores the CA keys, and keeps those that it has. It returns ErrWrongCA if none
+// belongs to the cluster's CA.
 func (c *Credentials) StoreCAKeys(keys CAKeys) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if keys.AuthorityKey == nil || len(keys.KEK) == 0 || len(keys.KEK)%SymmetricKeySize != 0 {
+	if len(keys.AuthorityKeys) == 0 || len(keys.KEK) == 0 || len(keys.KEK)%SymmetricKeySize != 0 {
 		return fmt.Errorf("store CA keys: %w: incomplete keys", ErrBadRequest)
 	}
-	authority, err := ParseAuthority(c.authority.Certificate(), keys.AuthorityKey)
-	if err != nil {
-		return fmt.Errorf("store CA keys: %w", err)
+	if !c.authority.withKeyFrom(keys.AuthorityKeys...).CanSign() {
+		return fmt.Errorf("store CA keys: %w", ErrWrongCA)
 	}
-	keyDER, err := x509.MarshalECPrivateKey(keys.AuthorityKey)
-	if err != nil {
-		return fmt.Errorf("store CA keys: %w", err)
+	all := slices.Clone(c.caKeys)
+	for _, key := range keys.AuthorityKeys {
+		if !slices.ContainsFunc(all, func(held *ecdsa.PrivateKey) bool { return held.Equal(key) }) {
+			all = append(all, key)
+		}
 	}
 	// Write the CA key last, because its presence means that both keys are stored.
 	ring := slices.Clone(c.kek)
@@ -235,11 +242,19 @@ func (c *Credentials) StoreCAKeys(keys CAKeys) error {
 	if err := c.writeKeyring(ring); err != nil {
 		return err
 	}
-	if err := integrity.WriteFile(filepath.Join(c.dir, authorityKeyFile), encodePEM("EC PRIVATE KEY", keyDER)); err != nil {
+	if err := c.writeCAKeys(all); err != nil {
 		return err
 	}
-	c.authority, c.kek = authority, ring
+	c.authority, c.caKeys, c.kek = c.authority.withKeyFrom(all...), all, ring
 	return nil
+}
+
+func (c *Credentials) writeCAKeys(keys []*ecdsa.PrivateKey) error {
+	text, _, err := MarshalCAKeys(CAKeys{AuthorityKeys: keys})
+	if err != nil {
+		return err
+	}
+	return integrity.WriteFile(filepath.Join(c.dir, authorityKeyFile), text)
 }
 
 func (c *Credentials) writeKeyring(ring Keyring) error {
@@ -265,7 +280,7 @@ func (c *Credentials) DropKEKs(retired func(fingerprint []byte) bool) error {
 func (c *Credentials) WipeCAKeys() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.authority, c.kek = c.authority.WithoutKey(), nil
+	c.authority, c.caKeys, c.kek = c.authority.WithoutKey(), nil, nil
 	return errors.Join(
 		wipeFile(filepath.Join(c.dir, authorityKeyFile)),
 		wipeFile(filepath.Join(c.dir, kekFile)),
@@ -273,21 +288,28 @@ func (c *Credentials) WipeCAKeys() error {
 }
 
 // MarshalCAKeys encodes the keys for transfer over a mutually authenticated connection.
-func MarshalCAKeys(keys CAKeys) (authorityKey, kek []byte, err error) {
-	der, err := x509.MarshalECPrivateKey(keys.AuthorityKey)
-	if err != nil {
-		return nil, nil, fmt.Errorf("marshal authority key: %w", err)
+func MarshalCAKeys(keys CAKeys) (authorityKeys, kek []byte, _ error) {
+	for _, key := range keys.AuthorityKeys {
+		der, err := x509.MarshalECPrivateKey(key)
+		if err != nil {
+			return nil, nil, fmt.Errorf("marshal authority key: %w", err)
+		}
+		authorityKeys = append(authorityKeys, encodePEM("EC PRIVATE KEY", der)...)
 	}
-	return der, keys.KEK, nil
+	return authorityKeys, keys.KEK, nil
 }
 
 // ParseCAKeys is the inverse of MarshalCAKeys.
-func ParseCAKeys(authorityKey, kek []byte) (CAKeys, error) {
-	key, err := x509.ParseECPrivateKey(authorityKey)
-	if err != nil {
-		return CAKeys{}, fmt.Errorf("%w: %w", ErrBadRequest, err)
+func ParseCAKeys(authorityKeys, kek []byte) (CAKeys, error) {
+	keys := CAKeys{KEK: kek}
+	for _, der := range decodePEM(authorityKeys) {
+		key, err := x509.ParseECPrivateKey(der)
+		if err != nil {
+			return CAKeys{}, fmt.Errorf("parse authority key: %w: %w", ErrBadRequest, err)
+		}
+		keys.AuthorityKeys = append(keys.AuthorityKeys, key)
 	}
-	return CAKeys{AuthorityKey: key, KEK: kek}, nil
+	return keys, nil
 }
 
 // encodeCert returns a certificate in PEM.
@@ -296,6 +318,14 @@ func encodeCert(der []byte) []byte { return encodePEM("CERTIFICATE", der) }
 // encodePEM returns one PEM block.
 func encodePEM(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
+}
+
+// decodePEM returns the contents of all blocks.
+func decodePEM(text []byte) (all [][]byte) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		all = append(all, block.Bytes)
+	}
+	return all
 }
 
 // readPEM returns the first block of a file.

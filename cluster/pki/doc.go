@@ -1,10 +1,10 @@
 // Package pki lets nodes authenticate each other. It implements the cluster's
 // certificate authority (CA), node certificates, join tokens, and key storage.
 //
-// Every cluster has one CA, with an ECDSA P-256 key generated at bootstrap. A node
-// certificate contains only a URI with the cluster and node IDs. Authorization comes
-// from the replicated state, which is checked in every handshake, so a removed node is
-// rejected even though its certificate is still valid.
+// A node keeps one ECDSA P-256 key for life, and its ID is the hash of that key. The
+// replicated state lists the IDs, and so decides which keys may connect: not even the
+// CA can issue a certificate that passes for a member's. The CA vouches for the cluster
+// to those that have no state, which are clients and joining machines. It can be rotated.
 //
 // Only voters have the CA key and the key-encryption key. This package stores and wipes
 // them, but does not decide which nodes vote. Seal and Unseal use the key-encryption

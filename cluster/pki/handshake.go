@@ -29,15 +29,15 @@ func (c *Credentials) TLS(now func() time.Time) *tls.Config {
 		Time:       now,
 		RootCAs:    authority.pool,
 		Certificates: []tls.Certificate{{
-			Certificate: [][]byte{identity.leaf.Raw, authority.cert.Raw},
+			Certificate: append([][]byte{identity.leaf.Raw}, authority.Chain()...),
 			PrivateKey:  identity.key,
 			Leaf:        identity.leaf,
 		}},
 	}
 }
 
-// Identify returns the node ID in a certificate whose chain is already verified. It
-// rejects certificates from other clusters.
+// Identify returns the node ID in a certificate, without checking who signed it. It rejects
+// certificates from other clusters, and those for another key than the ID derives from.
 func (c *Credentials) Identify(leaf *x509.Certificate) (state.NodeID, error) {
 	cluster, node, err := identity(leaf)
 	if err != nil {
@@ -46,16 +46,18 @@ func (c *Credentials) Identify(leaf *x509.Certificate) (state.NodeID, error) {
 	if cluster != c.Authority().Cluster() {
 		return "", ErrNotOurs
 	}
+	if !owns(node, leaf.PublicKey) {
+		return "", fmt.Errorf("%w: the key is not that of node %s", ErrNotOurs, node)
+	}
 	return node, nil
 }
 
-// JoinClientConfig returns the configuration for a machine that has only a join token
-// or an expired certificate. The server must present the CA certificate with the given
+// JoinClientConfig returns the configuration for a machine that has only a join token.
+// The server must present the CA certificate with the given
 // hash and a node certificate issued by it. Otherwise the handshake fails before any
 // secret is sent.
 //
-// Validity periods are not checked. A joining machine's clock may be wrong, and members
-// must be able to renew from each other after a month of downtime.
+// Validity periods are not checked, because a joining machine's clock may be wrong.
 func JoinClientConfig(caHash string, cluster state.ClusterID, proto string) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -69,7 +71,7 @@ func JoinClientConfig(caHash string, cluster state.ClusterID, proto string) *tls
 			if authority.Cluster() != cluster {
 				return ErrWrongCA
 			}
-			_, err = authority.Verify(s.PeerCertificates[0], time.Time{})
+			_, err = authority.Verify(s.PeerCertificates[0], time.Time{}, s.PeerCertificates[1:]...)
 			return err
 		},
 	}
@@ -79,7 +81,7 @@ func JoinClientConfig(caHash string, cluster state.ClusterID, proto string) *tls
 func pinnedAuthority(chain []*x509.Certificate, caHash string) (*Authority, error) {
 	for _, cert := range chain[min(1, len(chain)):] {
 		if hash(cert.Raw) == caHash {
-			return ParseAuthority(cert.Raw, nil)
+			return ParseAuthority(cert.Raw)
 		}
 	}
 	return nil, ErrWrongCA

@@ -89,10 +89,14 @@ func TestIdentifyNamesNodesOfThisClusterOnly(t *testing.T) {
 	t.Parallel()
 	ours, theirs := newAuthority(t, "ours"), newAuthority(t, "theirs")
 	c := newCredentials(t, ours, "n1", noon)
-	if id, err := c.Identify(newIdentity(t, ours, "n2", noon).leaf); err != nil || id != "n2" {
-		t.Errorf("our node is %q, %v; want n2", id, err)
+	member := newIdentity(t, ours, "", noon)
+	if id, err := c.Identify(member.leaf); err != nil || id != member.Node() {
+		t.Errorf("our node is %q, %v; want %s", id, err, member.Node())
 	}
-	if _, err := c.Identify(newIdentity(t, theirs, "n2", noon).leaf); !errors.Is(err, ErrNotOurs) {
+	if _, err := c.Identify(newIdentity(t, ours, member.Node(), noon).leaf); !errors.Is(err, ErrNotOurs) {
+		t.Errorf("its ID with another key: %v, want ErrNotOurs", err)
+	}
+	if _, err := c.Identify(newIdentity(t, theirs, "", noon).leaf); !errors.Is(err, ErrNotOurs) {
 		t.Errorf("foreign node: %v, want ErrNotOurs", err)
 	}
 	if _, err := c.Identify(ours.cert); !errors.Is(err, ErrNotOurs) {

@@ -80,42 +80,49 @@ func (i *Identity) RenewAt() time.Time {
 	return i.leaf.NotAfter.Add(-CertificateLifetime / 3)
 }
 
-// SignRenewal signs a renewal request with the old key to prove that it comes from this
-// node. It works with an expired certificate, so a node recovers unaided from a long
-// downtime.
-func (i *Identity) SignRenewal(request []byte) ([]byte, error) {
-	sum := renewalDigest(request)
-	signature, err := i.key.Sign(rand.Reader, sum, crypto.SHA256)
-	if err != nil {
-		return nil, fmt.Errorf("sign renewal: %w", err)
-	}
-	return signature, nil
+// Leaf returns the parsed certificate. Callers must not modify it.
+func (i *Identity) Leaf() *x509.Certificate { return i.leaf }
+
+// Request returns a signing request for the node's key, which never changes.
+func (i *Identity) Request() ([]byte, error) { return NewRequest(i.key, i.node) }
+
+// Renewed returns the identity with another certificate for the same key.
+func (i *Identity) Renewed(der []byte) (*Identity, error) { return NewIdentity(i.key, der) }
+
+// Attest signs a statement of this node, and returns its public key in PKIX DER too.
+func (i *Identity) Attest(statement string) (publicKey, signature []byte, err error) {
+	signature, err = ecdsa.SignASN1(rand.Reader, i.key, statementDigest(statement))
+	return i.leaf.RawSubjectPublicKeyInfo, signature, err
 }
 
-// VerifyRenewal returns the node that signed a renewal request. The certificate may
-// have expired. The caller must check that the node is still a member.
-func (a *Authority) VerifyRenewal(request, certificate, signature []byte) (state.NodeID, error) {
-	leaf, err := x509.ParseCertificate(certificate)
-	if err != nil {
-		return "", fmt.Errorf("%w: %w", ErrBadRequest, err)
-	}
-	node, err := a.Verify(leaf, time.Time{})
-	if err != nil {
-		return "", err
-	}
-	public, ok := leaf.PublicKey.(*ecdsa.PublicKey)
-	if !ok || !ecdsa.VerifyASN1(public, renewalDigest(request), signature) {
-		return "", fmt.Errorf("%w: renewal is not signed by the old key", ErrBadRequest)
-	}
-	return node, nil
+// Attested reports whether a node has signed a statement.
+func Attested(node state.NodeID, statement string, publicKey, signature []byte) bool {
+	public, err := x509.ParsePKIXPublicKey(publicKey)
+	return err == nil && owns(node, public) && signed(public, statement, signature)
 }
 
-// renewalDigest hashes a request with a prefix for domain separation.
-func renewalDigest(request []byte) []byte {
-	h := sha256.New()
-	h.Write([]byte("covey certificate renewal\x00"))
-	h.Write(request)
-	return h.Sum(nil)
+// SignRemoval states that a node was removed. Without the CA key it returns ErrNoAuthority.
+func (a *Authority) SignRemoval(node state.NodeID) ([]byte, error) {
+	if a.key == nil {
+		return nil, ErrNoAuthority
+	}
+	return ecdsa.SignASN1(rand.Reader, a.key, statementDigest("removed "+string(node)))
+}
+
+// VerifyRemoval checks the result of SignRemoval.
+func (a *Authority) VerifyRemoval(node state.NodeID, signature []byte) bool {
+	return signed(a.cert.PublicKey, "removed "+string(node), signature)
+}
+
+func signed(key crypto.PublicKey, statement string, signature []byte) bool {
+	public, ok := key.(*ecdsa.PublicKey)
+	return ok && ecdsa.VerifyASN1(public, statementDigest(statement), signature)
+}
+
+// statementDigest has a prefix, so that a statement cannot pass for anything else that a key signs.
+func statementDigest(statement string) []byte {
+	sum := sha256.Sum256([]byte("covey statement\x00" + statement))
+	return sum[:]
 }
 
 // nodeURI returns the URI that identifies a node in its certificate.
@@ -136,9 +143,8 @@ func identity(leaf *x509.Certificate) (state.ClusterID, state.NodeID, error) {
 	return state.ClusterID(uri.Host), state.NodeID(node), nil
 }
 
-// DeriveNodeID returns a UUID derived from the hash of a node's first key. Tying the ID
-// to the key stops the holder of a join token from requesting an existing member's
-// certificate. The ID stays the same when the key is later rotated.
+// DeriveNodeID returns a UUID made of 122 bits of the hash of a node's key. To list
+// the ID is therefore to list the key.
 func DeriveNodeID(key *ecdsa.PublicKey) (state.NodeID, error) {
 	der, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {
@@ -152,26 +158,21 @@ func DeriveNodeID(key *ecdsa.PublicKey) (state.NodeID, error) {
 	return state.NodeID(id.String()), nil
 }
 
-// CheckNodeID verifies a new node's signing request and checks that its ID was derived
-// from the key. It returns ErrBadRequest otherwise.
-func CheckNodeID(request []byte, node state.NodeID) error {
-	csr, err := x509.ParseCertificateRequest(request)
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrBadRequest, err)
-	}
-	if err := csr.CheckSignature(); err != nil {
-		return fmt.Errorf("%w: %w", ErrBadRequest, err)
-	}
-	public, ok := csr.PublicKey.(*ecdsa.PublicKey)
+// owns reports whether a node's ID derives from a key.
+func owns(node state.NodeID, key crypto.PublicKey) bool {
+	public, ok := key.(*ecdsa.PublicKey)
 	if !ok {
-		return fmt.Errorf("%w: key is not ECDSA", ErrBadRequest)
+		return false
 	}
-	want, err := DeriveNodeID(public)
+	derived, err := DeriveNodeID(public)
+	return err == nil && derived == node
+}
+
+// Requester returns the node whose key has signed a signing request, or ErrBadRequest.
+func Requester(request []byte) (state.NodeID, error) {
+	public, err := requestedKey(request)
 	if err != nil {
-		return err
+		return "", err
 	}
-	if want != node {
-		return fmt.Errorf("%w: node id %s does not match the key", ErrBadRequest, node)
-	}
-	return nil
+	return DeriveNodeID(public)
 }

@@ -12,6 +12,11 @@ import (
 // MaxServerNames limits the names in an API certificate, which every handshake carries.
 const MaxServerNames = 128
 
+// Signed reports whether the CA or, during a rotation, its predecessor has signed a certificate.
+func (a *Authority) Signed(leaf *x509.Certificate) bool {
+	return leaf.CheckSignatureFrom(a.cert) == nil || leaf.CheckSignatureFrom(a.chain[len(a.chain)-1]) == nil
+}
+
 // SignServer issues a certificate for a node's HTTP API. publicKey is in PKIX DER, and names
 // are host names and IP addresses. The certificate has no node URI, so peers reject it.
 // Without the CA key it returns ErrNoAuthority.

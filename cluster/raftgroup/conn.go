@@ -49,14 +49,13 @@ const userTimeout = 4 * time.Second
 type peerConn struct {
 	*tls.Conn
 	peer    NodeID
-	detour  *detour // set if it was dialed through a relay
+	detour  *detour   // set if it was dialed through a relay
+	open    *sync.Map // Mux.open
 	once    sync.Once
 	onClose func(*peerConn)
 }
 
 var _ PeerConn = (*peerConn)(nil)
-
-func newConn(c *tls.Conn, peer NodeID) *peerConn { return &peerConn{Conn: c, peer: peer} }
 
 // Peer implements PeerConn.
 func (c *peerConn) Peer() NodeID { return c.peer }
@@ -66,6 +65,7 @@ func (c *peerConn) Peer() NodeID { return c.peer }
 func (c *peerConn) Close() error {
 	var err error
 	c.once.Do(func() {
+		c.open.Delete(c)
 		if c.onClose != nil {
 			c.onClose(c)
 		}

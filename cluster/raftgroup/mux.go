@@ -40,6 +40,9 @@ type MuxConfig struct {
 	// Identify returns the node ID in a verified certificate. An error rejects the
 	// connection, for example from another cluster or a removed node.
 	Identify func(*x509.Certificate) (NodeID, error)
+	// Recorded, if set, returns a node's address in the replicated state, or "". Dials fall back to
+	// it, because they may be given a mere hint. It must not block.
+	Recorded func(NodeID) string
 	// Dial opens a TCP connection. Nil uses the default dialer. Tests use it to
 	// simulate partitions.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
@@ -100,6 +103,7 @@ type Mux struct {
 	ctx     context.Context // canceled by Close
 	wg      sync.WaitGroup  // the accept loop and its handshakes
 	routes  routes
+	open    sync.Map // the *peerConn of every member, as keys
 
 	mu        sync.Mutex
 	closed    bool
@@ -261,7 +265,7 @@ func (m *Mux) serve(raw net.Conn) {
 		_ = conn.Close()
 		return
 	}
-	if !chosen.deliver(newConn(conn, peer)) {
+	if !chosen.deliver(m.track(conn, peer)) {
 		m.metrics.handshakes.WithLabelValues("dropped").Inc()
 		_ = conn.Close()
 	}
@@ -305,8 +309,8 @@ func (m *Mux) serverConfig(l *listener, peer *NodeID) *tls.Config {
 	return cfg
 }
 
-// dialDirect is Dial without relays.
-func (m *Mux) dialDirect(ctx context.Context, addr, proto string, want NodeID) (*peerConn, error) {
+// dialAt connects to one address.
+func (m *Mux) dialAt(ctx context.Context, addr, proto string, want NodeID) (*peerConn, error) {
 	raw, err := m.cfg.Dial(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s for %s: %w", addr, proto, err)
@@ -329,7 +333,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn, proto string, want No
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	return newConn(conn, peer), nil
+	return m.track(conn, peer), nil
 }
 
 // pingProto is the protocol of Ping, which every Mux serves.

@@ -136,6 +136,10 @@ func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refu
 		return tx.putAdvisories(op.PutAdvisories)
 	case *clusterpb.Command_UseSealingKey:
 		return tx.useSealingKey(op.UseSealingKey.GetFingerprint())
+	case *clusterpb.Command_PutAuthority:
+		return tx.putAuthority(op.PutAuthority.GetChain())
+	case *clusterpb.Command_UseGossipKey:
+		return tx.useGossipKey(op.UseGossipKey)
 	case *clusterpb.Command_Reseal:
 		return tx.reseal(op.Reseal)
 	case *clusterpb.Command_RetireSealingKeys:

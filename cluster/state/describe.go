@@ -42,6 +42,8 @@ var descriptions = map[protoreflect.Name]description{
 	"put_aws_sdk":         {"put", "", "aws-sdk", "digest"},
 	"put_advisories":      {"put", "", "advisories", "current.ecosystem current.records"},
 	"put_limits":          {"put", "${app}", "app/${app}", "limits"},
+	"put_authority":       {"put", "", "ca", ""},
+	"use_gossip_key":      bookkeeping,
 	"use_sealing_key":     {"put", "", "sealing-key", ""},
 	"deploy": {
 		"deploy", "${app}", "function/${name}",
@@ -132,6 +134,8 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 		return r.GetOutcome() != AuditOK
 	case *clusterpb.Command_PutAdvisories: // otherwise it ends a rescan
 		return len(op.PutAdvisories.GetCurrent()) > 0
+	case *clusterpb.Command_PutAuthority:
+		r.Detail = fmt.Sprint("finish=", len(op.PutAuthority.GetChain()) == 1)
 	case *clusterpb.Command_SetDraining:
 		if !op.SetDraining.GetDraining() {
 			r.Action = "undrain"

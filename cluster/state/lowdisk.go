@@ -15,6 +15,7 @@ func IsSystemWrite(cmd *clusterpb.Command) bool {
 		*clusterpb.Command_PutAssignments, *clusterpb.Command_PutReservations, *clusterpb.Command_PutBudgetStatus,
 		*clusterpb.Command_TouchTokens, *clusterpb.Command_RecordUsage,
 		*clusterpb.Command_UseBlobStore, *clusterpb.Command_RecordCollection,
+		*clusterpb.Command_PutAuthority, *clusterpb.Command_UseGossipKey,
 		*clusterpb.Command_UseSealingKey, *clusterpb.Command_Reseal, *clusterpb.Command_RetireSealingKeys:
 		return true
 	case *clusterpb.Command_PutLimits: // the last step of deleting an app

@@ -115,6 +115,7 @@ func (d *snapshotReader) read() (*View, error) {
 	v.clusterID, v.level = ClusterID(head.GetClusterId()), head.GetFeatureLevel()
 	v.eventsBootstrapNode, v.network, v.awsSDK = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork(), head.GetAwsSdk()
 	v.advisories, v.voters = head.GetAdvisories(), head.GetVoters()
+	v.authority, v.gossipKey = head.GetAuthority(), head.GetGossipKey()
 	v.sealingKey, v.blobStore = head.GetSealingKey(), head.GetBlobStore()
 	if err := unknownIn(rec); err != nil {
 		return nil, err

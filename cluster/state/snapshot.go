@@ -34,6 +34,7 @@ func (v *View) write(w io.Writer, records iter.Seq[*clusterpb.SnapshotRecord]) e
 		Format: snapshotFormat, FeatureLevel: v.level, ClusterId: string(v.clusterID),
 		Index: uint64(v.index), TimeUnixMs: v.timeMs, EventsBootstrapNode: string(v.eventsBootstrapNode), Network: v.network,
 		AwsSdk: v.awsSDK, Advisories: v.advisories, SealingKey: v.sealingKey, BlobStore: v.blobStore, Voters: v.voters,
+		Authority: v.authority, GossipKey: v.gossipKey,
 	}}})
 	// The header does not count as a record.
 	s.records = 0

@@ -25,6 +25,8 @@ type Token struct {
 	Expires time.Time
 	// LastUsed is accurate to a few minutes, and zero for a token that was never used.
 	LastUsed time.Time
+	// CAHash names the CA that the holder of an API or join token trusts.
+	CAHash string
 	// Uses is how many nodes may join with it; 0 means any number.
 	Uses int
 	// UsedBy lists the nodes that joined with the token. It is kept only if Uses is
@@ -51,7 +53,7 @@ func tokenFromPB(p *clusterpb.Token) *Token {
 		ID: TokenID(p.GetId()), Kind: p.GetKind(), Scopes: p.GetScopes(), App: AppName(p.GetApp()),
 		Description: p.GetDescription(), Created: fromMillis(p.GetCreatedUnixMs()),
 		Expires: fromMillis(p.GetExpiresUnixMs()), Uses: int(p.GetUses()),
-		Sealed: p.GetSealed(), LastUsed: fromMillis(p.GetLastUsedUnixMs()),
+		Sealed: p.GetSealed(), LastUsed: fromMillis(p.GetLastUsedUnixMs()), CAHash: p.GetCaHash(),
 	}
 	copy(k.Hash[:], p.GetHash())
 	for _, n := range p.GetUsedBy() {
@@ -64,7 +66,7 @@ func (k *Token) toPB() *clusterpb.Token {
 	p := &clusterpb.Token{
 		Id: string(k.ID), Sealed: k.Sealed, Kind: k.Kind, Scopes: k.Scopes, App: string(k.App),
 		Description: k.Description, CreatedUnixMs: millis(k.Created), ExpiresUnixMs: millis(k.Expires),
-		Uses: uint32(k.Uses), LastUsedUnixMs: millis(k.LastUsed),
+		Uses: uint32(k.Uses), LastUsedUnixMs: millis(k.LastUsed), CaHash: k.CAHash,
 	}
 	if k.hashed() {
 		p.Hash = k.Hash[:]
@@ -202,6 +204,7 @@ func checkToken(t *clusterpb.Token) error {
 		p.errs = append(p.errs, err)
 	}
 	p.text("description", t.GetDescription())
+	p.text("ca_hash", t.GetCaHash())
 	p.check(t.GetExpiresUnixMs() >= 0, "expires_unix_ms is negative")
 	p.check(t.GetUses() <= maxMembers, "uses is %d, at most %d are allowed", t.GetUses(), maxMembers)
 	if t.GetApp() != "" {

@@ -25,6 +25,8 @@ type View struct {
 	eventsBootstrapNode NodeID
 	network             *clusterpb.NetworkRules
 	sealingKey          *clusterpb.SealingKey
+	authority           *clusterpb.Authority
+	gossipKey           *clusterpb.GossipKey
 	blobStore           *clusterpb.BlobStore
 	awsSDK              *clusterpb.AwsSdk
 	advisories          *clusterpb.Advisories
