@@ -67,6 +67,8 @@ type Config struct {
 	// Join is a join token, needed only on the first start. It fails if DataDir belongs
 	// to another cluster.
 	Join string
+	// Rejoin is ID@HOST[:PORT] of a running member, for a node that knows none of the current voters.
+	Rejoin string
 	// Seeds are gossip addresses of other members, needed only after all addresses changed.
 	Seeds []string
 
@@ -244,8 +246,8 @@ func (c *Config) Validate() error {
 	if _, _, err := net.SplitHostPort(c.Advertise); err == nil {
 		bad("advertise", "%q must be a host without a port", c.Advertise)
 	}
-	if c.Init && c.Join != "" {
-		bad("init", "cannot be given together with join: a node either creates a cluster or joins one")
+	if c.Init && c.Join+c.Rejoin != "" {
+		bad("init", "cannot be given together with join or rejoin: a node either creates a cluster or joins one")
 	}
 	if (c.TLSCert == "") != (c.TLSKey == "") {
 		bad("tls-cert", "must be given together with tls-key")

@@ -75,17 +75,41 @@ const LocalTokenFile = "local.token"
 
 // openCredentials loads the local token, or creates it if it is missing or damaged.
 func (n *Node) openCredentials(context.Context) error {
+	secret, err := n.localToken(n.cluster.Authority().Hash())
+	n.credentials = auth.NewDirectory(n.cluster.View, secret)
+	return err
+}
+
+// localToken returns the local token, after making its file name a CA.
+func (n *Node) localToken(caHash string) (string, error) {
 	path := filepath.Join(n.cfg.DataDir, LocalTokenFile)
 	raw, _ := os.ReadFile(path)
 	secret := strings.TrimSpace(string(raw))
-	if caHash := n.cluster.Authority().Hash(); !auth.WellFormed(secret) || wire.CAHash(secret) != caHash {
-		secret = auth.NewToken(caHash)
-		if err := fsync.WriteFile(path, []byte(secret+"\n")); err != nil {
-			return fmt.Errorf("write local token: %w", err)
-		}
+	if auth.WellFormed(secret) && wire.CAHash(secret) == caHash {
+		return secret, nil
 	}
-	n.credentials = auth.NewDirectory(n.cluster.View, secret)
-	return nil
+	if secret = auth.NewToken(caHash); n.credentials != nil {
+		n.credentials.AddLocal(secret) // before a command can read it
+	}
+	if err := fsync.WriteFile(path, []byte(secret+"\n")); err != nil {
+		return "", fmt.Errorf("write local token: %w", err)
+	}
+	return secret, nil
+}
+
+// followLocalToken replaces the local token after each rotation of the CA, until ctx is done.
+func (n *Node) followLocalToken(ctx context.Context) error {
+	var named string
+	return n.cluster.Watch(ctx, time.Minute, func(*state.View) bool {
+		if caHash := n.cluster.Authority().Hash(); caHash != named {
+			if _, err := n.localToken(caHash); err != nil {
+				n.log.Warn().Err(err).Msg("the local token still names the old CA")
+				return false
+			}
+			named = caHash
+		}
+		return true
+	})
 }
 
 func usageToPB(r usage.Row) *clusterpb.Usage {

@@ -18,6 +18,7 @@ type keyring struct {
 	secrets   *secrets.Store
 	instances *keys.Instances
 	api       *keys.APICertificate
+	ca        *keys.CA
 }
 
 func (n *Node) openKeys(context.Context) error {
@@ -28,6 +29,7 @@ func (n *Node) openKeys(context.Context) error {
 		instances: &keys.Instances{Vault: vault, Secrets: store, Keys: auth.NewFunctionKeys(n.guard)},
 		api:       keys.NewAPICertificate(vault, n.cfg.DataDir, n.apiHosts),
 	}
+	n.keys.ca = keys.NewCA(n.keys.api, n.cfg.TLSCert == "")
 	return nil
 }
 

@@ -346,6 +346,10 @@ func (n *Node) openCluster(ctx context.Context) error {
 		if n.AdminToken, err = ReadAdminToken(cfg.DataDir); err != nil {
 			return err
 		}
+	case n.cfg.Rejoin != "":
+		if err := cluster.Rejoin(ctx, cfg, n.cfg.Rejoin); err != nil {
+			return err
+		}
 	case n.cfg.Join != "":
 		if err := cluster.Join(ctx, cfg, n.cfg.Join); err != nil {
 			return err
@@ -518,7 +522,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.AllowPlain, _ = proxy.ParseTrusted(n.cfg.AllowPlainHTTP)
-	cfg.CA, cfg.ClusterTLS = n.cluster.Authority().Certificate(), &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: n.keys.api.Get}
+	cfg.CA, cfg.ClusterTLS = n.keys.ca, &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: n.keys.api.Get}
 	cfg.Tokens, cfg.Fresh, cfg.AwaitApplied = n.credentials, n.checkFresh, n.cluster.AwaitApplied
 	cfg.Services = n.services.handlers()
 	inside := n.services.interceptor

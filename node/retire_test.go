@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -26,6 +27,31 @@ import (
 
 // large returns a text that is too large for the Raft log, and differs for each name.
 func large(name string) string { return name + strings.Repeat(".", 70<<10) }
+
+// A node that says it is busy delays any other deletion, whether or not that is true.
+func TestExpelDoesNotWaitForTheNode(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 2, func(cfg *node.Config) {
+		if cfg.Name == "node-2" {
+			cfg.ShutdownDelay = time.Hour
+		}
+	})
+	cl := c.Client(c.Nodes[0])
+	defer cl.Close()
+	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get("http://" + c.Nodes[1].APIAddr().String() + "/readyz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = resp.Body.Close() // the node now waits for a load balancer
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	defer cancel()
+	if err := cl.ExpelNode(ctx, "node-2", nil); err != nil {
+		t.Error(err)
+	}
+	if err := c.Nodes[1].AwaitExit(); !errors.Is(err, cluster.ErrRemoved) {
+		t.Errorf("the node ended with %v", err)
+	}
+}
 
 func putObject(ctx context.Context, cl *client.Client, key string) error {
 	open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(large(key))), nil }

@@ -83,6 +83,7 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("fleet", n.watchFleet)
 	work.run("code", n.instances.Prefetch)
 	work.run("access keys", n.keys.access.Run)
+	work.run("local token", n.followLocalToken)
 	work.run("token uses", n.commitTokenUses)
 	if n.cfg.TLSCert == "" {
 		work.run("api certificate", n.keys.api.Run)

@@ -78,8 +78,8 @@ type Config struct {
 	Audit *audit.Recorder
 	// Tokens defaults to the tokens in Control's state.
 	Tokens *auth.Directory
-	// CA is the certificate of the cluster's CA, in DER.
-	CA []byte
+	// CA is required to create API tokens, and by its own endpoints.
+	CA management.CA
 	// ClusterTLS has the certificate from that CA. The API port uses it unless TLS is set.
 	ClusterTLS *tls.Config
 	// Fresh returns an error if this node may have missed a revocation. Management requests

@@ -91,6 +91,16 @@ func (n *fakeNode) History(context.Context, wire.HistoryQuery) wire.History {
 	return history.Merge(nil)
 }
 
+func (n *fakeNode) Certificate() []byte { return nil }
+
+func (n *fakeNode) Rotate(context.Context, bool) (wire.CARotation, error) {
+	return wire.CARotation{Behind: []string{}}, nil
+}
+
+func (n *fakeNode) Expel(ctx context.Context, node state.NodeID) (wire.Removal, error) {
+	return n.Delete(ctx, node, true, false)
+}
+
 func (n *fakeNode) RotateKey(context.Context) (int, error) { return 0, nil }
 
 // clearVault stores values as they are.
@@ -281,7 +291,7 @@ func newServer(t testing.TB, n *fakeNode, change ...func(*Config)) *Server {
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Inspector, cfg.Members, cfg.Instances = n, n, n, n, n, n
 	cfg.Backup, cfg.RotateKey = n.Backup, n.RotateKey
 	cfg.Backups = noBackups{}
-	cfg.Retirer, cfg.Lost = n, n
+	cfg.Retirer, cfg.Lost, cfg.CA = n, n, n
 	cfg.Storage, cfg.Scanner = unlimited{}, noPackages{}
 	cfg.Secrets = &secrets.Store{View: n.View, Vault: clearVault{}}
 	cfg.AccessKeys, cfg.Async = n, &n.calls

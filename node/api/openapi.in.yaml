@@ -648,6 +648,11 @@ components:
       in: query
       description: Deletes the node even if that loses data.
       schema: {type: boolean}
+    now:
+      name: now
+      in: query
+      description: Deletes a node that cannot be trusted, without its cooperation. Its calls fail, and data that only it has is lost.
+      schema: {type: boolean}
     recipient:
       name: recipient
       in: query

@@ -1928,6 +1928,24 @@ paths:
       security: []
       summary: Returns the certificate of the cluster's CA
       tags: [tokens]
+  /v1/ca/rotate:
+    post:
+      description: In between, both CAs work. The first step needs every voter, and the second every node. Both are safe to repeat.
+      operationId: rotateCA
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/CARotationRequest'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/CARotation'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Begins to replace the cluster's CA, or finishes that
+      tags: [tokens]
   /v1/code:
     post:
       operationId: upload
@@ -2249,12 +2267,13 @@ paths:
       tags: [cluster]
   /v1/nodes/{node}:
     delete:
-      description: While that is under way the status is 202, and the request must be repeated. Unless force is true, it refuses if the node is down and may hold the only copy of a blob.
+      description: While that is under way the status is 202, and the request must be repeated. Unless force is true, it refuses if the node is down and may hold the only copy of a blob. With now, it asks nothing of the node, and waits for neither calls nor blobs.
       operationId: removeNode
       parameters:
         - {$ref: '#/components/parameters/path.node'}
         - {$ref: '#/components/parameters/force'}
         - {$ref: '#/components/parameters/begun'}
+        - {$ref: '#/components/parameters/now'}
       responses:
         "200":
           content: {application/json: {schema: {$ref: '#/components/schemas/Removal'}}}
@@ -2670,6 +2689,11 @@ components:
       in: query
       name: max
       schema: {type: integer}
+    now:
+      description: Deletes a node that cannot be trusted, without its cooperation. Its calls fail, and data that only it has is lost.
+      in: query
+      name: now
+      schema: {type: boolean}
     object: {description: KIND or KIND/NAME., in: query, name: object, schema: {type: string}}
     outcome: {in: query, name: outcome, schema: {enum: [ok, refused, denied, failed], type: string}}
     path.app: {description: The app., in: path, name: app, required: true, schema: {type: string}}
@@ -3107,6 +3131,32 @@ components:
           type: integer
         url: {description: '`url` is the prefix that belongs to the cluster.', type: string}
       required: [url, cached_bytes, pending, pending_bytes, unreported]
+      type: object
+    CARotation:
+      description: CARotation is the state of the last rotation.
+      properties:
+        behind:
+          description: '`behind` names the nodes that have not taken this step yet.'
+          items: {type: string}
+          type: array
+        changed:
+          description: '`changed` is when the rotation began or was finished.'
+          format: date-time
+          type: string
+        finished: {description: '`finished` is false while both CAs work.', type: boolean}
+        hash: {description: '`hash` is the SHA-256 of the new CA, in hex.', type: string}
+        tokens:
+          description: '`tokens` lists the unexpired API and join tokens that name an earlier CA.'
+          items: {$ref: '#/components/schemas/Token'}
+          type: array
+      required: [hash, finished, changed, behind, tokens]
+      type: object
+    CARotationRequest:
+      description: CARotationRequest asks for a step of the rotation of the cluster's CA.
+      properties:
+        finish:
+          description: '`finish` ends the trust in the old CA. Without it, a rotation begins unless one is unfinished.'
+          type: boolean
       type: object
     CallGroup:
       description: CallGroup counts a version's calls that failed alike, or that took at least a second.

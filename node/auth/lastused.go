@@ -24,7 +24,7 @@ type Uses struct {
 // such records.
 func noteUse(from Tokens, token *state.Token, now time.Time) {
 	d, ok := from.(*Directory)
-	if !ok || token == nil || recent(token.LastUsed, now) || token == &d.local {
+	if !ok || token == nil || recent(token.LastUsed, now) || token.ID == LocalID {
 		return
 	}
 	u := &d.Uses

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -78,22 +79,34 @@ type Directory struct {
 	Uses Uses
 
 	view  func() *state.View
-	local state.Token
+	local atomic.Pointer[[]state.Token] // the newest first
 }
 
 var _ Credentials = (*Directory)(nil)
 
 // NewDirectory returns the directory of a node whose own admin token is local.
 func NewDirectory(view func() *state.View, local string) *Directory {
-	return &Directory{view: view, local: state.Token{
-		ID: LocalID, Hash: HashOf(local), Kind: clusterpb.TokenKind_TOKEN_KIND_API, Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_ADMIN},
-	}}
+	d := &Directory{view: view}
+	d.local.Store(new([]state.Token))
+	d.AddLocal(local)
+	return d
+}
+
+// AddLocal replaces the node's own admin token. The previous one stays valid for the commands that
+// have already read it. Calls must not overlap.
+func (d *Directory) AddLocal(secret string) {
+	old := *d.local.Load()
+	d.local.Store(new(append([]state.Token{{
+		ID: LocalID, Hash: HashOf(secret), Kind: clusterpb.TokenKind_TOKEN_KIND_API, Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_ADMIN},
+	}}, old[:min(len(old), 1)]...)))
 }
 
 // TokenByHash implements [Tokens].
 func (d *Directory) TokenByHash(hash [32]byte) *state.Token {
-	if hash == d.local.Hash {
-		return &d.local
+	for i, local := 0, *d.local.Load(); i < len(local); i++ {
+		if hash == local[i].Hash {
+			return &local[i]
+		}
 	}
 	return d.view().TokenByHash(hash)
 }

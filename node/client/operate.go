@@ -191,9 +191,18 @@ const removalPatience = 2 * time.Minute
 // done, and reports each step to progress, which may be nil. It is safe to interrupt and repeat.
 // If the node is down, it returns [ErrConflict] rather than lose data, unless force is set.
 func (c *Client) RemoveNode(ctx context.Context, node string, force bool, progress func(wire.Removal)) error {
+	return c.removeNode(ctx, node, "?force="+strconv.FormatBool(force), progress)
+}
+
+// ExpelNode is [Client.RemoveNode] for a node that cannot be trusted. It waits for neither its calls nor its data.
+func (c *Client) ExpelNode(ctx context.Context, node string, progress func(wire.Removal)) error {
+	return c.removeNode(ctx, node, "?now=true", progress)
+}
+
+func (c *Client) removeNode(ctx context.Context, node, query string, progress func(wire.Removal)) error {
 	for answered, begun := (time.Time{}), false; ; {
 		var out wire.Removal
-		err := c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node)+fmt.Sprintf("?force=%t&begun=%t", force, begun), nil, &out, true)
+		err := c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node)+query+"&begun="+strconv.FormatBool(begun), nil, &out, true)
 		switch {
 		case err == nil:
 			if node, answered, begun = out.ID, time.Now(), out.Begun; progress != nil {

@@ -340,6 +340,13 @@ func (c *Client) CreateJoinToken(ctx context.Context, in wire.JoinTokenRequest) 
 	return &out, c.fetch(ctx, "POST", "/v1/join-tokens", in, &out, false)
 }
 
+// RotateCA begins to replace the cluster's CA, or finishes that. In between, both CAs work. The first step needs
+// every voter, and the second every node. Both are safe to repeat.
+func (c *Client) RotateCA(ctx context.Context, in wire.CARotationRequest) (*wire.CARotation, error) {
+	var out wire.CARotation
+	return &out, c.fetch(ctx, "POST", "/v1/ca/rotate", in, &out, true)
+}
+
 // AllSources lists the sources of all apps that the caller may see.
 func (c *Client) AllSources(ctx context.Context) ([]wire.Source, error) {
 	var out wire.List[wire.Source]

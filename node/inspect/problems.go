@@ -48,7 +48,7 @@ func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire
 		}
 	}
 	down = view.NodeNames(down)
-	restart, orRecover := "start the voters that are down", "; if they are gone for good, see `covey recover --help`"
+	restart, orRecover := "start the voters that are down", "; if they were replaced while this node was down, restart it with --rejoin; if they are gone for good, see `covey recover --help`"
 	if len(down) == 0 {
 		restart, orRecover = "no node is known to be down, so run `covey doctor` and look for a broken link or disk", ""
 	}
@@ -73,6 +73,10 @@ func (in *Inspector) problems(s *wire.Status, reported []wire.Alert) (all []wire
 		}
 	}
 	all = append(all, alerts(wire.Warning, "see `covey domain list`", in.cfg.Certificates.Warnings(in.cfg.ACME)...)...)
+	if view.RotatingCA() {
+		add(wire.Warning, "update the clients, then run `covey ca rotate --finish`", "the rotation of the CA that began on "+
+			time.UnixMilli(view.Authority().GetChangedUnixMs()).UTC().Format(time.DateOnly)+" is unfinished, so the old CA still works")
+	}
 	all = append(all, tokenProblems(view.Tokens(), in.cluster.Clock().Now())...)
 	all = append(all, backup.Problems(view, in.cluster.Clock().Now())...)
 	if off := in.cluster.ClockOffset(); off.Abs() > clockWarning {

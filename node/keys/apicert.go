@@ -64,14 +64,13 @@ func (c *APICertificate) Get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	}
 }
 
-// set installs a PEM key and chain, if they match and come from the given CA.
-func (c *APICertificate) set(text, ca []byte) error {
+// set installs a PEM key and chain, if they match and come from the CA or, during a rotation, its predecessor.
+func (c *APICertificate) set(text []byte, ca *pki.Authority) error {
 	cert, err := tls.X509KeyPair(text, text)
 	if err != nil {
 		return fmt.Errorf("parse api certificate: %w", err)
 	}
-	root, err := x509.ParseCertificate(ca)
-	if err != nil || !bytes.Equal(cert.Certificate[len(cert.Certificate)-1], ca) || cert.Leaf.CheckSignatureFrom(root) != nil {
+	if !ca.Signed(cert.Leaf) {
 		return fmt.Errorf("check api certificate: %w", pki.ErrWrongCA)
 	}
 	if c.current.Swap(&cert) == nil {
@@ -80,13 +79,19 @@ func (c *APICertificate) set(text, ca []byte) error {
 	return nil
 }
 
-// due reports whether the certificate is missing, has other names, or is two thirds through
-// its lifetime.
-func (c *APICertificate) due(names []string, now time.Time) bool {
+// from reports whether the certificate and its chain are those of a CA.
+func (c *APICertificate) from(ca *pki.Authority) bool {
 	cert := c.current.Load()
-	if cert == nil {
+	return cert != nil && ca.Issued(cert.Leaf) && slices.EqualFunc(cert.Certificate[1:], ca.Chain(), bytes.Equal)
+}
+
+// due reports whether the certificate is missing, has another CA or other names, or is two thirds
+// through its lifetime.
+func (c *APICertificate) due(ca *pki.Authority, names []string, now time.Time) bool {
+	if !c.from(ca) {
 		return true
 	}
+	cert := c.current.Load()
 	has := slices.Clone(cert.Leaf.DNSNames)
 	for _, ip := range cert.Leaf.IPAddresses {
 		has = append(has, ip.String())
@@ -122,13 +127,13 @@ func CertificateName(name string) string {
 // one stays in use while no voter responds.
 func (c *APICertificate) Run(ctx context.Context) error {
 	if text, err := os.ReadFile(c.path); err == nil {
-		_ = c.set(text, c.vault.cluster.Authority().Certificate()) // a damaged file is replaced
+		_ = c.set(text, c.vault.cluster.Authority()) // a damaged file is replaced
 	}
 	const minBackoff, warnAfter = 50 * time.Millisecond, 8 // a new node first has to learn of the voters
 	for failures := 0; ; {
-		wait := apiCertificateCheck
-		if names := c.names(); c.due(names, c.vault.cluster.Clock().Now()) {
-			if err := c.issue(ctx, names); err == nil {
+		wait, ca := apiCertificateCheck, c.vault.cluster.Authority()
+		if names := c.names(); c.due(ca, names, c.vault.cluster.Clock().Now()) {
+			if err := c.issue(ctx, ca, names); err == nil {
 				failures = 0
 			} else {
 				wait = backoff.Delay(minBackoff, apiCertificateWait, min(failures, warnAfter))
@@ -137,14 +142,31 @@ func (c *APICertificate) Run(ctx context.Context) error {
 				}
 			}
 		}
-		if !backoff.Sleep(ctx, wait) {
+		if !c.sleep(ctx, wait, ca) {
 			return nil
 		}
 	}
 }
 
+// sleep is backoff.Sleep, but ends early once the CA is no longer the given one.
+func (c *APICertificate) sleep(ctx context.Context, wait time.Duration, ca *pki.Authority) bool {
+	for over := time.After(wait); ; {
+		changed := c.vault.cluster.Changed()
+		if c.vault.cluster.Authority() != ca {
+			return ctx.Err() == nil
+		}
+		select {
+		case <-changed:
+		case <-over:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
 // issue gets a certificate for a new key, installs it and stores it.
-func (c *APICertificate) issue(ctx context.Context, names []string) error {
+func (c *APICertificate) issue(ctx context.Context, ca *pki.Authority, names []string) error {
 	key, err := pki.NewKey()
 	if err != nil {
 		return err
@@ -159,14 +181,19 @@ func (c *APICertificate) issue(ctx context.Context, names []string) error {
 		return err
 	}
 	// The chain includes the CA, for clients that know only its hash.
-	ca := c.vault.cluster.Authority().Certificate()
-	text := slices.Concat(encodePEM("PRIVATE KEY", private), encodePEM("CERTIFICATE", der), encodePEM("CERTIFICATE", ca))
+	text := encodePEM("PRIVATE KEY", private)
+	for _, cert := range append([][]byte{der}, ca.Chain()...) {
+		text = append(text, encodePEM("CERTIFICATE", cert)...)
+	}
 	if err := c.set(text, ca); err != nil {
 		return err
 	}
 	c.vault.log.Info().Strs("names", names).Msg("api certificate issued")
 	if err := fsync.WriteFile(c.path, text); err != nil {
 		c.vault.log.Warn().Err(err).Msg("the api certificate will not survive a restart")
+	}
+	if !c.from(ca) {
+		return fmt.Errorf("the voter has yet to learn of the new CA: %w", pki.ErrWrongCA)
 	}
 	return nil
 }

@@ -176,6 +176,25 @@ func (r *Retirer) Delete(ctx context.Context, node state.NodeID, force, begun bo
 	return last, err
 }
 
+// Expel removes a node without asking it anything, because it may be in an attacker's hands. Its
+// calls fail, and repair replaces its blobs from the other copies. Call it until it is done.
+func (r *Retirer) Expel(ctx context.Context, node state.NodeID) (wire.Removal, error) {
+	c, out := r.cfg.Cluster, wire.Removal{ID: string(node)}
+	view, err := c.Consistent(ctx)
+	if err != nil {
+		return out, err
+	}
+	if m := view.Member(node); m != nil {
+		out.Name, out.Warnings = m.Name, dependents(view, m)
+		if !m.Leaving { // otherwise it could get its votes back
+			if err := r.begin(ctx, m); err != nil {
+				return out, err
+			}
+		}
+	}
+	return r.remove(ctx, node, out)
+}
+
 // step takes a deletion as far as it can go now.
 func (r *Retirer) step(ctx context.Context, node state.NodeID, force, begun bool) (out wire.Removal, err error) {
 	c := r.cfg.Cluster
@@ -221,6 +240,12 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force, begun bool
 	if census, err := r.cfg.Blobs.Copies(ctx, clusterstore.Summary); err == nil && census.Lost+census.Unavailable > 0 {
 		out.Warnings = append(out.Warnings, "some data has no intact copy on a reachable node; see `covey lost list`")
 	}
+	return r.remove(ctx, node, out)
+}
+
+// remove takes the last step of a deletion, and completes out.
+func (r *Retirer) remove(ctx context.Context, node state.NodeID, out wire.Removal) (_ wire.Removal, err error) {
+	c := r.cfg.Cluster
 	if err = c.RemoveMember(ctx, node); errors.Is(err, cluster.ErrWouldLoseQuorum) {
 		out.Progress = "waiting for the other voters: " + errors.Unwrap(err).Error()
 		return out, nil

@@ -65,8 +65,8 @@ func TestCommandsInProseExist(t *testing.T) {
 			var out strings.Builder
 			env := cli.Env{Stdout: &out, Stderr: &out, LookupEnv: func(string) (string, bool) { return "", false }}
 			code := cli.Run(t.Context(), env, append(strings.Fields(m[1]), "--help"))
-			// An unknown subcommand gets the help of its parent. Only backup has subcommands and also runs by itself.
-			if code != cli.ExitOK || strings.Contains(out.String(), "[command]") && strings.TrimSuffix(m[1], " FILE") != "backup" {
+			// An unknown subcommand gets the help of its parent. Only backup and ca have subcommands and also run by themselves.
+			if code != cli.ExitOK || strings.Contains(out.String(), "[command]") && strings.TrimSuffix(m[1], " FILE") != "backup" && m[1] != "ca" {
 				t.Errorf("%s: exit code %d: %.200s", m[0], code, &out)
 			}
 		}

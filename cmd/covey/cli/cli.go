@@ -130,9 +130,9 @@ func group(name, short string, commands ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// isGroup reports whether cmd only holds subcommands. `covey backup FILE` has some, but also runs by itself.
+// isGroup reports whether cmd only holds subcommands. `covey backup FILE` and `covey ca` have some, but also run by themselves.
 func isGroup(cmd *cobra.Command) bool {
-	return cmd.HasSubCommands() && !strings.HasSuffix(cmd.Use, " FILE")
+	return cmd.HasSubCommands() && !strings.HasSuffix(cmd.Use, " FILE") && cmd.Name() != "ca"
 }
 
 // walk visits cmd and every command below it, except hidden ones.

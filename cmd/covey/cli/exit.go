@@ -101,6 +101,7 @@ func explainFailure(w io.Writer, err error) {
 	fmt.Fprintf(w, "covey: %v\n", err)
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		fmt.Fprintln(w, "The token was not sent. Check the address, and use a token that this cluster created, which identifies its CA.\n"+
+			"If the CA was rotated, get a new token, or update a stored context with 'covey ca trust HASH'.\n"+
 			"Otherwise pass the authority that signed the node's certificate with --ca FILE, and a name from the certificate with --addr.")
 		return
 	}

@@ -115,26 +115,3 @@ func (s *session) askToken(ctx context.Context) (string, error) {
 		return "", ctx.Err()
 	}
 }
-
-// caCommand is `covey ca`.
-func caCommand(sess *session) *cobra.Command {
-	return &cobra.Command{
-		Use:   "ca",
-		Short: "Print the certificate of the cluster's CA",
-		Long: `Print the certificate of the cluster's CA in PEM. Other clients need it to verify the
-API: curl as --cacert, Prometheus as ca_file, and AWS's clients as AWS_CA_BUNDLE.`,
-		Example: "  covey ca > covey-ca.pem",
-		Args:    none,
-		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			ca, _, err := c.CA(cmd.Context())
-			if err != nil {
-				return fmt.Errorf("get the CA: %w", err)
-			}
-			if sess.json() {
-				return sess.printJSON(map[string]string{"certificate": string(ca)})
-			}
-			_, err = sess.env.Stdout.Write(ca)
-			return err
-		}),
-	}
-}

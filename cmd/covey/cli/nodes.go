@@ -331,7 +331,7 @@ func jobsOn(ctx context.Context, c *client.Client, node string) (jobs []wire.Inv
 }
 
 func (g nodeCommands) deleteCommand() *cobra.Command {
-	var force bool
+	var force, now bool
 	cmd := g.destructive(&cobra.Command{
 		Use: "delete NODE", Short: "Delete a node from the cluster permanently",
 		Long: `Drain a node, wait for its calls, move its blobs and votes to other nodes, and then delete it.
@@ -339,13 +339,16 @@ The node exits, and the machine can be switched off. Its ID can never rejoin.
 
 The command can be interrupted. Repeat it to go on, or run "covey node resume" to keep the node.
 It refuses if the other voters would have no quorum. If the node is down and may have the only
-copy of any code, object or payload, it lists that data and needs --force.`,
-		Example: "  covey node delete rack-2\n  covey node delete rack-2 --yes --force   # its disk is gone",
+copy of any code, object or payload, it lists that data and needs --force.
+
+A running node can delay its deletion for ever. If you do not trust it, pass --now. Its calls
+then fail, and the other nodes replace its blobs from their own copies.`,
+		Example: "  covey node delete rack-2\n  covey node delete rack-2 --yes --force   # its disk is gone\n  covey node delete rack-2 --yes --now     # it was stolen",
 		Args:    exactly(1, "a node's name or ID"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			var last wire.Removal
 			progress := g.progress()
-			err := c.RemoveNode(cmd.Context(), args[0], force, func(r wire.Removal) {
+			report := func(r wire.Removal) {
 				for _, warning := range r.Warnings {
 					if !slices.Contains(last.Warnings, warning) {
 						g.say("warning: %s", warning)
@@ -354,7 +357,13 @@ copy of any code, object or payload, it lists that data and needs --force.`,
 				if last = r; !r.Done {
 					progress("node " + args[0] + ": " + r.Progress)
 				}
-			})
+			}
+			var err error
+			if now {
+				err = c.ExpelNode(cmd.Context(), args[0], report)
+			} else {
+				err = c.RemoveNode(cmd.Context(), args[0], force, report)
+			}
 			if err != nil && stillLeaving(c, args[0]) {
 				g.say("the deletion is unfinished; repeat the command, or run `covey node resume %s`", args[0])
 			}
@@ -368,6 +377,7 @@ copy of any code, object or payload, it lists that data and needs --force.`,
 		}),
 	}, "delete node %s, whose ID can never rejoin")
 	cmd.Flags().BoolVar(&force, "force", false, "skip a safety check (delete an unreachable node even if it may hold the only copy of some data)")
+	cmd.Flags().BoolVar(&now, "now", false, "ask nothing of the node, and wait for neither its calls nor its data")
 	return cmd
 }
 

@@ -196,6 +196,7 @@ when the node joins. Later, use "covey node update".`,
   covey start --http :80 --https :443 --acme letsencrypt --apps-domain apps.example.com
   covey start --blob-store 's3://covey/prod?endpoint=https://s3.example.com' --blob-cache 50GiB
   covey start --seed 10.1.0.7
+  covey start --rejoin 5d1f0c1e-8a3b-8c7d-9e2f-0a1b2c3d4e5f@10.1.0.7
   covey start --node-label disk=ssd --node-label zone=a
   COVEY_JOIN=TOKEN covey start --config /etc/covey/node.yaml`,
 		Args: none,
@@ -213,6 +214,7 @@ when the node joins. Later, use "covey node update".`,
 	configurable(cmd.Flags(), "join")
 	cmd.Flags().StringSliceVar(&d.cfg.Seeds, "seed", nil, "gossip address of another node, for when all addresses have changed (`HOST[:PORT]`, repeatable)")
 	configurable(cmd.Flags(), "seed")
+	cmd.Flags().StringVar(&d.cfg.Rejoin, "rejoin", "", "ID and peer address of a running node, if all voters were replaced while this one was down (`ID@HOST[:PORT]`)")
 	return cmd
 }
 

@@ -34,6 +34,7 @@ type Retirer interface {
 	Drain(ctx context.Context, node state.NodeID, on bool) error
 	Release(ctx context.Context, node state.NodeID, dryRun bool) error
 	Delete(ctx context.Context, node state.NodeID, force, begun bool) (wire.Removal, error)
+	Expel(ctx context.Context, node state.NodeID) (wire.Removal, error)
 }
 
 // LostData finds data without a copy. Package lost implements and documents it.
@@ -70,8 +71,8 @@ func (s *Cluster) Routes() []rest.Route {
 		{Method: "PUT", Path: "/v1/voters", Action: auth.Admin, On: rest.OnCluster, Handle: s.setVoters, In: wire.VotersRequest{}},
 		// RemoveNode drains a node, moves its blobs and votes, and permanently retires its ID. While that is under way
 		// the status is 202, and the request must be repeated. Unless force is true, it refuses if the node is down and
-		// may hold the only copy of a blob.
-		{Method: "DELETE", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.removeNode, Out: wire.Removal{}, Params: "force begun"},
+		// may hold the only copy of a blob. With now, it asks nothing of the node, and waits for neither calls nor blobs.
+		{Method: "DELETE", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.removeNode, Out: wire.Removal{}, Params: "force begun now"},
 		// Lost lists the data that no reachable node has.
 		{Method: "GET", Path: "/v1/lost", Action: auth.Admin, On: rest.OnCluster, Handle: s.listLost, Out: wire.LostReport{}},
 		// DiscardLost deletes what references lost data. It refuses while an unreachable node may have the data.
@@ -195,7 +196,12 @@ func (s *Cluster) removeNode(c *rest.Request) error {
 		return err
 	}
 	rest.SetReadDeadline(c.W, time.Time{})
-	out, err := s.Retirer.Delete(c.R.Context(), id, c.R.URL.Query().Get("force") == "true", c.R.URL.Query().Get("begun") == "true")
+	var out wire.Removal
+	if query := c.R.URL.Query(); query.Get("now") == "true" {
+		out, err = s.Retirer.Expel(c.R.Context(), id)
+	} else {
+		out, err = s.Retirer.Delete(c.R.Context(), id, query.Get("force") == "true", query.Get("begun") == "true")
+	}
 	if err != nil {
 		return err
 	} else if !out.Done {

@@ -22,12 +22,18 @@ type AccessKeys interface {
 	Seal(ctx context.Context, id state.TokenID, secret string) ([]byte, error)
 }
 
+// CA is the cluster's CA. Package keys implements and documents it.
+type CA interface {
+	Certificate() []byte
+	Rotate(ctx context.Context, finish bool) (wire.CARotation, error)
+}
+
 // Tokens serves API tokens, access keys and join tokens.
 // It is safe for concurrent use. api.Config documents its fields.
 type Tokens struct {
 	Members    Members
 	AccessKeys AccessKeys
-	CA         []byte
+	CA         CA
 	Uses       *auth.Uses
 	Clock      clock.Clock
 }
@@ -55,6 +61,12 @@ func (s *Tokens) Routes() []rest.Route {
 		},
 		// Authority returns the certificate of the cluster's CA. Its SHA-256 is the last 64 characters of an API token.
 		{Method: "GET", Path: "/v1/ca", Public: s.serveCA, Out: rest.Media("application/x-pem-file")},
+		// RotateCA begins to replace the cluster's CA, or finishes that. In between, both CAs work. The first step needs
+		// every voter, and the second every node. Both are safe to repeat.
+		{
+			Method: "POST", Path: "/v1/ca/rotate", Action: auth.Admin, On: rest.OnCluster, Handle: s.rotateCA,
+			In: wire.CARotationRequest{}, Out: wire.CARotation{},
+		},
 	}
 }
 
@@ -71,7 +83,32 @@ const (
 // serveCA serves GET /v1/ca. Every TLS handshake reveals the same certificate.
 func (s *Tokens) serveCA(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/x-pem-file")
-	_ = pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: s.CA}) // fails only if the client disconnected
+	_ = pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: s.CA.Certificate()}) // fails only if the client disconnected
+}
+
+// rotateCA serves POST /v1/ca/rotate.
+func (s *Tokens) rotateCA(c *rest.Request) error {
+	var in wire.CARotationRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	rest.SetReadDeadline(c.W, time.Time{})
+	out, err := s.CA.Rotate(c.R.Context(), in.Finish)
+	if err != nil {
+		return err
+	}
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	out.Tokens = []wire.Token{}
+	for _, t := range view.Tokens() {
+		usedUp := t.Uses > 0 && len(t.UsedBy) >= t.Uses
+		if t.Kind != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY && t.CAHash != out.Hash && !usedUp && !t.Expired(s.Clock.Now()) {
+			out.Tokens = append(out.Tokens, tokenOf(t))
+		}
+	}
+	return c.Reply(http.StatusOK, out)
 }
 
 // listTokens serves GET /v1/tokens.
@@ -137,7 +174,8 @@ func (s *Tokens) newSecret(c *rest.Request, in *wire.TokenRequest, token *cluste
 		if len(in.Scopes) == 0 {
 			return "", rest.BadRequest("scopes: at least one of read, invoke, deploy, admin is needed")
 		}
-		secret := auth.NewToken(fmt.Sprintf("%x", sha256.Sum256(s.CA)))
+		token.CaHash = fmt.Sprintf("%x", sha256.Sum256(s.CA.Certificate()))
+		secret := auth.NewToken(token.GetCaHash())
 		hash := auth.HashOf(secret)
 		in.Kind = wire.KindAPI
 		token.Id, token.Hash, token.Kind = rest.NewID(), hash[:], clusterpb.TokenKind_TOKEN_KIND_API

@@ -261,6 +261,26 @@ func CAHash(token string) string {
 	return ""
 }
 
+// CARotationRequest asks for a step of the rotation of the cluster's CA.
+type CARotationRequest struct {
+	// Finish ends the trust in the old CA. Without it, a rotation begins unless one is unfinished.
+	Finish bool `json:"finish,omitempty"`
+}
+
+// CARotation is the state of the last rotation.
+type CARotation struct {
+	// Hash is the SHA-256 of the new CA, in hex.
+	Hash string `json:"hash"`
+	// Finished is false while both CAs work.
+	Finished bool `json:"finished"`
+	// Changed is when the rotation began or was finished.
+	Changed time.Time `json:"changed"`
+	// Behind names the nodes that have not taken this step yet.
+	Behind []string `json:"behind"`
+	// Tokens lists the unexpired API and join tokens that name an earlier CA.
+	Tokens []Token `json:"tokens"`
+}
+
 // JoinTokenRequest asks for a token that lets machines join the cluster.
 type JoinTokenRequest struct {
 	// TTLSeconds is its lifetime; default one hour.
