@@ -95,7 +95,7 @@ func TestIntegrationCertificatesAreIssuedAndRenewed(t *testing.T) {
 	plain := func(i int) string { return fmt.Sprint("127.0.1.", i+1) }
 	secure := func(i int) string { return fmt.Sprint("127.0.2.", i+1) }
 	c := newClusterWith(t, 3, func(i int) []string {
-		return []string{"--http", plain(i) + ":80", "--https", secure(i) + ":443", "--acme", "https://ca.example.com/dir"}
+		return []string{"--http", plain(i) + ":80", "--https", secure(i) + ":443", "--acme", "https://ca.example.com/dir", "--apps-domain", "apps.example.com"}
 	})
 	cli := func(args ...string) (string, error) { return covey(append(args, "--data-dir", c.up()[0].dir)...) }
 	seen := map[string]bool{}
@@ -125,11 +125,12 @@ func TestIntegrationCertificatesAreIssuedAndRenewed(t *testing.T) {
 	}
 
 	// The first node leads, so other nodes answer the challenges.
-	world.SetDNS("http.example.com", "A "+plain(1))
-	for _, domain := range []string{"http.example.com", "tls.example.com"} {
-		testenv.Poll(t, func() error { _, err := cli("domain", "create", domain); return err })
+	world.SetDNS("shop.apps.example.com", "A "+plain(1))
+	for _, command := range []string{"route create shop/hello /hello --auth public --response-body hi", "domain create tls.example.com"} {
+		testenv.Poll(t, func() error { _, err := cli(strings.Fields(command)...); return err })
 	}
-	awaitNew("http.example.com")
+	awaitNew("shop.apps.example.com") // the route has created this domain
+	shell(t, `test "$(curl -fsSLk --connect-to :443:$1:443 http://shop.apps.example.com/hello)" = hi`, secure(2))
 	testenv.Eventually(t, "status reports the domain without a DNS record", func() error {
 		s, err := c.status(c.nodes[2])
 		if err == nil && !strings.Contains(fmt.Sprint(s.Warnings), "domain tls.example.com: cannot get a certificate") {
@@ -139,16 +140,16 @@ func TestIntegrationCertificatesAreIssuedAndRenewed(t *testing.T) {
 	})
 	world.SetDNS("tls.example.com", "A "+secure(2))
 	awaitNew("tls.example.com")
-	awaitNew("http.example.com") // renewed without being asked
+	awaitNew("shop.apps.example.com") // renewed without being asked
 
 	c.awaitHealthy(3, formTime)
 	c.leader().kill()
 	c.awaitHealthy(3, formTime)
 	survivor := slices.Index(c.nodes, c.up()[0])
-	world.SetDNS("http.example.com", "A "+plain(survivor))
-	serial, err := servedSerial(secure(survivor)+":443", "http.example.com", roots)
+	world.SetDNS("shop.apps.example.com", "A "+plain(survivor))
+	serial, err := servedSerial(secure(survivor)+":443", "shop.apps.example.com", roots)
 	if seen[serial] = true; err != nil {
 		t.Fatal(err)
 	}
-	awaitNew("http.example.com") // by the new leader
+	awaitNew("shop.apps.example.com") // by the new leader
 }
