@@ -235,7 +235,9 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	}
 	if err == nil && s.Forward != nil && (rt.NeedsVoter || r.Method != http.MethodGet && rt.Action >= auth.Deploy) {
 		var served bool
-		if served, err = s.Forward(w, c.R, c.Caller); served {
+		auth.Track(c.R.Context(), auth.Principal{}) // the voter does, and knows when the token has deleted itself
+		served, err = s.Forward(w, c.R, c.Caller)
+		if auth.Track(c.R.Context(), c.Caller); served {
 			return // the voter has audited and counted it
 		}
 	}
