@@ -253,7 +253,7 @@ func (c *Cluster) openGroup() (func() error, error) {
 // openRPC prepares the gRPC servers; Run serves them.
 func (c *Cluster) openRPC() (func() error, error) {
 	c.members = newRPCServer(c.authorize)
-	c.joiners = newRPCServer(func(context.Context, string) error { return nil })
+	c.joiners = newJoinRPCServer()
 	clusterpb.RegisterControlServiceServer(c.members, &controlServer{c: c})
 	c.Require(query.Voter, clusterpb.ControlService_StoreCAKeys_FullMethodName)
 	c.Require(query.Member, clusterpb.ControlService_Propose_FullMethodName, clusterpb.ControlService_ReadIndex_FullMethodName,

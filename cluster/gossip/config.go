@@ -26,8 +26,8 @@ type Config struct {
 	Key     []byte
 	// Bind is the address to listen on, TCP and UDP; port 0 picks one.
 	Bind string
-	// Advertise is the address that peers use. Empty means Bind or, for a wildcard
-	// bind, one of the machine's addresses.
+	// Advertise is the address that peers use. Empty means Bind, which must then
+	// not be a wildcard.
 	Advertise string
 	// Meta is the metadata that this node publishes.
 	Meta *clusterpb.GossipMeta

@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/covey-dev/covey/internal/lobby"
 )
 
 const (
-	// maxUnproven limits the connections that have not answered their challenge. A new one
-	// replaces the oldest, so silent connections cannot keep members out.
+	// maxUnproven limits the connections that have not answered their challenge.
 	maxUnproven  = 256
 	proofTimeout = 5 * time.Second
 )
@@ -68,18 +69,17 @@ func newGate(key streamKey, accepted <-chan net.Conn) *gate {
 	ctx, stop := context.WithCancel(context.Background())
 	g := &gate{admitted: make(chan net.Conn), stop: stop}
 	g.wg.Go(func() {
-		var evict [maxUnproven]context.CancelFunc
-		for i := 0; ; i = (i + 1) % maxUnproven {
+		unproven := lobby.New(maxUnproven)
+		for {
 			select {
 			case <-ctx.Done():
 				return
 			case c := <-accepted:
-				if evict[i] != nil {
-					evict[i]()
-				}
-				waiting, cancel := context.WithCancel(ctx)
-				evict[i] = cancel
-				g.wg.Go(func() { g.admit(waiting, key, c) })
+				leave := unproven.Enter(c)
+				g.wg.Go(func() {
+					defer leave()
+					g.admit(ctx, key, c)
+				})
 			}
 		}
 	})

@@ -156,7 +156,9 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 		return nil, fmt.Errorf("port %q is not a number", portText)
 	}
 	c := memberlist.DefaultLANConfig()
-	c.Logger = logadapt.NewStandard(g.log, "memberlist")
+	// memberlist logs an error for each packet that it rejects, so a stranger could fill the disk.
+	few := &zerolog.BurstSampler{Burst: 20, Period: time.Minute}
+	c.Logger = logadapt.NewStandard(g.log.Sample(zerolog.LevelSampler{WarnSampler: few, ErrorSampler: few}), "memberlist")
 	listen := g.cfg.Listen
 	if listen == nil {
 		listen = streamKey{g.keys}.listen

@@ -17,7 +17,7 @@ const bindAttempts = 10
 // transport adds authentication and cancellation to memberlist's streams. Without the
 // latter, a dial to an unreachable address would delay shutdown.
 type transport struct {
-	*memberlist.NetTransport
+	*sockets
 	ctx  context.Context
 	key  streamKey
 	gate *gate
@@ -27,12 +27,11 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 // listen binds host:port, or a free port if port is 0.
 func (k streamKey) listen(ctx context.Context, host string, port int, logger *log.Logger) (memberlist.NodeAwareTransport, int, error) {
-	config := &memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: port, Logger: logger}
 	var err error
 	for range bindAttempts {
-		var inner *memberlist.NetTransport
-		if inner, err = memberlist.NewNetTransport(config); err == nil {
-			return &transport{NetTransport: inner, ctx: ctx, key: k, gate: newGate(k, inner.StreamCh())}, inner.GetAutoBindPort(), nil
+		var inner *sockets
+		if inner, err = bind(host, port, logger); err == nil {
+			return &transport{sockets: inner, ctx: ctx, key: k, gate: newGate(k, inner.streams)}, inner.addr.Port, nil
 		}
 		if port != 0 {
 			break
@@ -62,8 +61,9 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.gate.admitted }
 
 // Shutdown closes the ports, and then the gate that their accept loop sends to.
 func (t *transport) Shutdown() error {
-	defer t.gate.close()
-	return t.NetTransport.Shutdown()
+	t.close()
+	t.gate.close()
+	return nil
 }
 
 // cancelConn is a connection that is closed when a context is canceled.

@@ -53,6 +53,7 @@ type peerConn struct {
 	open    *sync.Map // Mux.open
 	once    sync.Once
 	onClose func(*peerConn)
+	ended   func() // if set, Close calls it
 }
 
 var _ PeerConn = (*peerConn)(nil)
@@ -68,6 +69,9 @@ func (c *peerConn) Close() error {
 		c.open.Delete(c)
 		if c.onClose != nil {
 			c.onClose(c)
+		}
+		if c.ended != nil {
+			defer c.ended()
 		}
 		// tls.Conn.Close waits up to five seconds to write its alert.
 		_ = c.Conn.NetConn().SetWriteDeadline(time.Now().Add(100 * time.Millisecond))

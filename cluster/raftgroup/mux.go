@@ -24,7 +24,7 @@ const (
 	// MembersOnly requires a client certificate that Identify accepts.
 	MembersOnly PeerPolicy = iota
 	// AnyPeer requires no client certificate. The protocol must do its own
-	// authentication, as joining does.
+	// authentication, as joining does. Its connections are limited in number, time and bytes.
 	AnyPeer
 )
 
@@ -48,8 +48,8 @@ type MuxConfig struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// HandshakeTimeout limits the duration of a handshake. The default is 5s.
 	HandshakeTimeout time.Duration
-	// Handshakes limits concurrent handshakes. Further connections wait in the kernel's
-	// queue. The default is 128.
+	// Handshakes limits the connections in each stage before authentication; see strangers.
+	// The default is 256.
 	Handshakes int
 	// Backlog limits the connections waiting for Accept, per protocol. Further ones are
 	// closed. The default is 64.
@@ -83,7 +83,7 @@ func (c *MuxConfig) validate() error {
 		c.HandshakeTimeout = 5 * time.Second
 	}
 	if c.Handshakes <= 0 {
-		c.Handshakes = 128
+		c.Handshakes = 256
 	}
 	if c.Backlog <= 0 {
 		c.Backlog = 64
@@ -98,7 +98,7 @@ type Mux struct {
 	cfg     MuxConfig
 	log     zerolog.Logger
 	metrics *muxMetrics
-	slots   chan struct{} // semaphore for handshakes
+	waiting strangers
 	cancel  context.CancelFunc
 	ctx     context.Context // canceled by Close
 	wg      sync.WaitGroup  // the accept loop and its handshakes
@@ -124,7 +124,7 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 		cfg:       cfg,
 		log:       cfg.Logger.With().Str("component", "peer-port").Logger(),
 		metrics:   metrics,
-		slots:     make(chan struct{}, cfg.Handshakes),
+		waiting:   newStrangers(cfg.Handshakes),
 		ctx:       ctx,
 		cancel:    cancel,
 		listeners: make(map[string]*listener),
@@ -199,18 +199,12 @@ func (m *Mux) forget(l *listener) {
 	}
 }
 
-// acceptLoop runs until the port is closed. Each handshake holds a slot, which limits
-// goroutines during a connection flood.
+// acceptLoop runs until the port is closed. It never waits for a handshake, because the
+// kernel's queue would then fill up with strangers.
 func (m *Mux) acceptLoop() {
 	for {
-		select {
-		case m.slots <- struct{}{}:
-		case <-m.ctx.Done():
-			return
-		}
 		raw, err := m.cfg.Listener.Accept()
 		if err != nil {
-			<-m.slots
 			if m.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
 			}
@@ -221,16 +215,19 @@ func (m *Mux) acceptLoop() {
 			}
 			continue
 		}
-		m.wg.Go(func() {
-			defer func() { <-m.slots }()
-			m.serve(raw)
-		})
+		c := m.waiting.enter(raw)
+		m.wg.Go(func() { m.serve(c) })
 	}
 }
 
 // serve does one handshake and hands the connection to its protocol.
-func (m *Mux) serve(raw net.Conn) {
-	tuneConn(raw)
+func (m *Mux) serve(raw *stranger) {
+	defer func() {
+		if !raw.leave() {
+			m.metrics.handshakes.WithLabelValues("displaced").Inc()
+		}
+	}()
+	tuneConn(raw.Conn)
 	var (
 		chosen *listener
 		peer   NodeID
@@ -241,6 +238,7 @@ func (m *Mux) serve(raw net.Conn) {
 			if chosen = m.pick(hello.SupportedProtos); chosen == nil {
 				return nil, fmt.Errorf("%w: %q", ErrUnknownProtocol, hello.SupportedProtos)
 			}
+			raw.moveTo(m.waiting.handshaking)
 			return m.serverConfig(chosen, &peer), nil
 		},
 	}
@@ -265,9 +263,19 @@ func (m *Mux) serve(raw net.Conn) {
 		_ = conn.Close()
 		return
 	}
-	if !chosen.deliver(m.track(conn, peer)) {
+	if chosen.policy == AnyPeer {
+		m.serveAnonymous(chosen, m.track(conn, peer), raw)
+		return
+	}
+	raw.trust()
+	m.deliver(chosen, m.track(conn, peer))
+}
+
+// deliver hands c to its protocol, or closes it.
+func (m *Mux) deliver(l *listener, c *peerConn) {
+	if !l.deliver(c) {
 		m.metrics.handshakes.WithLabelValues("dropped").Inc()
-		_ = conn.Close()
+		_ = c.Close()
 	}
 }
 

@@ -246,9 +246,8 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// Idle clients can hold all handshake slots, but delay a real client only until the
-// timeout.
-func TestMuxBoundsHandshakes(t *testing.T) {
+// Strangers in every stage have a deadline, and delay no member.
+func TestMuxBoundsStrangers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ca, port := newAuthority(t), newPipeListener()
@@ -257,37 +256,66 @@ func TestMuxBoundsHandshakes(t *testing.T) {
 			c.Listener, c.HandshakeTimeout, c.Handshakes = port, 2*time.Second, 2
 		})
 		go greet(listen(t, server, "p", MembersOnly))
-		start := time.Now()
-		var silent sync.WaitGroup
-		for range 2 {
-			c, err := port.dial(t.Context(), "")
-			if err != nil {
-				t.Fatal(err)
-			}
-			silent.Go(func() {
-				defer c.Close()
-				if n, err := io.Copy(io.Discard, c); n > 0 || err != nil {
-					t.Errorf("a silent client reads %d bytes, %v", n, err)
-				}
-				if took := time.Since(start); took != 2*time.Second {
-					t.Errorf("a silent client is cut off after %v", took)
-				}
-			})
-		}
+		go greet(listen(t, server, "join", AnyPeer))
 		client := newTestMux(t, ca, "c", func(c *MuxConfig) {
 			_ = c.Listener.Close()
 			c.Listener, c.Dial = newPipeListener(), port.dial
 		})
+		start := time.Now()
+		var open sync.WaitGroup
+		endsAfter := func(c net.Conn, want time.Duration) {
+			open.Go(func() {
+				defer c.Close()
+				_ = c.SetDeadline(time.Time{})
+				if _, _ = io.Copy(io.Discard, c); time.Since(start) != want {
+					t.Errorf("a stranger is cut off after %v, want %v", time.Since(start), want)
+				}
+			})
+			synctest.Wait()
+		}
+		for _, want := range []time.Duration{0, anonymousTime, anonymousTime} {
+			c, err := dialAnd(t, client, "", "join", "s")
+			if err != nil {
+				t.Fatal(err)
+			}
+			endsAfter(c, want)
+		}
+		// The fifth and the member displace the first two.
+		for _, seconds := range []time.Duration{0, 0, 2, 2, 2} {
+			c, _ := port.dial(t.Context(), "")
+			endsAfter(c, seconds*time.Second)
+		}
 		c, err := dialAnd(t, client, "", "p", "s")
-		if err != nil {
-			t.Fatalf("a good client behind silent ones: %v", err)
+		if err != nil || time.Since(start) != 0 {
+			t.Fatalf("a member behind strangers: %v after %v", err, time.Since(start))
 		}
-		if took := time.Since(start); took != 2*time.Second {
-			t.Errorf("a good client is served after %v, want 2s", took)
-		}
-		silent.Wait()
+		open.Wait()
 		_ = c.Close()
 	})
+}
+
+func TestMuxLimitsOnlyTheBytesOfStrangers(t *testing.T) {
+	t.Parallel()
+	ca := newAuthority(t)
+	server, client := newTestMux(t, ca, "s", nil), newTestMux(t, ca, "c", nil)
+	for proto, policy := range map[string]PeerPolicy{"join": AnyPeer, "p": MembersOnly} {
+		l := listen(t, server, proto, policy)
+		c, err := client.Dial(t.Context(), server.Addr().String(), proto, "s")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var sending sync.WaitGroup
+		sending.Go(func() { _, _ = c.Write(make([]byte, 2*anonymousBytes)) })
+		accepted, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.ReadFull(accepted, make([]byte, 2*anonymousBytes)); errors.Is(err, errTooMuch) != (policy == AnyPeer) {
+			t.Errorf("%s: %v", proto, err)
+		}
+		_ = c.Close()
+		sending.Wait()
+	}
 }
 
 func TestMuxDropsConnectionsBeyondBacklog(t *testing.T) {
