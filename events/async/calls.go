@@ -78,8 +78,10 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 	}
 	queue, m := events.Name(events.KindAsync, call.App, call.Function), call.Message(c.cfg.Clock.Now())
 	if rule := c.cfg.Rules(queue); rule != nil && rule.Check != nil {
-		if err := rule.Check(m); err != nil {
-			return "", fmt.Errorf("%w: %w", ErrRefused, err)
+		if invalid, err := rule.Check(ctx, m); err != nil {
+			return "", fmt.Errorf("validate event: %w", err)
+		} else if invalid != nil {
+			return "", fmt.Errorf("%w: %w", ErrRefused, invalid)
 		}
 	}
 	ctx, write := events.BeginWrite(ctx, call.App)

@@ -50,11 +50,11 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	rules := func(string) *dispatch.Rule {
 		return &dispatch.Rule{
 			App: "default", Function: "f", ResultRetention: time.Hour, Retry: dispatch.Retry{Attempts: 2, MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond},
-			Check: func(m *eventspb.Message) error {
+			Check: func(_ context.Context, m *eventspb.Message) (invalid, err error) {
 				if string(m.GetBody()) == "nonsense" {
-					return errors.New("it makes no sense")
+					return errors.New("it makes no sense"), nil
 				}
-				return nil
+				return nil, nil
 			},
 		}
 	}

@@ -7,7 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"unicode/utf8"
+
+	"github.com/tidwall/gjson"
 )
+
+const maxAttributes = 256
 
 // The content types of the two modes that carry events as JSON.
 const (
@@ -69,6 +73,14 @@ func quote(s string) string {
 }
 
 func parseStructured(body []byte) (Event, error) {
+	// A decoded member takes far more memory than its text, so count them first.
+	count := 0
+	if json.Valid(body) {
+		gjson.ParseBytes(body).ForEach(func(_, _ gjson.Result) bool { count++; return count <= maxAttributes })
+	}
+	if count > maxAttributes {
+		return Event{}, fmt.Errorf("the CloudEvent has more than %d attributes", maxAttributes)
+	}
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(body, &members); err != nil {
 		return Event{}, fmt.Errorf("read CloudEvent as JSON: %w", err)
@@ -131,18 +143,23 @@ func (e *Event) readData(members map[string]json.RawMessage) error {
 	return nil
 }
 
+// parseBatch decodes one element at a time, so that it stops at the first that is not an event.
 func parseBatch(body []byte) ([]Event, error) {
-	var list []json.RawMessage
-	if err := json.Unmarshal(body, &list); err != nil {
+	if err := json.Unmarshal(body, new([0]struct{})); err != nil { // checks that it is an array
 		return nil, fmt.Errorf("read batch of CloudEvents as JSON: %w", err)
 	}
-	events := make([]Event, 0, len(list))
-	for i, raw := range list {
-		e, err := parseStructured(raw)
-		if err != nil {
-			return nil, fmt.Errorf("event %d of the batch: %w", i, err)
-		}
-		events = append(events, e)
+	events, err := []Event{}, error(nil)
+	if list := gjson.ParseBytes(body); list.IsArray() {
+		list.ForEach(func(_, raw gjson.Result) bool {
+			var e Event
+			if e, err = parseStructured([]byte(raw.Raw)); err == nil {
+				events = append(events, e)
+			}
+			return err == nil
+		})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("event %d of the batch: %w", len(events), err)
 	}
 	return events, nil
 }

@@ -160,12 +160,21 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	} else if err != nil {
 		return outcome{kind: notStarted, reason: err.Error()}, false
 	}
-	if b.rule.Filter != nil && !b.rule.Filter(m) {
-		return outcome{kind: succeeded, filtered: true}, false
+	if b.rule.Filter != nil {
+		if selected, err := b.rule.Filter(m); err != nil {
+			return outcome{kind: permanent, reason: err.Error()}, false
+		} else if !selected {
+			return outcome{kind: succeeded, filtered: true}, false
+		}
 	}
 	if b.rule.Check != nil {
-		if err := b.rule.Check(m); err != nil {
-			return outcome{kind: permanent, reason: err.Error()}, false
+		// The share of events may never have room for a large validation, which is brief.
+		ctx, hold := b.d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.App, Name: b.rule.App})
+		defer hold.Release()
+		if invalid, err := b.rule.Check(ctx, m); err != nil {
+			return outcome{kind: notStarted, reason: err.Error()}, false
+		} else if invalid != nil {
+			return outcome{kind: permanent, reason: invalid.Error()}, false
 		}
 	}
 	return outcome{}, true

@@ -87,16 +87,40 @@ func TestPartialResponseRetriesOnlyListedMessages(t *testing.T) {
 func TestRefusedMessageDoesNotHoldItsBatchBack(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.batches(t, func(r *Rule) {
-			r.Check = func(m *eventspb.Message) error {
+			r.Check = func(_ context.Context, m *eventspb.Message) (invalid, err error) {
 				if m.GetId() == "b" {
-					return errors.New("n is missing")
+					return errors.New("n is missing"), nil
 				}
-				return nil
+				return nil, nil
 			}
 		})
 		synctest.Wait()
 		left := b.left(queueQ)
 		if len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || left[0].GetReason() != "n is missing" {
+			t.Errorf("left %v", left)
+		}
+	})
+}
+
+func TestUndecidedMessagesAreNotLost(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.batches(t, func(r *Rule) {
+			r.Filter = func(m *eventspb.Message) (bool, error) {
+				if m.GetId() == "a" {
+					return false, errors.New("too many steps")
+				}
+				return true, nil
+			}
+			r.Check = func(context.Context, *eventspb.Message) (invalid, err error) { return nil, errors.New("no memory") }
+		})
+		synctest.Wait()
+		left := b.left(queueQ)
+		for _, m := range left {
+			if dead := m.GetState() == eventspb.State_STATE_DEAD; dead != (m.GetReason() == "too many steps") {
+				t.Errorf("left %v", m)
+			}
+		}
+		if len(left) != 3 {
 			t.Errorf("left %v", left)
 		}
 	})

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"context"
 	"math/rand/v2"
 	"time"
 
@@ -19,11 +20,11 @@ type Rule struct {
 	// body is passed unchanged.
 	Payload func(queue string, batch []*eventspb.Delivery) (*Payload, error)
 	// Filter, if set, selects the messages to deliver. Others are acknowledged without
-	// a call.
-	Filter func(*eventspb.Message) bool
+	// a call. If it returns an error, the message is dead-lettered.
+	Filter func(*eventspb.Message) (bool, error)
 	// Check, if set, validates each message. Invalid ones are dead-lettered with the
-	// error as the reason.
-	Check func(*eventspb.Message) error
+	// reason. After an error the message waits for another attempt.
+	Check func(context.Context, *eventspb.Message) (invalid, err error)
 	// Job means that the function is a job. Each message is then a call with a status.
 	Job bool
 	// Partial enables partial batch responses.

@@ -165,14 +165,14 @@ func ParseFailures(reply []byte, batch []string) (failed []string, err error) {
 		return nil, nil
 	}
 	var r struct {
-		Failures []struct {
+		Failures small[[]struct {
 			ID itemID `json:"itemIdentifier"`
-		} `json:"batchItemFailures"`
+		}] `json:"batchItemFailures"`
 	}
 	if err := json.Unmarshal(reply, &r); err != nil {
 		return nil, fmt.Errorf("read batchItemFailures from the reply: %w", err)
 	}
-	for i, f := range r.Failures {
+	for i, f := range r.Failures.value {
 		switch {
 		case f.ID == "":
 			return nil, fmt.Errorf("batchItemFailures[%d] in the reply has no itemIdentifier", i)

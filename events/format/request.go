@@ -140,6 +140,20 @@ func REST(r Request) ([]byte, error) {
 	return encode(e)
 }
 
+// BodyMemory estimates what a body takes in an event of [HTTP], or of [REST] if v1 is set. As text,
+// a control character becomes six bytes, and the encoder has several copies of those.
+func BodyMemory(contentType string, body []byte, v1 bool) int64 {
+	memory := int64(len(body)) / 3 * 4
+	if len(body) > 4<<10 && (v1 && utf8.Valid(body) || textual(contentType, body)) {
+		for _, c := range body {
+			if c < ' ' && c != '\n' && c != '\r' && c != '\t' {
+				memory += 16
+			}
+		}
+	}
+	return memory
+}
+
 // usualSpelling guesses how the client spelled a header's name. A REST API passes it on as
 // sent and handlers rely on that, but net/http keeps only the canonical form.
 func usualSpelling(name string) string {

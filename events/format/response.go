@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/tidwall/gjson"
 )
 
 var errReply = errors.New("the function returned an invalid HTTP response")
@@ -26,17 +28,17 @@ type Response struct {
 func ParseResponse(reply []byte) (Response, error) {
 	reply = bytes.TrimSpace(reply)
 	var r struct {
-		StatusCode        json.RawMessage            `json:"statusCode"`
-		Headers           map[string]json.RawMessage `json:"headers"`
-		MultiValueHeaders map[string][]*string       `json:"multiValueHeaders"`
-		Cookies           []string                   `json:"cookies"`
-		Body              *string                    `json:"body"`
-		IsBase64Encoded   bool                       `json:"isBase64Encoded"`
+		StatusCode        json.RawMessage                   `json:"statusCode"`
+		Headers           small[map[string]json.RawMessage] `json:"headers"`
+		MultiValueHeaders small[map[string][]*string]       `json:"multiValueHeaders"`
+		Cookies           small[[]string]                   `json:"cookies"`
+		Body              *string                           `json:"body"`
+		IsBase64Encoded   bool                              `json:"isBase64Encoded"`
 	}
 	if !json.Valid(reply) && len(reply) > 0 {
 		return Response{}, fmt.Errorf("%w: it is not JSON", errReply)
 	}
-	if !bytes.HasPrefix(reply, []byte("{")) || !hasMember(reply, "statusCode") {
+	if !bytes.HasPrefix(reply, []byte("{")) || !gjson.GetBytes(reply, "statusCode").Exists() {
 		return plainResponse(reply), nil
 	}
 	if err := json.Unmarshal(reply, &r); err != nil {
@@ -45,14 +47,14 @@ func ParseResponse(reply []byte) (Response, error) {
 	out := Response{Header: http.Header{}}
 	// Some functions write "200".
 	if err := json.Unmarshal(bytes.Trim(r.StatusCode, `"`), &out.Status); err != nil || out.Status < 200 || out.Status > 599 {
-		return Response{}, fmt.Errorf("%w: statusCode is %s, not a number from 200 to 599", errReply, r.StatusCode)
+		return Response{}, fmt.Errorf("%w: statusCode is %.100s, not a number from 200 to 599", errReply, r.StatusCode)
 	}
-	for name, raw := range r.Headers {
+	for name, raw := range r.Headers.value {
 		if string(raw) != "null" { // ASP.NET sends a null Content-Type with an empty body
 			out.add(name, scalar(raw))
 		}
 	}
-	for name, values := range r.MultiValueHeaders {
+	for name, values := range r.MultiValueHeaders.value {
 		delete(out.Header, http.CanonicalHeaderKey(name)) // the list includes the single value
 		for _, value := range values {
 			if value != nil {
@@ -60,7 +62,7 @@ func ParseResponse(reply []byte) (Response, error) {
 			}
 		}
 	}
-	out.add("Set-Cookie", r.Cookies...)
+	out.add("Set-Cookie", r.Cookies.value...)
 	if err := out.checkHeader(); err != nil {
 		return Response{}, err
 	}
@@ -86,9 +88,20 @@ func plainResponse(reply []byte) Response {
 	return out
 }
 
-func hasMember(object []byte, name string) bool {
-	var members map[string]json.RawMessage
-	return json.Unmarshal(object, &members) == nil && members[name] != nil
+// maxElements limits the collections in a function's output that Covey decodes. Their elements
+// take far more memory than their text.
+const maxElements = 40_000
+
+// small is such a collection.
+type small[T any] struct{ value T }
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (s *small[T]) UnmarshalJSON(data []byte) error {
+	if bytes.Count(data, []byte(",")) > maxElements {
+		return fmt.Errorf("a list or object has more than %d elements", maxElements)
+	}
+	*s = small[T]{} // a repeated name must not add to it
+	return json.Unmarshal(data, &s.value)
 }
 
 // scalar converts a JSON value to a header value, unquoting strings.

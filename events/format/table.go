@@ -3,7 +3,8 @@ package format
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -88,7 +89,7 @@ func item(key string, value []byte) map[string]any {
 	attributes := map[string]any{}
 	if fields, ok := object(value); ok {
 		for name, v := range fields {
-			attributes[name] = attribute(v)
+			attributes[name] = json.RawMessage(appendAttribute(nil, v))
 		}
 	} else if utf8.Valid(value) {
 		attributes["value"] = map[string]any{"S": string(value)}
@@ -110,27 +111,34 @@ func object(data []byte) (map[string]any, bool) {
 	return fields, dec.Decode(&fields) == nil && fields != nil
 }
 
-// attribute converts a decoded JSON value to DynamoDB's type-tagged form.
-func attribute(v any) map[string]any {
+// appendAttribute appends a decoded JSON value in DynamoDB's type-tagged form. A map for each value
+// would take 200 times the memory of the item, for a whole batch at once.
+func appendAttribute(b []byte, v any) []byte {
+	quote := func(s string) []byte {
+		quoted, _ := encode(s) // strings always encode
+		return quoted
+	}
 	switch v := v.(type) {
 	case nil:
-		return map[string]any{"NULL": true}
+		b = append(b, `{"NULL":true`...)
 	case bool:
-		return map[string]any{"BOOL": v}
+		b = strconv.AppendBool(append(b, `{"BOOL":`...), v)
 	case json.Number:
-		return map[string]any{"N": v.String()}
+		b = append(b, `{"N":"`+v+`"`...)
+	case string:
+		b = append(append(b, `{"S":`...), quote(v)...)
 	case []any:
-		list := make([]any, len(v))
-		for i := range v {
-			list[i] = attribute(v[i])
+		b = append(b, `{"L":[`...)
+		for _, element := range v {
+			b = append(appendAttribute(b, element), ',')
 		}
-		return map[string]any{"L": list}
+		b = append(bytes.TrimSuffix(b, []byte(",")), ']')
 	case map[string]any:
-		m := make(map[string]any, len(v))
-		for name := range v {
-			m[name] = attribute(v[name])
+		b = append(b, `{"M":{`...)
+		for _, name := range slices.Sorted(maps.Keys(v)) {
+			b = append(appendAttribute(append(append(b, quote(name)...), ':'), v[name]), ',')
 		}
-		return map[string]any{"M": m}
+		b = append(bytes.TrimSuffix(b, []byte(",")), '}')
 	}
-	return map[string]any{"S": fmt.Sprint(v)}
+	return append(b, '}')
 }

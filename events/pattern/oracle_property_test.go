@@ -113,7 +113,7 @@ func TestMatcherAgreesWithTheNaiveOne(t *testing.T) {
 			t.Fatalf("parse %s: %v", pattern, err)
 		}
 		want := naive(pattern, event)
-		if got := p.Match(event); got != want {
+		if got, err := p.Match(event); err != nil || got != want {
 			t.Fatalf("pattern %s\nevent %s\nmatches: %v, want %v", pattern, event, got, want)
 		}
 		tries++
@@ -135,7 +135,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		got := p.Match(event) // must terminate on any input
+		got, _ := p.Match(event) // must terminate on any input
 		// The naive matcher has exact arithmetic; numbers at the edge of float64 are
 		// tested by hand.
 		if !json.Valid(event) || hasLongNumber(pattern) || hasLongNumber(event) {

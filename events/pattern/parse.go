@@ -9,8 +9,9 @@ import (
 	"strconv"
 )
 
-// maxNesting limits a pattern's nesting depth.
-const maxNesting = 64
+// maxNesting limits a pattern's nesting depth, maxPath the names that lead to a value, and
+// maxSize the whole pattern. The last two are in bytes.
+const maxNesting, maxPath, maxSize = 64, 1 << 10, 64 << 10
 
 // Error identifies the invalid part of a pattern and explains what is allowed there.
 type Error struct {
@@ -32,6 +33,9 @@ func errorAt(path, format string, args ...any) error {
 // Parse parses an event pattern. It rejects the same patterns as AWS, apart from size
 // limits. The error is an *Error unless data is not JSON.
 func Parse(data []byte) (*Pattern, error) {
+	if len(data) > maxSize {
+		return nil, errorAt("", "has %d bytes; the limit is %d", len(data), maxSize)
+	}
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.UseNumber()
 	tree, err := readTree(dec, "", 0)
@@ -62,6 +66,9 @@ type member struct {
 func readTree(dec *json.Decoder, path string, depth int) (any, error) {
 	if depth > maxNesting {
 		return nil, errorAt(path, "is nested deeper than %d levels", maxNesting)
+	}
+	if len(path) > maxPath {
+		return nil, errorAt("", "has nested names of more than %d bytes", maxPath)
 	}
 	token, err := dec.Token()
 	if err != nil {
@@ -209,11 +216,25 @@ func parseField(path string, m member) (field, error) {
 				continue
 			}
 			f.any = append(f.any, c)
+			f.count(c)
 		}
 	default:
 		return field{}, errorAt(path, `must be a list of values or conditions, such as ["a", {"prefix": "b"}], or an object`)
 	}
 	return f, nil
+}
+
+func (f *field) count(c condition) {
+	f.tests++
+	switch c := c.(type) {
+	case anythingBut:
+		for _, not := range c {
+			f.count(not)
+		}
+	case equalText, equalLiteral, prefix, suffix, exists:
+	default:
+		f.scans++
+	}
 }
 
 func (f *field) onlyAbsence() bool {

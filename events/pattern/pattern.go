@@ -18,6 +18,23 @@
 // range-limited, dots in names are literal, and the last of duplicate names wins.
 package pattern
 
+import "errors"
+
+// A match may take this many steps of about 10 ns. Without a limit, a pattern with many conditions
+// and an event with many values would keep the leader of the events busy for minutes.
+const baseSteps, stepsPerByte = 1 << 20, 16
+
+// ErrTooMuchWork means that it is unknown whether an event matches. Every node gets the same result.
+var ErrTooMuchWork = errors.New("the event takes too many steps to match; use fewer conditions in the pattern, or shorter arrays in the event")
+
+// work counts the steps that a match has left.
+type work struct{ left int }
+
+func (w *work) spend(steps int) (ok bool) {
+	w.left -= steps
+	return w.left >= 0
+}
+
 // maxDepth limits recursion into nested arrays. encoding/json has the same limit.
 const maxDepth = 10000
 
@@ -29,13 +46,17 @@ type Pattern struct {
 // Match reports whether the event, a JSON object, matches. To avoid repeating the work
 // for every rule, it assumes that the JSON has been validated. The result for invalid
 // JSON is unspecified.
-func (p *Pattern) Match(event []byte) bool {
+func (p *Pattern) Match(event []byte) (bool, error) {
 	i := skipSpace(event, 0)
 	if i == len(event) || event[i] != '{' {
-		return false
+		return false, nil
 	}
-	ok, _ := p.root.match(event, i, 0)
-	return ok
+	w := &work{left: baseSteps + stepsPerByte*len(event)}
+	ok, _ := p.root.match(w, event, i, 0)
+	if w.left < 0 {
+		return false, ErrTooMuchWork
+	}
+	return ok, nil
 }
 
 // object is the pattern for one JSON object in an event.
@@ -53,6 +74,8 @@ type field struct {
 	sub      *object
 	any      []condition
 	absentOK bool
+	// tests counts the conditions, and scans those that may read all of a value.
+	tests, scans int
 }
 
 // clause requires all the listed fields, given as indexes into object.fields, and one
@@ -110,10 +133,13 @@ func (o *object) absent() bits {
 }
 
 // match matches the object at data[i] in a single pass and returns its end offset.
-func (o *object) match(data []byte, i, depth int) (ok bool, end int) {
+func (o *object) match(w *work, data []byte, i, depth int) (ok bool, end int) {
+	if !w.spend(len(o.fields)) {
+		return false, len(data)
+	}
 	met := o.absent()
 	i = skipSpace(data, i+1)
-	for i < len(data) && data[i] == '"' {
+	for i < len(data) && data[i] == '"' && w.spend(1+len(o.fields)/4) {
 		var name []byte
 		name, i = text(data, i)
 		i = skipSpace(data, i)
@@ -124,7 +150,11 @@ func (o *object) match(data []byte, i, depth int) (ok bool, end int) {
 		i = 0
 		for f := range o.fields {
 			if o.fields[f].name == string(name) {
-				ok, i = o.fields[f].match(data, value, depth+1)
+				// The alternatives of $or may each read the value again.
+				if i > 0 && !w.spend((i-value)/4) {
+					return false, len(data)
+				}
+				ok, i = o.fields[f].match(w, data, value, depth+1)
 				met.put(f, ok)
 			}
 		}
@@ -136,21 +166,21 @@ func (o *object) match(data []byte, i, depth int) (ok bool, end int) {
 	return o.required.matches(&met), min(i+1, len(data))
 }
 
-func (f *field) match(data []byte, i, depth int) (ok bool, end int) {
+func (f *field) match(w *work, data []byte, i, depth int) (ok bool, end int) {
 	if f.sub != nil {
-		return f.sub.matchValue(data, i, depth)
+		return f.sub.matchValue(w, data, i, depth)
 	}
-	found, ok, end := f.matchValues(data, i, depth)
+	found, ok, end := f.matchValues(w, data, i, depth)
 	return ok || !found && f.absentOK, end
 }
 
 // matchValue matches o against a JSON value of any type.
-func (o *object) matchValue(data []byte, i, depth int) (ok bool, end int) {
+func (o *object) matchValue(w *work, data []byte, i, depth int) (ok bool, end int) {
 	switch {
 	case i >= len(data) || depth > maxDepth:
 		return false, len(data)
 	case data[i] == '{':
-		return o.match(data, i, depth)
+		return o.match(w, data, i, depth)
 	case data[i] != '[':
 		return o.absentOK, skip(data, i)
 	}
@@ -160,7 +190,7 @@ func (o *object) matchValue(data []byte, i, depth int) (ok bool, end int) {
 		return o.absentOK, i + 1
 	}
 	for i < len(data) && data[i] != ']' {
-		ok, i = o.matchValue(data, i, depth+1)
+		ok, i = o.matchValue(w, data, i, depth+1)
 		one, all = one || ok, all && ok
 		i = next(data, i)
 	}
@@ -172,7 +202,7 @@ func (o *object) matchValue(data []byte, i, depth int) (ok bool, end int) {
 
 // matchValues tests the conditions against the value at data[i], or against each
 // element of an array. found reports whether there was any leaf value.
-func (f *field) matchValues(data []byte, i, depth int) (found, ok bool, end int) {
+func (f *field) matchValues(w *work, data []byte, i, depth int) (found, ok bool, end int) {
 	switch {
 	case i >= len(data) || depth > maxDepth:
 		return false, false, len(data)
@@ -180,6 +210,9 @@ func (f *field) matchValues(data []byte, i, depth int) (found, ok bool, end int)
 		return false, false, skip(data, i)
 	case data[i] != '[':
 		v, end := read(data, i)
+		if !w.spend(f.tests + f.scans*(2+(end-i)/8)) {
+			return false, false, len(data)
+		}
 		for _, c := range f.any {
 			if c.matches(v) {
 				return true, true, end
@@ -190,7 +223,7 @@ func (f *field) matchValues(data []byte, i, depth int) (found, ok bool, end int)
 	i = skipSpace(data, i+1)
 	for i < len(data) && data[i] != ']' {
 		var found1, ok1 bool
-		found1, ok1, i = f.matchValues(data, i, depth+1)
+		found1, ok1, i = f.matchValues(w, data, i, depth+1)
 		found, ok = found || found1, ok || ok1
 		i = next(data, i)
 	}

@@ -38,8 +38,8 @@ func ExampleParse() {
 	_, err = pattern.Parse([]byte(`{"source": "shop"}`))
 	fmt.Println(err)
 	// Output:
-	// true
-	// false
+	// true <nil>
+	// false <nil>
 	// event pattern: source: must be a list of values or conditions, such as ["a", {"prefix": "b"}], or an object
 }
 
@@ -92,7 +92,7 @@ func TestPatternsMatchAsOnAWS(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := p.Match([]byte(event)); got != c.want {
+			if got, err := p.Match([]byte(event)); err != nil || got != c.want {
 				t.Errorf("%s matches: %v, want %v", c.pattern, got, c.want)
 			}
 		})
@@ -156,8 +156,33 @@ func BenchmarkMatch(b *testing.B) {
 	b.SetBytes(int64(len(data)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if !p.Match(data) {
+		if ok, _ := p.Match(data); !ok {
 			b.Fatal("does not match")
+		}
+	}
+}
+
+func TestWorkHasALimit(t *testing.T) {
+	t.Parallel()
+	many := `{"a": [` + strings.Repeat("2,", 5000) + `2]}`
+	long := `{"a": [` + strings.Repeat("1,", 30_000) + `1]}`
+	for _, c := range []struct {
+		name, pattern, event string
+		want                 error
+	}{
+		{"many conditions", many, `{"a": [1, 1]}`, nil},
+		{"many values", `{"a": [2, 3]}`, long, nil},
+		{"both", many, long, pattern.ErrTooMuchWork},
+		{"both within anything-but", `{"a": [{"anything-but": [` + strings.Repeat("2,", 5000) + `1]}]}`, long, pattern.ErrTooMuchWork},
+		{"many scans of one string", `{"a": [` + strings.Repeat(`{"wildcard": "*y*"},`, 1000) + `1]}`, `{"a": "` + strings.Repeat("x", 60_000) + `"}`, pattern.ErrTooMuchWork},
+		{"many alternatives", `{"$or": [` + strings.Repeat(`{"a": {"b": [1]}},`, 250) + `{"c": [1]}]}`, long, pattern.ErrTooMuchWork},
+	} {
+		p, err := pattern.Parse([]byte(c.pattern))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if ok, err := p.Match([]byte(c.event)); ok || !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, %v, want %v", c.name, ok, err, c.want)
 		}
 	}
 }

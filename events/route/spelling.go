@@ -2,11 +2,43 @@ package route
 
 import (
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"unicode"
 )
+
+// MaxOverrides is how many methods a request may name. Overrides stops after one more.
+const MaxOverrides = 4
+
+// Overrides returns the methods that Rails, Laravel and other frameworks would use instead of
+// the request's own. It cannot see a field in the body.
+func Overrides(r *http.Request) (methods []string) {
+	add := func(list string) {
+		for method := range strings.SplitSeq(list, ",") {
+			if len(methods) <= MaxOverrides {
+				methods = append(methods, strings.ToUpper(strings.TrimSpace(method)))
+			}
+		}
+	}
+	for _, name := range [...]string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"} {
+		for _, value := range r.Header[name] {
+			add(value)
+		}
+	}
+	if query := r.URL.RawQuery; strings.Contains(query, "method") || strings.Contains(query, "%") {
+		for pair := range strings.FieldsFuncSeq(query, func(c rune) bool { return c == '&' || c == ';' }) {
+			name, value, _ := strings.Cut(pair, "=")
+			// PHP reads a dot in a name as an underscore.
+			if name, _ = url.QueryUnescape(name); name == "_method" || name == ".method" {
+				value, _ = url.QueryUnescape(value)
+				add(value)
+			}
+		}
+	}
+	return methods
+}
 
 // normalize returns the path as the most lenient server would read it: with encoded slashes
 // and backslashes as separators, and without empty segments or control characters. It

@@ -18,14 +18,18 @@ const (
 	maxExponent = 400
 )
 
+// The memory of decoded values, besides their text. A map's first member allocates room for eight.
+const valueMemory, memberMemory, objectMemory = 56, 32, 256
+
 // decode parses JSON into the representation that the jsonschema library expects.
-func decode(text []byte, limit int) (any, error) {
+func (r *run) decode(text []byte, limit int) (any, error) {
 	if len(text) > limit {
 		return nil, fmt.Errorf("is %d bytes; the limit is %d", len(text), limit)
 	}
+	r.spend(int64(len(text)/8), int64(len(text)))
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.UseNumber()
-	v, err := decodeValue(dec, 0)
+	v, err := r.decodeValue(dec, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -35,17 +39,13 @@ func decode(text []byte, limit int) (any, error) {
 	return v, nil
 }
 
-func refuse(format string, args ...any) error {
-	return &Error{Problems: []Problem{{Reason: fmt.Sprintf(format, args...)}}}
-}
-
 // within prepends a segment to an error's JSON pointer. Pointers are built only on
 // failure, because building one for every value would let an attacker consume unbounded
 // memory.
 func within(part string, err error) error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		p := &e.Problems[0]
-		p.Pointer = "/" + strings.NewReplacer("~", "~0", "/", "~1").Replace(part) + p.Pointer
+		p.Pointer = segment(part) + p.Pointer
 	}
 	return err
 }
@@ -60,25 +60,26 @@ func notJSON(err error) error {
 	return fmt.Errorf("is not JSON: %w", err)
 }
 
-func decodeValue(dec *json.Decoder, depth int) (any, error) {
+func (r *run) decodeValue(dec *json.Decoder, depth int) (any, error) {
+	r.spend(6, valueMemory)
 	token, err := dec.Token()
 	if err != nil {
 		return nil, notJSON(err)
 	}
 	delim, nested := token.(json.Delim)
 	switch number, _ := token.(json.Number); {
-	case number != "" && !bounded(number.String()):
+	case number != "" && !r.bounded(number.String()):
 		return nil, refuse("the number has too many digits")
 	case !nested:
 		return token, nil
 	case depth == maxDepth:
 		return nil, refuse("is nested deeper than %d levels", maxDepth)
 	case delim == '{':
-		return decodeObject(dec, depth)
+		return r.decodeObject(dec, depth)
 	}
 	list := []any{}
 	for dec.More() {
-		v, err := decodeValue(dec, depth+1)
+		v, err := r.decodeValue(dec, depth+1)
 		if err != nil {
 			return nil, within(strconv.Itoa(len(list)), err)
 		}
@@ -88,18 +89,20 @@ func decodeValue(dec *json.Decoder, depth int) (any, error) {
 	return list, notJSON(err)
 }
 
-func decodeObject(dec *json.Decoder, depth int) (any, error) {
+func (r *run) decodeObject(dec *json.Decoder, depth int) (any, error) {
+	r.spend(0, objectMemory)
 	object := map[string]any{}
 	for dec.More() {
 		token, err := dec.Token()
 		if err != nil {
 			return nil, notJSON(err)
 		}
+		r.spend(6, memberMemory)
 		name, _ := token.(string)
 		if _, twice := object[name]; twice {
 			return nil, within(name, refuse("appears twice"))
 		}
-		if object[name], err = decodeValue(dec, depth+1); err != nil {
+		if object[name], err = r.decodeValue(dec, depth+1); err != nil {
 			return nil, within(name, err)
 		}
 	}
@@ -107,11 +110,12 @@ func decodeObject(dec *json.Decoder, depth int) (any, error) {
 	return object, notJSON(err)
 }
 
-func bounded(number string) bool {
+func (r *run) bounded(number string) bool {
 	digits, exponent, _ := strings.Cut(strings.ToLower(number), "e")
 	if exponent == "" {
 		exponent = "0"
 	}
 	n, err := strconv.Atoi(exponent)
+	r.widest = max(r.widest, len(digits)+max(n, -n))
 	return err == nil && len(digits) <= maxDigits && n >= -maxExponent && n <= maxExponent
 }

@@ -1,121 +1,122 @@
 // Package schema validates events against a JSON Schema before a function is invoked.
 // It supports drafts 4 to 2020-12 and asserts formats.
 //
-// Schemas must be self-contained, because nodes never fetch a $ref. Events are
-// untrusted, so their size, depth and numbers are limited. Duplicate names in an object
-// are rejected, since the function might read a different value from the one validated.
-// There is no protection against deliberately slow schemas: their authors can already
-// deploy functions.
+// Schemas must be self-contained, because nodes never fetch a $ref. Neither events nor schemas
+// are trusted, since validation runs inside the daemon. It therefore has limits on its steps
+// and its memory, takes that memory from the caller's budget, and stops with its context.
+// Duplicate names in an object are rejected, since the function might read a different value
+// from the one validated. See docs/adr/0056-strangers.md.
 package schema
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"runtime"
+	"strconv"
+	"sync"
+	"sync/atomic"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 // Size limits in bytes.
 const (
 	MaxSchema = 256 << 10
 	MaxEvent  = 6 << 20
+	// maxCached limits the memory of a Validator's compiled schemas.
+	maxCached = 32 << 20
 )
 
-// location is the schema's base URL. A relative $ref resolves to nothing under it,
-// whereas a plain name would resolve to the working directory.
-const location = "covey://schema/"
+// ErrUnusable means that this node cannot compile a stored schema, perhaps because a newer
+// release accepted it. The event is not at fault.
+var ErrUnusable = errors.New("this node cannot use the schema")
 
-// Schema is a compiled schema, safe for concurrent use.
-type Schema struct {
-	compiled *jsonschema.Schema
+// Check returns why a schema cannot be used, or nil.
+func Check(text string) error {
+	_, err := compile(text)
+	return err
 }
 
-// Compile compiles a schema. Call it once per trigger and reuse the result.
-func Compile(text []byte) (*Schema, error) {
-	doc, err := decode(text, MaxSchema)
+// Validator compiles schemas on first use, and keeps as many as fit into its memory. The zero
+// value is ready. It is safe for concurrent use.
+type Validator struct {
+	once sync.Once
+	// compiling admits one compilation, and turns the long validations of all schemas.
+	compiling, turns chan struct{}
+	runs             atomic.Uint64
+	schemas          sync.Map // text → *compiled; only the holder of compiling writes
+	cached           int64    // their memory; guarded by compiling
+}
+
+// newTurns returns a semaphore that leaves half of the processors to the rest of the daemon.
+func newTurns() chan struct{} { return make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)) }
+
+func acquire(ctx context.Context, semaphore chan struct{}) error {
+	select {
+	case semaphore <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Validate checks one event. If the event is at fault, the error is an *Error. Otherwise it
+// wraps ErrUnusable, budget.ErrExhausted or the context's error.
+func (v *Validator) Validate(ctx context.Context, text string, event []byte) (err error) {
+	s, err := v.schema(ctx, text)
 	if err != nil {
-		return nil, fmt.Errorf("read JSON Schema: %w", err)
+		return err
 	}
-	c := jsonschema.NewCompiler()
-	c.UseLoader(denyLoader{})
-	c.AssertFormat()
-	if err := c.AddResource(location, doc); err != nil {
-		return nil, fmt.Errorf("read JSON Schema: %w", err)
-	}
-	compiled, err := c.Compile(location)
-	if err != nil {
-		return nil, fmt.Errorf("compile JSON Schema: %w", err)
-	}
-	return &Schema{compiled}, nil
-}
-
-// denyLoader refuses to load any URL. The draft metaschemas are built in.
-type denyLoader struct{}
-
-func (denyLoader) Load(url string) (any, error) {
-	return nil, fmt.Errorf("$ref to %s: a schema may only refer to its own parts, such as #/$defs/item", url)
-}
-
-// Problem is one validation failure.
-type Problem struct {
-	Pointer string // a JSON pointer to the value; empty for the event as a whole
-	Reason  string // may quote the value
-}
-
-// Error explains why an event was rejected.
-type Error struct {
-	Problems []Problem // at most maxProblems
-}
-
-// Limits that keep an Error readable.
-const (
-	maxProblems = 10
-	maxReason   = 200
-)
-
-func (e *Error) Error() string {
-	texts := make([]string, len(e.Problems))
-	for i, p := range e.Problems {
-		if p.Pointer == "" {
-			p.Pointer = "the event"
-		}
-		texts[i] = p.Pointer + ": " + p.Reason
-	}
-	return strings.Join(texts, "; ")
-}
-
-// Validate checks one event. The error is an *Error.
-func (s *Schema) Validate(event []byte) error {
-	doc, err := decode(event, MaxEvent)
-	if err != nil {
-		var refused *Error
-		if errors.As(err, &refused) {
+	r := newRun(ctx, len(event))
+	r.hold, r.turns, r.pause = budget.From(ctx), [2]chan struct{}{s.turns, v.turns}, freeSteps
+	defer r.end(&err)
+	if r.doc, err = r.decode(event, MaxEvent); err != nil {
+		if refused, ok := errors.AsType[*Error](err); ok {
 			return refused
 		}
-		return &Error{Problems: []Problem{{Reason: err.Error()}}}
+		return refuse("%v", err)
 	}
-	err = s.compiled.Validate(doc)
-	var invalid *jsonschema.ValidationError
-	if !errors.As(err, &invalid) {
-		return err // nil, since Validate returns no other error type
+	id := strconv.FormatUint(v.runs.Add(1), 36)
+	s.runs.Store(id, r)
+	defer s.runs.Delete(id)
+	if invalid, ok := errors.AsType[*jsonschema.ValidationError](s.entry.Validate(id)); ok { // it has no other errors
+		return explain(invalid)
 	}
-	refused := &Error{}
-	refused.add(invalid.DetailedOutput())
-	return refused
+	return nil
 }
 
-// add collects the leaf errors. The enclosing ones only report that a child failed.
-func (e *Error) add(unit *jsonschema.OutputUnit) {
-	for i := range unit.Errors {
-		e.add(&unit.Errors[i])
+// schema returns the compiled form of text.
+func (v *Validator) schema(ctx context.Context, text string) (*compiled, error) {
+	v.once.Do(func() { v.compiling, v.turns = make(chan struct{}, 1), newTurns() })
+	if s, ok := v.schemas.Load(text); ok {
+		return s.(*compiled), nil
 	}
-	if len(unit.Errors) > 0 || unit.Error == nil || len(e.Problems) == maxProblems {
-		return
+	if err := acquire(ctx, v.compiling); err != nil {
+		return nil, err
 	}
-	reason := []rune(unit.Error.String())
-	if len(reason) > maxReason {
-		reason = append(reason[:maxReason], '…')
+	defer func() { <-v.compiling }()
+	if s, ok := v.schemas.Load(text); ok {
+		return s.(*compiled), nil
 	}
-	e.Problems = append(e.Problems, Problem{Pointer: unit.InstanceLocation, Reason: string(reason)})
+	s, err := compile(text)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s", ErrUnusable, err.Error()) // an *Error would blame the event
+	}
+	// The largest go first, so that one app's huge schemas do not displace the others' small ones.
+	for v.cached += s.memory; v.cached > max(maxCached, s.memory); {
+		var key any
+		var largest int64
+		for text, other := range v.schemas.Range {
+			if memory := other.(*compiled).memory; memory > largest {
+				key, largest = text, memory
+			}
+		}
+		v.schemas.Delete(key)
+		v.cached -= largest
+	}
+	v.schemas.Store(text, s)
+	return s, nil
 }

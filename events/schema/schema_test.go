@@ -1,6 +1,7 @@
 package schema_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,23 +23,29 @@ const order = `{
   "$defs": {"item": {"type": "object", "properties": {"n/a": {"type": "integer", "maximum": 9}}}}
 }`
 
-func compile(t testing.TB, text string) *schema.Schema {
-	t.Helper()
-	s, err := schema.Compile([]byte(text))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
+// checker is a valid schema.
+type checker struct {
+	text string
+	all  schema.Validator
 }
 
-func ExampleSchema_Validate() {
-	s, err := schema.Compile([]byte(`{"required": ["id"], "properties": {"total": {"type": "number"}}}`))
-	if err != nil {
-		fmt.Println(err)
-		return
+func compile(t testing.TB, text string) *checker {
+	t.Helper()
+	if err := schema.Check(text); err != nil {
+		t.Fatal(err)
 	}
-	fmt.Println(s.Validate([]byte(`{"id": 7, "total": 12.5}`)))
-	fmt.Println(s.Validate([]byte(`{"id": 7, "total": "12.5"}`)))
+	return &checker{text: text}
+}
+
+func (c *checker) Validate(event []byte) error {
+	return c.all.Validate(context.Background(), c.text, event)
+}
+
+func ExampleValidator_Validate() {
+	const text = `{"required": ["id"], "properties": {"total": {"type": "number"}}}`
+	var v schema.Validator
+	fmt.Println(v.Validate(context.Background(), text, []byte(`{"id": 7, "total": 12.5}`)))
+	fmt.Println(v.Validate(context.Background(), text, []byte(`{"id": 7, "total": "12.5"}`)))
 	// Output:
 	// <nil>
 	// /total: got string, want number
@@ -116,9 +123,12 @@ func TestCompileRejectsExternalRefsAndInvalidSchemas(t *testing.T) {
 		{`{"pattern": "("}`, "pattern"},
 		{`{"minimum": 1e999999999}`, "too many digits"},
 		{`{`, "not JSON"},
+		{`{"anyOf": [` + strings.Repeat("{},", 6000) + `{}]}`, "too complex"},
+		{`{"properties": {"` + strings.Repeat("n", 2000) + `": {}}}`, "too complex"},
+		{`{"pattern": "` + strings.Repeat(`\\pL{999}`, 9) + `"}`, "patterns are too large"},
 		{strings.Repeat(" ", schema.MaxSchema+1), "the limit is"},
 	} {
-		if _, err := schema.Compile([]byte(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
+		if err := schema.Check(c.text); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.60s: got %v, want an error with %q", c.text, err, c.want)
 		}
 	}
@@ -130,10 +140,10 @@ func FuzzValidate(f *testing.F) {
 	f.Add([]byte(`{"anyOf": [{"multipleOf": 0.1}, {"not": {"const": null}}]}`), []byte(`-1.5e-3`))
 	f.Add([]byte(`{"$schema": "http://json-schema.org/draft-04/schema#", "uniqueItems": true}`), []byte(`[1, 1.0]`))
 	f.Fuzz(func(t *testing.T, text, event []byte) {
-		s, err := schema.Compile(text)
-		if err != nil {
+		if schema.Check(string(text)) != nil {
 			return
 		}
+		s := &checker{text: string(text)}
 		var refused *schema.Error
 		if err := s.Validate(event); err != nil && (!errors.As(err, &refused) || len(refused.Problems) == 0) {
 			t.Errorf("an error without a problem: %v", err)
@@ -144,11 +154,8 @@ func FuzzValidate(f *testing.F) {
 // TestManyValuesUnderALongName would take hours if the name were copied for each value.
 func TestManyValuesUnderALongName(t *testing.T) {
 	t.Parallel()
-	s, err := schema.Compile([]byte(`{"type":"object"}`))
-	if err != nil {
-		t.Fatal(err)
-	}
-	event := `{"` + strings.Repeat("k", 1<<20) + `":[` + strings.Repeat("1,", 1<<19) + `1]}`
+	s := compile(t, `{"type":"object"}`)
+	event := `{"` + strings.Repeat("k", 1<<20) + `":[` + strings.Repeat("1,", 1<<17) + `1]}`
 	if err := s.Validate([]byte(event)); err != nil {
 		t.Error(err)
 	}

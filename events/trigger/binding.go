@@ -1,6 +1,8 @@
 package trigger
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,9 +24,10 @@ import (
 // Bindings derives queue policies and dispatch rules from the current view. It is safe
 // for concurrent use.
 type Bindings struct {
-	view  func() *state.View
-	cache atomic.Pointer[cache]
-	async *clusterpb.Trigger // see defaultAsync
+	view    func() *state.View
+	cache   atomic.Pointer[cache]
+	async   *clusterpb.Trigger // see defaultAsync
+	schemas schema.Validator
 }
 
 // cache holds compiled triggers until a source or trigger changes.
@@ -69,7 +72,7 @@ func (b *Bindings) bind(view *state.View, t *clusterpb.Trigger) *binding {
 	if found, ok := p.bindings.Load(key); ok {
 		return found.(*binding)
 	}
-	found, _ := p.bindings.LoadOrStore(key, newBinding(t, key.format))
+	found, _ := p.bindings.LoadOrStore(key, newBinding(t, key.format, &b.schemas))
 	return found.(*binding)
 }
 
@@ -105,7 +108,7 @@ func (b *Bindings) Rule(queue string) *dispatch.Rule {
 		return nil
 	}
 	if kind == events.KindAsync && t.GetName() == "" {
-		return jobRule(view, t, newBinding(t, "raw").rule) // the default trigger is a new value each time, so do not cache it
+		return jobRule(view, t, newBinding(t, "raw", &b.schemas).rule) // the default trigger is a new value each time, so do not cache it
 	}
 	return jobRule(view, t, b.bind(view, t).rule)
 }
@@ -126,7 +129,7 @@ func (b *Bindings) Ordered(app, queue string) bool {
 const ResultRetention = 24 * time.Hour
 
 // newBinding compiles a trigger.
-func newBinding(t *clusterpb.Trigger, format string) *binding {
+func newBinding(t *clusterpb.Trigger, format string, schemas *schema.Validator) *binding {
 	r := t.GetRetry()
 	b := &binding{rule: &dispatch.Rule{
 		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Receiver: t.GetReceiver(),
@@ -137,14 +140,14 @@ func newBinding(t *clusterpb.Trigger, format string) *binding {
 		OnSuccess: destination(t.GetOnSuccess()), OnFailure: destination(t.GetOnFailure()),
 	}}
 	if t.GetSchema() != "" {
-		s, err := schema.Compile([]byte(t.GetSchema()))
-		if err != nil {
-			return &binding{err: fmt.Errorf("schema of trigger %s/%s: %w", t.GetApp(), t.GetName(), err)}
-		}
 		source := resolve(t)
-		b.rule.Check = func(m *eventspb.Message) error {
+		b.rule.Check = func(ctx context.Context, m *eventspb.Message) (invalid, err error) {
 			body, _ := content(source, m)
-			return s.Validate(body)
+			err = schemas.Validate(ctx, t.GetSchema(), body)
+			if _, ok := errors.AsType[*schema.Error](err); ok {
+				return err, nil
+			}
+			return nil, err
 		}
 	}
 	if t.GetAsync() != nil {
@@ -156,11 +159,16 @@ func newBinding(t *clusterpb.Trigger, format string) *binding {
 	if format == "lambda" {
 		b.rule.Identify = source.kind.lambdaID
 	}
-	accept, err := filter(source)
+	selects, err := filter(source)
 	if err != nil {
 		return &binding{err: err} // without the filter, this node cannot route the events
 	}
-	b.accept, b.rule.Filter = accept, accept
+	if b.rule.Filter = selects; selects != nil {
+		b.accept = func(m *eventspb.Message) bool {
+			ok, err := selects(m)
+			return ok || err != nil // the dispatcher dead-letters it with the reason
+		}
+	}
 	return b
 }
 
@@ -174,7 +182,7 @@ func destination(d *clusterpb.Destination) *dispatch.Destination {
 // filter returns a deterministic predicate for the events that a trigger selects, or
 // nil if it selects all. A pattern cannot see a payload in the blob store, so such
 // events pass. The dispatcher filters them again after fetching the payload.
-func filter(t resolved) (func(*eventspb.Message) bool, error) {
+func filter(t resolved) (func(*eventspb.Message) (bool, error), error) {
 	var tests []func(*eventspb.Message) bool
 	if t.GetPrefix() != "" || t.GetSuffix() != "" {
 		tests = append(tests, func(m *eventspb.Message) bool {
@@ -187,28 +195,28 @@ func filter(t resolved) (func(*eventspb.Message) bool, error) {
 			return c == nil || slices.Contains(t.GetChanges(), changeType(c))
 		})
 	}
+	var p *pattern.Pattern
 	if text := t.GetPattern(); text != "" {
-		p, err := pattern.Parse([]byte(text))
-		if err != nil {
+		var err error
+		if p, err = pattern.Parse([]byte(text)); err != nil {
 			return nil, fmt.Errorf("pattern of trigger %s/%s: %w", t.GetApp(), t.GetName(), err)
 		}
-		tests = append(tests, func(m *eventspb.Message) bool {
-			if m.GetBlob() != "" && len(m.GetBody()) == 0 {
-				return true
-			}
-			doc, err := document(t, m)
-			return err == nil && p.Match(doc)
-		})
-	}
-	if len(tests) == 0 {
+	} else if len(tests) == 0 {
 		return nil, nil
 	}
-	return func(m *eventspb.Message) bool {
+	return func(m *eventspb.Message) (bool, error) {
 		for _, test := range tests {
 			if !test(m) {
-				return false
+				return false, nil
 			}
 		}
-		return true
+		if p == nil || m.GetBlob() != "" && len(m.GetBody()) == 0 {
+			return true, nil
+		}
+		doc, err := document(t, m)
+		if err != nil {
+			return false, nil
+		}
+		return p.Match(doc)
 	}, nil
 }

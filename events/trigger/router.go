@@ -1,6 +1,8 @@
 package trigger
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -23,11 +25,16 @@ var (
 	ErrNotFound = route.ErrNotFound
 	// ErrPath means that the path is ambiguous, so no route may match it.
 	ErrPath = route.ErrPath
+	// ErrOverride means that a request asks the app to treat it as one for a protected route.
+	ErrOverride = errors.New("the request overrides its method with that of a protected route; send it with that method")
 )
 
 // Router holds the routes of all apps. The zero value is ready; it is safe for concurrent
 // use.
-type Router struct{ cache atomic.Pointer[routeCache] }
+type Router struct {
+	cache   atomic.Pointer[routeCache]
+	schemas schema.Validator
+}
 
 type routeCache struct {
 	view  *state.View
@@ -55,8 +62,7 @@ type Endpoint struct {
 	// Static, if set, is sent instead of calling a function.
 	Static *route.Static
 	// cors is a table with only this route and its CORS configuration.
-	cors   *route.Table
-	schema *schema.Schema // nil accepts all
+	cors *route.Table
 }
 
 // Match is a matched endpoint with the request's path parameters.
@@ -78,6 +84,34 @@ func (r *Router) Find(view *state.View, site Site, method, path string) (*Match,
 		return nil, err
 	}
 	return &Match{Endpoint: a.endpoints[m.Route.Target], Parameters: m.Parameters()}, nil
+}
+
+// FindRequest is Find for a request. It returns the route of the method that the function will
+// see, except for a CORS preflight that Covey answers itself or that has no route of its own.
+func (r *Router) FindRequest(view *state.View, site Site, req *http.Request, path string) (*Match, error) {
+	m, err := r.Find(view, site, req.Method, path)
+	if req.Method == http.MethodOptions && req.Header.Get("Access-Control-Request-Method") != "" {
+		if next, missing := r.Find(view, site, req.Header.Get("Access-Control-Request-Method"), path); missing == nil {
+			if _, answered := next.Preflight(req, path); answered || err != nil && !errors.Is(err, ErrPath) {
+				return next, nil
+			}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i, method := range route.Overrides(req) {
+		other, err := r.Find(view, site, method, path)
+		if i == route.MaxOverrides || errors.Is(err, ErrPath) || err == nil && other.Endpoint != m.Endpoint && guarded(other.Trigger) {
+			return nil, ErrOverride
+		}
+	}
+	return m, nil
+}
+
+// guarded reports whether a route checks its requests.
+func guarded(t *clusterpb.Trigger) bool {
+	return t.GetRoute().GetAuth() != "public" || t.GetRoute().GetWebhook() != nil || t.GetSchema() != ""
 }
 
 // site returns a site's routes. If one cannot be compiled, perhaps because a newer
@@ -109,17 +143,12 @@ func newSiteRoutes(view *state.View, site Site) (*siteRoutes, error) {
 			continue
 		}
 		one := routeOf(t)
-		one.Guarded = t.GetRoute().GetAuth() != "public" || t.GetRoute().GetWebhook() != nil || t.GetSchema() != ""
+		one.Guarded = guarded(t)
 		cors, err := route.New([]route.Route{one}, corsOf(t.GetRoute()))
 		if err != nil {
 			return nil, err
 		}
 		end := &Endpoint{Trigger: t, Route: one.String(), Static: one.Static, cors: cors}
-		if t.GetSchema() != "" {
-			if end.schema, err = schema.Compile([]byte(t.GetSchema())); err != nil {
-				return nil, err
-			}
-		}
 		a.endpoints[t.GetName()] = end
 		all = append(all, one)
 	}
@@ -151,10 +180,10 @@ func (e *Endpoint) Preflight(r *http.Request, path string) (header http.Header, 
 // AllowOrigin adds the CORS headers to a response.
 func (e *Endpoint) AllowOrigin(request, response http.Header) { e.cors.AllowOrigin(request, response) }
 
-// Check validates a request body against the route's schema.
-func (e *Endpoint) Check(body []byte) error {
-	if e.schema == nil {
+// Check validates a request body against the route's schema; see [schema.Validator.Validate].
+func (r *Router) Check(ctx context.Context, e *Endpoint, body []byte) error {
+	if e.Trigger.GetSchema() == "" {
 		return nil
 	}
-	return e.schema.Validate(body)
+	return r.schemas.Validate(ctx, e.Trigger.GetSchema(), body)
 }

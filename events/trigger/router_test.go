@@ -93,10 +93,10 @@ func TestBodiesMeetTheSchema(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := m.Check([]byte(`{"total":1}`)); err != nil {
+	if err := router.Check(t.Context(), m.Endpoint, []byte(`{"total":1}`)); err != nil {
 		t.Error(err)
 	}
-	if m.Check([]byte(`{}`)) == nil {
+	if router.Check(t.Context(), m.Endpoint, []byte(`{}`)) == nil {
 		t.Error("a body without a required field was accepted")
 	}
 }

@@ -47,7 +47,7 @@ func retention(byDefault string) func(*clusterpb.Source) setting.List {
 // commonSettings apply to every trigger.
 func commonSettings(t *clusterpb.Trigger) setting.List {
 	return setting.List{
-		{Name: "schema", Value: (*setting.JSON)(&t.Schema), Validate: checkSchema, Help: "JSON Schema that each event must satisfy"},
+		{Name: "schema", Value: (*setting.JSON)(&t.Schema), Validate: schema.Check, Help: "JSON Schema that each event must satisfy"},
 		{Name: "disabled", Value: &t.Disabled, Help: "create the trigger in the disabled state"},
 		descriptionSetting(&t.Description),
 	}
@@ -112,11 +112,6 @@ func checkDelivery(t *clusterpb.Trigger) error {
 		return fmt.Errorf("the maximum backoff (%v) is less than the minimum (%v)", millis(r.GetMaxBackoffMs()), millis(r.GetMinBackoffMs()))
 	}
 	return nil
-}
-
-func checkSchema(text string) error {
-	_, err := schema.Compile([]byte(text))
-	return err
 }
 
 // envelope lists the top-level fields of the events that patterns match.

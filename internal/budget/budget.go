@@ -92,6 +92,14 @@ func (b *Budget) Register(reg prometheus.Registerer) error {
 	}, func() float64 { return float64(b.limit) })))
 }
 
+// Limit returns the size of the budget in bytes, or 0 if it has none.
+func (b *Budget) Limit() int64 {
+	if b == nil {
+		return 0
+	}
+	return b.limit
+}
+
 // Used returns the bytes that are currently reserved.
 func (b *Budget) Used() int64 {
 	b.mu.Lock()

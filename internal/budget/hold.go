@@ -15,7 +15,14 @@ type Hold struct {
 	share   Share
 	bytes   int64
 	refused bool
+	conn    Truster // see Notify
 }
+
+// Truster is told that a request's caller has authenticated.
+type Truster interface{ Trust() }
+
+// Notify makes the Hold call conn.Trust whenever it is assigned to an app.
+func (h *Hold) Notify(conn Truster) { h.conn = conn }
 
 type holdKey struct{}
 
@@ -44,6 +51,14 @@ func (h *Hold) Take(n int64) error {
 	return nil
 }
 
+// Give returns n of the reserved bytes before the request has ended.
+func (h *Hold) Give(n int64) {
+	if h != nil {
+		h.budget.give(h.share, n)
+		h.bytes -= n
+	}
+}
+
 // Small is the size up to which a response needs no reservation, because the limits on
 // connections and calls already bound the total.
 const Small = 8 << 10
@@ -70,6 +85,9 @@ func (h *Hold) CoverDescriptor() error {
 
 // Assign moves the reservation to another share, once the caller is known.
 func (h *Hold) Assign(kind Kind, name string) error {
+	if h != nil && kind == App && h.conn != nil {
+		h.conn.Trust()
+	}
 	if h == nil || h.share == (Share{kind, name}) {
 		return nil
 	}

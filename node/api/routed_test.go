@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -192,5 +193,41 @@ func TestEveryKindOfResponseConfinesCookies(t *testing.T) {
 	refused(t, do(s, "GET", "http://.apps.example/private", n.invoker, ""), http.StatusNotFound, wire.CodeNotFound)
 	for _, host := range []string{"default", "other", "a.default"} {
 		refused(t, do(s, "GET", "http://"+host+".apps.example/v1/status", n.deployer, ""), http.StatusNotFound, wire.CodeNotFound)
+	}
+}
+
+func TestAppsSeeTheMethodAndHostThatWereRouted(t *testing.T) {
+	t.Parallel()
+	s, n := newRouteServer(t)
+	for name, spec := range map[string]string{
+		"list":   `{"function":"echo","route":"GET /items","auth":"public"}`,
+		"change": `{"function":"echo","route":"/items"}`,
+		"add":    `{"function":"echo","route":"POST /items","auth":"public"}`,
+	} {
+		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.deployer, spec), http.StatusOK)
+	}
+	for _, c := range []struct {
+		method, path, host, header, value string
+		want                              int
+	}{
+		{"OPTIONS", "/items", "x", "Access-Control-Request-Method", "GET", 401},
+		{"OPTIONS", "/orders/1", "x", "Access-Control-Request-Method", "GET", 200}, // OPTIONS has no route
+		{"POST", "/items", "x", "X-HTTP-Method-Override", "delete", 400},
+		{"POST", "/items", "x", "X-HTTP-Method", "GET, DELETE", 400},
+		{"POST", "/items", "x", "X-Method-Override", "GET", 200},
+		{"POST", "/items?a=1&%5Fm%65thod=PUT", "x", "A", "", 400},
+		{"POST", "/items?payment_method=PUT", "x", "A", "", 200},
+		{"POST", "/files/a", "x", "X-HTTP-Method-Override", "DELETE", 200},
+		{"POST ", "/files/a", "x", "A", "", 400},
+		{"CONNECT", "/files/a", "x", "A", "", 405},
+		{"GET", "/files/a", "x/private?", "A", "", 400},
+		{"GET", "/files/a", "[fe80::1%eth0]:80", "A", "", 200},
+	} {
+		r, w := httptest.NewRequest("GET", "/app/default"+c.path, nil), httptest.NewRecorder()
+		r.Method, r.Host = c.method, c.host
+		r.Header.Set(c.header, c.value)
+		if s.ServeHTTP(w, r); w.Code != c.want {
+			t.Errorf("%+v: got %d %s", c, w.Code, w.Body)
+		}
 	}
 }

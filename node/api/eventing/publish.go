@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -125,6 +126,10 @@ func (s *Messages) publishOne(c *rest.Request) error {
 	}
 	var out []publish.Event
 	for _, e := range all {
+		// It passes through several structs and maps before it is stored.
+		if err := budget.From(c.R.Context()).Take(int64(1<<10 + 192*len(e.Extensions))); err != nil {
+			return err
+		}
 		out = append(out, fromCloudEvent(c, e))
 	}
 	if errors.Is(err, cloudevent.ErrNone) {

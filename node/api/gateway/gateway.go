@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -49,10 +48,8 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if p.refuseExposed(w, r) {
 		return
 	}
-	// Routes compare methods exactly, but many frameworks ignore case. "post" would match a public
-	// catch-all here, and then reach the handler of a protected POST route.
-	if strings.ContainsFunc(r.Method, unicode.IsLower) {
-		rest.FailureOf(rest.BadRequest("the method must be in upper case")).Write(w, rest.RequestID(r))
+	if err := unambiguous(r); err != nil {
+		rest.FailureOf(err).Write(w, rest.RequestID(r))
 		return
 	}
 	d := p.Domain(r.Host)
@@ -87,6 +84,28 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		p.ServeDomain(w, r, d)
 	}
+}
+
+// unambiguous refuses a method or host that an app could read differently than the router.
+// net/http lets more through in HTTP/2 than in HTTP/1.
+func unambiguous(r *http.Request) error {
+	// Routes compare methods exactly, but many frameworks ignore case. "post" would match a public
+	// catch-all here, and then reach the handler of a protected POST route.
+	for _, c := range []byte(r.Method) {
+		if (c < 'A' || c > 'Z') && c != '-' && c != '_' {
+			return rest.BadRequest("the method must be in upper case")
+		}
+	}
+	if r.Method == http.MethodConnect { // what follows it would pass no route
+		return rest.Error(http.StatusMethodNotAllowed, wire.CodeMethod, "Covey opens no tunnels")
+	}
+	// Many frameworks join the host and the path to a URL, so the host "a/admin?" would change the path.
+	for _, c := range []byte(r.Host) {
+		if letter := c | 0x20; (letter < 'a' || letter > 'z') && (c < '0' || c > ':') && c != '.' && strings.IndexByte("-_[]%", c) < 0 {
+			return rest.BadRequest("the host must be a name or an address, with an optional port")
+		}
+	}
+	return nil
 }
 
 // forBuckets reports whether r is for the public URL. Its host may also be a domain, for the

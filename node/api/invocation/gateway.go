@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/schema"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/events/webhook"
 	"github.com/covey-dev/covey/internal/budget"
@@ -48,7 +49,7 @@ func (s *Handler) ServeDomain(w http.ResponseWriter, r *http.Request, d *cluster
 func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigger.Site, path string) {
 	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: site.App, shared: site.Domain == "", path: path}
 	defer in.done()
-	to, err := s.routes.Find(s.Control.View(), site, routeMethod(r), path)
+	to, err := s.routes.FindRequest(s.Control.View(), site, r, path)
 	if err != nil {
 		err = in.noRoute(err)
 		in.fail(rest.FailureOf(err), err)
@@ -107,21 +108,10 @@ func (in *exchange) noRoute(err error) error {
 		return rest.Error(http.StatusMethodNotAllowed, wire.CodeMethod, wrong.Error())
 	case errors.Is(err, trigger.ErrNotFound):
 		return rest.NotFound("the app " + string(in.app) + " has no route for this path")
-	case errors.Is(err, trigger.ErrPath):
+	case errors.Is(err, trigger.ErrPath), errors.Is(err, trigger.ErrOverride):
 		return rest.BadRequest(err.Error())
 	}
 	return err
-}
-
-// routeMethod returns the method to route by. For a CORS preflight, that is the method
-// of the upcoming request.
-func routeMethod(r *http.Request) string {
-	if r.Method == http.MethodOptions {
-		if announced := rest.Header(r, "Access-Control-Request-Method"); announced != "" {
-			return announced
-		}
-	}
-	return r.Method
 }
 
 func copyHeader(to, from http.Header) {
@@ -203,8 +193,11 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plu
 	if err != nil {
 		return nil, err
 	}
-	if err := to.Check(in.body); err != nil {
-		return nil, rest.BadRequest("invalid request body: " + err.Error())
+	if err := in.s.routes.Check(in.r.Context(), to.Endpoint, in.body); err != nil {
+		if _, invalid := errors.AsType[*schema.Error](err); invalid {
+			err = rest.BadRequest("invalid request body: " + err.Error())
+		}
+		return nil, err
 	}
 	req, err := in.newCall(caller)
 	if err != nil {
@@ -216,16 +209,16 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plu
 		return nil, in.proxy(q, req)
 	}
 	if lambda {
-		if err := in.hold().Take(int64(len(in.body)) / 3 * 4); err != nil { // the event holds an encoded copy
+		header, v1 := q.Header(), to.Trigger.GetRoute().GetPayload() == "1.0"
+		if err := in.hold().Take(format.BodyMemory(strings.Join(header["Content-Type"], ","), in.body, v1)); err != nil {
 			return nil, err
 		}
-		header := q.Header()
 		if len(in.body) > 0 {
 			header.Set("Content-Length", strconv.Itoa(len(in.body)))
 		}
 		req.ContentType = "application/json"
 		encode := format.HTTP
-		if to.Trigger.GetRoute().GetPayload() == "1.0" {
+		if v1 {
 			encode = format.REST
 		}
 		req.Body, err = encode(format.Request{

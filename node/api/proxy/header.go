@@ -190,10 +190,12 @@ func isEndToEnd(name string, values, connection []string, trusted bool) bool {
 	if strings.Contains(name, "_") { // CGI and WSGI do not distinguish underscores from hyphens.
 		like = http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
 	}
-	forwarding := strings.HasPrefix(like, "X-Forwarded-") || like == "Forwarded" || like == "X-Real-Ip"
+	forwarding := strings.HasPrefix(like, "X-Forwarded-") || like == "Forwarded" || like == "X-Real-Ip" ||
+		like == "X-Original-Url" || like == "X-Rewrite-Url" // some frameworks take the path from these
 	switch {
 	case plugins.HopByHop(name), name == "Expect", name == "Host", like == "Content-Length", like == "Transfer-Encoding":
 	case strings.HasPrefix(like, "X-Covey-"), forwarding && (!trusted || like != name):
+	case like != name && strings.HasPrefix(like, "X-") && strings.Contains(like, "-Method"): // routes check only the usual spelling of an override
 	case name == "Script_name", name == "Path_info": // gunicorn lets a local proxy rewrite the path with these
 	case name == "Authorization" && slices.ContainsFunc(values, auth.CarriesToken):
 	default:

@@ -57,7 +57,7 @@ const (
 	MaxDocument = 1 << 20
 	// objectCost and elementCost estimate the decoded size of JSON values, which can be
 	// many times that of their text.
-	objectCost, elementCost = 128, 16
+	objectCost, elementCost = 256, 48
 )
 
 // Decode reads a JSON body into out. It rejects unknown fields, duplicate keys and

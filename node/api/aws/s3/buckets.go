@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"bytes"
 	"encoding/xml"
 	"errors"
 	"io"
@@ -109,7 +110,22 @@ func (c *call) document(into any, limit int64) error {
 	if err := check.verify(nil); err != nil {
 		return err
 	}
-	if err := xml.Unmarshal(raw, into); err != nil {
+	return c.decodeXML(raw, into)
+}
+
+// maxMarkup limits a document's tags and attributes. A list of 10,000 parts has 80,000 tags.
+const maxMarkup = 120_000
+
+// decodeXML reserves memory for a document's tags and attributes, which take far more than their text.
+func (c *call) decodeXML(raw []byte, into any) error {
+	markup := int64(bytes.Count(raw, []byte("<")) + bytes.Count(raw, []byte("=")))
+	if markup > maxMarkup {
+		return errXML
+	}
+	if err := budget.From(c.ctx()).Take(192 * markup); err != nil {
+		return err
+	}
+	if xml.Unmarshal(raw, into) != nil {
 		return errXML
 	}
 	return nil

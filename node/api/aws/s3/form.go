@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
@@ -13,6 +14,7 @@ import (
 	"mime/multipart"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -48,7 +50,7 @@ func (c *call) readForm() (err error) {
 	if err := budget.From(c.ctx()).Take(4 * maxFormFields); err != nil {
 		return err
 	}
-	if c.form, err = parseForm(c.r); err != nil {
+	if c.form, err = parseForm(c.r, time.Now().Add(c.cfg.IdleTimeout)); err != nil {
 		return err
 	}
 	fields := c.form.fields
@@ -71,17 +73,41 @@ func (c *call) readForm() (err error) {
 	return nil
 }
 
-func parseForm(r *http.Request) (*form, error) {
+// formHead reads what precedes the file, within limits. The caller is not known yet.
+type formHead struct {
+	io.LimitedReader
+	hold     *budget.Hold
+	deadline time.Time // zero once the file has begun
+}
+
+func (h *formHead) Read(p []byte) (int, error) {
+	n, err := h.LimitedReader.Read(p)
+	switch {
+	case h.deadline.IsZero():
+		return n, err
+	case time.Now().After(h.deadline):
+		return 0, os.ErrDeadlineExceeded
+	}
+	// Each line may become an entry of a header's map.
+	if err := h.hold.Take(128 * int64(bytes.Count(p[:n], []byte("\n")))); err != nil {
+		return 0, err
+	}
+	return n, err
+}
+
+func parseForm(r *http.Request, deadline time.Time) (*form, error) {
 	_, parameters, _ := mime.ParseMediaType(r.Header.Get("Content-Type")) // NextPart reports a missing boundary
-	body := &io.LimitedReader{R: r.Body, N: maxFormFields}
+	body := &formHead{io.LimitedReader{R: r.Body, N: maxFormFields}, budget.From(r.Context()), deadline}
 	parts, fields := multipart.NewReader(body, parameters["boundary"]), http.Header{}
 	for {
 		part, err := parts.NextRawPart()
-		if err != nil {
+		if errors.Is(err, budget.ErrExhausted) {
+			return nil, err
+		} else if err != nil {
 			return nil, errForm
 		}
 		if strings.EqualFold(part.FormName(), "file") {
-			body.N = math.MaxInt64
+			body.N, body.deadline = math.MaxInt64, time.Time{}
 			return &form{fields: fields, file: part, maxSize: math.MaxInt64}, nil
 		}
 		value, err := io.ReadAll(part)

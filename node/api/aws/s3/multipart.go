@@ -163,7 +163,10 @@ func (c *call) completeUpload() error {
 		return err
 	}
 	var in completeBody
-	if len(raw) > maxDocument || xml.Unmarshal(raw, &in) != nil || len(in.Parts) == 0 || len(in.Parts) > bucket.MaxParts {
+	if err := c.decodeXML(raw, &in); err != nil {
+		return err
+	}
+	if len(raw) > maxDocument || len(in.Parts) == 0 || len(in.Parts) > bucket.MaxParts {
 		return errXML
 	}
 	condition, err := c.condition()
