@@ -157,3 +157,45 @@ func TestUnfinishedBodiesLeavePublicRoutesOpen(t *testing.T) {
 		t.Errorf("a GET got %d", got)
 	}
 }
+
+func TestStrangersGiveWayToACallerWithAToken(t *testing.T) {
+	t.Parallel()
+	for name, request := range map[string]string{
+		"silent":          "",
+		"unfinished body": "POST /app/default/files/x HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 9\r\n\r\n",
+	} {
+		_, n := newRouteServer(t)
+		_, address, _ := listen(t, n, func(c *Config) { c.MaxConns = 32 })
+		flood := func() {
+			for range 48 {
+				if c := dial(t, address); request != "" {
+					c.send("%s", request)
+					c.response()
+				}
+			}
+		}
+		flood()
+		caller := dial(t, address)
+		for range 2 { // its new connection gets in, and then stays
+			caller.send("%s", n.head("Content-Length: 0\r\n\r\n"))
+			if resp, body := caller.response(); resp.StatusCode != 200 {
+				t.Fatalf("%s: %d %s", name, resp.StatusCode, body)
+			}
+			flood()
+		}
+	}
+}
+
+// net/http keeps a request after its handler has returned, for as long as the client stalls.
+func TestStrangersPayUntilTheirRequestIsGone(t *testing.T) {
+	t.Parallel()
+	n, b := newFakeNode(t), budget.New(64<<20)
+	_, address, _ := listen(t, n, func(c *Config) { c.Budget = b })
+	c := dial(t, address)
+	c.send("POST /v1/code HTTP/1.1\r\nHost: x\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n%s\r\n", strings.Repeat("a:\r\n", 2000))
+	if resp, _ := c.response(); resp.StatusCode != 401 || b.Used() == 0 {
+		t.Errorf("status %d with %d bytes reserved", resp.StatusCode, b.Used())
+	}
+	c.Close()
+	testenv.Until(t, "the request is released", func() bool { return b.Used() == 0 })
+}

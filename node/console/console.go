@@ -19,6 +19,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/client"
 )
 
@@ -130,6 +131,16 @@ func (c *Console) signedIn(build func(*request) (*page, error)) http.Handler {
 			return
 		} else if token == "" {
 			http.Redirect(w, r, Prefix+"signin", http.StatusSeeOther)
+			return
+		}
+		// Someone who has signed in does not share the strangers' memory or connections.
+		hold := budget.From(r.Context())
+		err := hold.Assign(budget.App, "")
+		if err == nil && r.ContentLength != 0 {
+			err = hold.Take(8 * maxForm)
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		_ = r.ParseForm() // before the request takes a slot; a bad form has no values

@@ -3,7 +3,9 @@ package console
 import (
 	"crypto/rand"
 	"crypto/sha256"
+	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +17,8 @@ const (
 	sessionLifetime = 12 * time.Hour
 	// A new session or link displaces the oldest of its token, or of the node.
 	maxPerToken, maxSecrets = 16, 4096
+	// maxSignIn limits the sign-in form, in bytes.
+	maxSignIn = 1 << 10
 )
 
 // secrets maps random values to the tokens that they stand for. It exists only in memory, so
@@ -104,7 +108,13 @@ func (c *Console) tokenOf(r *http.Request) string {
 
 // signIn shows the form, and accepts a token from it or the code of a link.
 func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
-	p, token := &page{template: "signin", Title: "Sign in"}, strings.TrimSpace(r.PostFormValue("token"))
+	// Anyone may post here, so read little, and parse nothing before all of it has arrived.
+	body, _ := io.ReadAll(io.LimitReader(r.Body, maxSignIn)) // a bad form has no token
+	form, _ := url.ParseQuery(string(body))
+	p, token := &page{template: "signin", Title: "Sign in"}, ""
+	if r.Method == http.MethodPost {
+		token = strings.TrimSpace(form.Get("token"))
+	}
 	code := r.URL.Query().Get("code")
 	if code != "" && r.Method == http.MethodGet {
 		token = c.links.token(code, c.cfg.Now(), true)

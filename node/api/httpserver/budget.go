@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,11 +27,13 @@ const (
 	// freeEncrypted allows for a TLS handshake and one record, which may include body bytes.
 	freeEncrypted = 20 << 10
 	// streamMemory is the cost of an HTTP/2 request, which has no connection of its own.
-	streamMemory = 12 << 10
+	streamMemory = 24 << 10
 	// streamWindow is how much of an HTTP/2 body arrives before the handler asks for it.
 	streamWindow = 512 << 10
 	// maxDiscard and discardTimeout bound the draining of a refused request's body.
 	maxDiscard, discardTimeout = 16 << 20, 2 * time.Second
+	// maxOverdraft limits the memory of strangers' requests that are being refused.
+	maxOverdraft = 8 << 20
 )
 
 // headerCost estimates the memory of a parsed header.
@@ -104,6 +107,14 @@ func (m *headerMeter) reset(closed bool) {
 	wake.Up(m.wasReset)
 }
 
+// trust takes the connection's later headers out of the strangers' share.
+func (m *headerMeter) trust() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.hold.Release()
+	m.charged, _ = 0, m.hold.Assign(budget.App, "") // an empty hold always fits
+}
+
 type connKey struct{}
 
 // withConn makes the counted connection available to serveBudgeted.
@@ -130,31 +141,56 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, hold := s.cfg.Budget.Hold(r.Context(), share)
 	defer hold.Release()
+	if hold.Notify(c); hold.Trusted() {
+		c.Trust()
+	}
+	control := http.NewResponseController(w)
 	if err := hold.Take(cost); err != nil {
-		w.Header().Set("Retry-After", "1")
-		w.Header().Set("Content-Type", "application/problem+json")
-		w.Header().Set("Connection", "close")
-		w.WriteHeader(http.StatusServiceUnavailable)
-		if r.ProtoMajor == 1 { // with HTTP/2 flow control, the client could block this write
-			_, _ = w.Write(problem(http.StatusServiceUnavailable, wire.CodeOverloaded, err.Error()))
-		}
+		s.overloaded(w, r, c, cost, err)
 		return
 	}
 	if r.ProtoMajor > 1 {
 		growStack(0)
-		w = &streamWriter{ResponseWriter: w, control: http.NewResponseController(w), timeout: s.cfg.WriteTimeout}
+		w = &streamWriter{ResponseWriter: w, control: control, timeout: s.cfg.WriteTimeout}
 	}
 	s.handler.ServeHTTP(w, r.WithContext(ctx))
 	if hold.Refused() && r.ProtoMajor == 1 && r.Header.Get("Expect") == "" {
 		if hold.Release(); hold.Take(cost) != nil { // only the header is still in memory
+			_ = c.SetReadDeadline(time.Now()) // or net/http would wait for the body
 			return
 		}
 		// Many clients read the response only after they have sent the whole body. Errors
 		// here mean that the client is gone or too slow.
-		control := http.NewResponseController(w)
 		_, _ = control.SetReadDeadline(time.Now().Add(discardTimeout)), control.Flush()
 		_, _ = io.CopyN(io.Discard, r.Body, maxDiscard)
 	}
+	// After the handler, net/http keeps the request until the client has read the response and
+	// sent the rest of its body. A stranger pays for that time. A hijacked connection is closed.
+	if cost > 0 && !c.known.Load() && !c.closed.Load() {
+		_, _ = control.Flush(), r.Body.Close()
+	}
+}
+
+// overloaded refuses a request that has no room in the budget. It is in memory anyway, until the
+// client has taken the response. If too many are, a stranger gets none.
+func (s *Server) overloaded(w http.ResponseWriter, r *http.Request, c *conn, cost int64, err error) {
+	defer s.conns.overdraft.Add(-cost)
+	if s.conns.overdraft.Add(cost) > maxOverdraft && !c.known.Load() {
+		_ = c.Close()
+		return
+	}
+	var body []byte
+	if r.ProtoMajor == 1 { // with HTTP/2 flow control, the client could block this write
+		body = problem(http.StatusServiceUnavailable, wire.CodeOverloaded, err.Error())
+	}
+	w.Header().Set("Retry-After", "1")
+	w.Header().Set("Content-Type", "application/problem+json")
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	w.Header().Set("Connection", "close")
+	w.WriteHeader(http.StatusServiceUnavailable)
+	_, _ = w.Write(body)
+	control := http.NewResponseController(w)
+	_, _, _ = control.SetReadDeadline(time.Now().Add(discardTimeout)), control.Flush(), r.Body.Close()
 }
 
 // growStack gives a goroutine the stack that a call needs. Each HTTP/2 request has a new one,
@@ -168,7 +204,8 @@ func growStack(i int) byte {
 
 // requestCost returns the memory that net/http holds for r beyond ConnMemory.
 func requestCost(r *http.Request) int64 {
-	cost := headerCost(len(r.RequestURI)+len(r.Host), 0)
+	cost := headerCost(len(r.RequestURI)+len(r.Host), strings.Count(r.URL.RawQuery, "&"))
+	cost += headerCost(0, len(r.Trailer))
 	for name, values := range r.Header {
 		for _, value := range values {
 			cost += headerCost(len(name)+len(value), 1)

@@ -79,6 +79,8 @@ func newFastConn(l *fastListener, nc *conn) *fastConn {
 	c.ctx, c.cancel = context.WithCancel(withConn(l.base, nc))
 	c.ctx, c.hold = l.s.cfg.Budget.Hold(c.ctx, nc.share)
 	c.ctx, c.credential = auth.NewWatch(c.ctx, l.s.cfg.Valid, func() { _ = nc.Close(); c.cancel() })
+	c.hold.Notify(nc)
+	limitUnsent(nc.Conn, maxUnsent)
 	c.response = fastResponse{conn: c, header: http.Header{}}
 	return c
 }

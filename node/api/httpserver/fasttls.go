@@ -29,6 +29,9 @@ func (c *fastConn) startsTLS() bool {
 // handshake starts TLS. It returns errSlowPath unless the client speaks HTTP/1.1. That
 // includes a failed handshake: net/http logs it, and answers a client that sent plain HTTP.
 func (c *fastConn) handshake() error {
+	if !c.conn.owner.grow(c.conn, tlsMemory) {
+		return net.ErrClosed
+	}
 	c.conn.tls, c.conn.unread, c.filled = true, slices.Clone(c.buf[:c.filled]), 0
 	secure := tls.Server(c.conn, c.s.cfg.TLS)
 	c.stream, c.readEnd = secure, time.Now().Add(min(c.s.cfg.HeaderTimeout, c.s.cfg.BodyTimeout))
@@ -40,6 +43,9 @@ func (c *fastConn) handshake() error {
 		return errSlowPath
 	}
 	state := secure.ConnectionState()
+	if state.NegotiatedProtocol == "h2" && !c.conn.owner.grow(c.conn, http2Memory) {
+		return net.ErrClosed
+	}
 	if state.NegotiatedProtocol != "" && state.NegotiatedProtocol != "http/1.1" {
 		return errSlowPath
 	}

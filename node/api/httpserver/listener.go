@@ -8,13 +8,13 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/lobby"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -36,19 +36,6 @@ type listener struct {
 	*connTable
 }
 
-// connTable holds the open connections of all of a node's listeners.
-type connTable struct {
-	start time.Time // origin of the monotonic times in each conn
-
-	mu    sync.Mutex
-	perIP map[netip.Addr]int // guarded by mu; no zero values
-	conns map[*conn]struct{} // guarded by mu
-}
-
-func newConnTable() *connTable {
-	return &connTable{perIP: map[netip.Addr]int{}, start: time.Now(), conns: map[*conn]struct{}{}}
-}
-
 // accept returns the next connection within the limits. Excess connections get a 503
 // and are closed, because leaving them in the backlog would block all other clients.
 func (l *listener) accept() (*conn, error) {
@@ -57,20 +44,14 @@ func (l *listener) accept() (*conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		counted := &conn{Conn: c, owner: l, ip: remoteIP(c), header: headerMeter{wasReset: make(chan struct{}, 1)}}
+		counted := &conn{Conn: c, owner: l, ip: lobby.Source(c), header: headerMeter{wasReset: make(chan struct{}, 1)}}
 		counted.tls, counted.remote = l.limits.tls, otherMachine(c)
 		counted.share = budget.Share{Kind: budget.Client, Name: counted.ip.String()}
 		_, counted.header.hold = l.limits.budget.Hold(context.Background(), counted.share)
 		counted.active.Store(int64(time.Since(l.start)))
-		victim, ok := l.admit(counted)
-		if victim != nil {
-			l.metrics.refused.Inc()
-			_ = victim.Close()
-		}
-		if ok {
+		if l.grow(counted, ConnMemory) {
 			return counted, nil
 		}
-		l.metrics.refused.Inc()
 		l.refuse(c, fmt.Sprintf("the node has reached its limit of %d connections; retry, or raise --max-connections", l.limits.total))
 		_ = c.Close()
 	}
@@ -89,75 +70,6 @@ func writeRefusal(c net.Conn, status int, code wire.Code, detail string) {
 	_ = c.SetWriteDeadline(time.Now().Add(time.Second)) // an idle socket's buffer takes it at once
 	_, _ = fmt.Fprintf(c, "HTTP/1.1 %d %s\r\nConnection: close\r\nRetry-After: 1\r\n"+
 		"Content-Type: application/problem+json\r\nContent-Length: %d\r\n\r\n%s", status, http.StatusText(status), len(body), body)
-}
-
-// admit registers c if there is room, or if the caller makes room by closing victim.
-func (l *listener) admit(c *conn) (victim *conn, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.limits.total > 0 && len(l.conns) >= l.limits.total {
-		if victim = l.victimLocked(c); victim == nil {
-			return nil, false
-		}
-	}
-	l.conns[c] = struct{}{}
-	l.perIP[c.ip]++
-	l.metrics.connections.Inc()
-	return victim, true
-}
-
-const (
-	// victimSample is how many random connections are considered for eviction.
-	victimSample = 64
-	// minIdle protects a connection whose next request is probably on its way.
-	minIdle = time.Second
-)
-
-// victimLocked picks a connection to close in favor of c, or nil. It prefers an idle
-// one, and then one from an address that has far more than c's. A load balancer can
-// therefore use all connections, but no address can keep the others out.
-func (l *listener) victimLocked(c *conn) (victim *conn) {
-	seen := 0
-	for old := range l.conns {
-		if old.requests.Load() == 0 && c.active.Load()-old.active.Load() >= int64(minIdle) {
-			return old
-		}
-		if l.perIP[old.ip] > 2*l.perIP[c.ip]+l.limits.total/16 {
-			victim = old
-		}
-		if seen++; seen == victimSample {
-			break
-		}
-	}
-	return victim
-}
-
-// connections returns the number of open connections.
-func (l *listener) connections() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.conns)
-}
-
-// release frees the slot of a closed connection.
-func (l *listener) release(c *conn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.conns, c)
-	if l.perIP[c.ip]--; l.perIP[c.ip] == 0 {
-		delete(l.perIP, c.ip)
-	}
-	l.metrics.connections.Dec()
-}
-
-// remoteIP returns the client's IPv4 address or its IPv6 /64, which one host often owns.
-func remoteIP(c net.Conn) netip.Addr {
-	a, _ := c.RemoteAddr().(*net.TCPAddr)
-	ip := a.AddrPort().Addr().Unmap()
-	if ip.Is6() {
-		return netip.PrefixFrom(ip, 64).Masked().Addr()
-	}
-	return ip
 }
 
 // otherMachine returns the client's address, or the zero Addr if the client is on this machine.
@@ -187,7 +99,10 @@ type conn struct {
 	remote         netip.Addr // the client's address, unless it is on this machine
 	tls            bool       // set before the handshake
 	closed         atomic.Bool
-	used           atomic.Bool // the client has sent data
+	known          atomic.Bool // a request on it has authenticated
+	memory         int64       // guarded by owner.mu; 0 unless it is in the table
+	admitted       bool        // guarded by owner.mu; it is or was in the table
+	preface        int         // how much of http2Preface has arrived, or -1 after anything else
 	cleartextHTTP2 atomic.Bool
 	// deadline is the current write deadline, and active the time of the last write.
 	deadline, active atomic.Int64
@@ -219,11 +134,30 @@ func (c *conn) Read(p []byte) (n int, err error) {
 	if n == 0 || c.requests.Load() > 0 {
 		return n, err
 	}
-	if !c.used.Swap(true) && bytes.HasPrefix(p[:n], []byte("PRI ")) {
-		c.cleartextHTTP2.Store(true)
+	if c.startsHTTP2(p[:n]) {
+		if c.cleartextHTTP2.Store(true); !c.owner.grow(c, http2Memory) {
+			return 0, errors.Join(net.ErrClosed, c.Close())
+		}
 	}
 	c.header.add(p[:n], c.opaque())
 	return n, err
+}
+
+const http2Preface = "PRI "
+
+// startsHTTP2 reports whether p completes the start of HTTP/2 without TLS. A client may send
+// that byte by byte.
+func (c *conn) startsHTTP2(p []byte) bool {
+	if c.preface < 0 {
+		return false
+	}
+	missing := http2Preface[c.preface:]
+	if len(p) < len(missing) && string(p) == missing[:len(p)] {
+		c.preface += len(p)
+		return false
+	}
+	c.preface = -1
+	return bytes.HasPrefix(p, []byte(missing))
 }
 
 // Write fails when the client does not read for the write timeout, which is
