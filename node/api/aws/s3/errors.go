@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
@@ -191,7 +192,12 @@ func (c *call) fail(err error) {
 		// close.
 		c.w.Header().Set("Connection", "close")
 	} else if c.r.ContentLength != 0 {
-		_, _ = io.CopyN(io.Discard, c.r.Body, maxDiscard) // a disconnect surfaces when the response is written
+		body := c.r.Body
+		if c.principal.ID == "" { // a stranger cannot renew the deadline by trickling
+			body = c.untimed
+			rest.SetReadDeadline(c.w, time.Now().Add(c.cfg.IdleTimeout))
+		}
+		_, _ = io.CopyN(io.Discard, body, maxDiscard) // a disconnect surfaces when the response is written
 	}
 	if e.status == http.StatusServiceUnavailable {
 		c.w.Header().Set("Retry-After", "1")

@@ -99,6 +99,7 @@ type call struct {
 	*Handler
 	w         http.ResponseWriter
 	r         *http.Request
+	untimed   io.ReadCloser // r.Body without the idle timeout
 	query     map[string][]string
 	body      *sigv4.Body
 	form      *form // nil unless the request is a browser form
@@ -115,10 +116,10 @@ func (c *call) ctx() context.Context { return c.r.Context() }
 // ServeHTTP implements [http.Handler].
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
-	body := idleio.NewReader(w, r.Body, h.cfg.IdleTimeout)
+	untimed, body := r.Body, idleio.NewReader(w, r.Body, h.cfg.IdleTimeout)
 	r = r.WithContext(r.Context()) // copy, because net/http inspects the original's Body afterwards
 	r.Body = io.NopCloser(body)
-	c := &call{Handler: h, w: w, r: r, id: ulid.Make().String(), status: http.StatusOK}
+	c := &call{Handler: h, w: w, r: r, untimed: untimed, id: ulid.Make().String(), status: http.StatusOK}
 	w.Header().Set("X-Amz-Request-Id", c.id)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	name, err := c.serve()
