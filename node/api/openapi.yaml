@@ -3026,10 +3026,10 @@ components:
         app: {description: '`app` is empty for an object that belongs to the cluster.', type: string}
         detail: {type: string}
         node:
-          description: '`node` is the ID of the node that the request came through. `node_name` is its current or last name.'
+          description: '`node` is the ID of the node that the request came through. `node_name` is its current or last name, unless another node has that too.'
           type: string
         node_name:
-          description: '`node` is the ID of the node that the request came through. `node_name` is its current or last name.'
+          description: '`node` is the ID of the node that the request came through. `node_name` is its current or last name, unless another node has that too.'
           type: string
         object: {type: string}
         outcome:
