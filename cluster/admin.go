@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
@@ -28,11 +29,12 @@ func (c *Cluster) CreateJoinToken(ctx context.Context, ttl time.Duration, uses i
 	return token, nil
 }
 
-// joinAddresses returns the peer addresses of this node and a few others.
+// joinAddresses returns the peer addresses of this node and a few other voters. The node that answers
+// a join sees the token, and tells the new node whom to trust.
 func (c *Cluster) joinAddresses() []string {
 	addresses := []string{c.peerAddress}
 	for _, m := range c.seedMembers() {
-		if a := m.GetPeerAddress(); a != "" && a != c.peerAddress && len(addresses) < tokenAddresses {
+		if a := m.GetPeerAddress(); a != "" && a != c.peerAddress && c.HasRole(state.NodeID(m.GetId()), query.Voter) && len(addresses) < tokenAddresses {
 			addresses = append(addresses, a)
 		}
 	}

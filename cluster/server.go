@@ -30,7 +30,7 @@ func (s *controlServer) Propose(ctx context.Context, req *clusterpb.ProposeReque
 		leader, _ := s.c.group.Leader()
 		return nil, &rpcerr.NotLeaderError{Leader: string(leader)}
 	} else if !s.c.HasRole(node, query.Voter) {
-		if err := s.c.View().FromNonVoter(node, req.GetCommand()); err != nil {
+		if err := s.c.View().FromNonVoter(node, req.GetCommand(), s.c.clock.Now()); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDenied, err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -221,8 +222,8 @@ func (c *Config) Validate() error {
 	if c.DataDir == "" {
 		bad("data-dir", "must name a directory")
 	}
-	if c.Name == "" || len(c.Name) > 63 || strings.ContainsAny(c.Name, " \t\n/") {
-		bad("name", "%q must be 1 to 63 characters without spaces or slashes", c.Name)
+	if c.Name == "" || len(c.Name) > 63 || strings.ContainsFunc(c.Name, func(r rune) bool { return r == ' ' || r == '/' || !strconv.IsPrint(r) }) {
+		bad("name", "%q must be 1 to 63 printable characters without spaces or slashes", c.Name)
 	}
 	if _, err := runtimes.Select(c.Runtimes); err != nil {
 		bad("runtimes", "%v", err)

@@ -212,7 +212,7 @@ func (t thief) proposeEverything() {
 		{Op: &clusterpb.Command_RecordUsage{RecordUsage: &clusterpb.RecordUsage{Node: other}}},
 		{Op: &clusterpb.Command_RemoveMember{RemoveMember: &clusterpb.RemoveMember{Id: other}}},
 		{Op: &clusterpb.Command_SetEventsVoter{SetEventsVoter: &clusterpb.SetEventsVoter{Id: self, Votes: true}}},
-		{Op: &clusterpb.Command_RecordAudit{RecordAudit: &clusterpb.RecordAudit{Records: []*clusterpb.AuditRecord{{Actor: &clusterpb.Actor{Id: "covey"}}}}}},
+		{Op: &clusterpb.Command_RecordUsage{RecordUsage: &clusterpb.RecordUsage{Node: self, Seq: 1, HourUnixMs: 3_600_000 << 20}}},
 		state.Put(&clusterpb.Backups{ClusterId: string(t.own.ClusterID()), Schedule: &clusterpb.BackupSchedule{Node: self}}),
 		as(state.Put(&clusterpb.Source{Kind: "table", App: "default", Name: "t"})),
 		as(state.Put(&clusterpb.Source{Kind: "queue", App: "default", Name: "q", Connection: "kafka", CreatedByFunction: true})),
@@ -251,17 +251,25 @@ func (t thief) proposeEverything() {
 
 	forged := &clusterpb.AuditRecord{Actor: caller, Node: other, Action: "forged", Outcome: state.AuditOK}
 	relabeled := &clusterpb.Member{Id: self, Labels: map[string]string{"name": "node-1"}, Role: clusterpb.Role_ROLE_VOTER, EventsVoter: true, FeatureLevel: state.FeatureLevel}
+	hidden := &clusterpb.Member{Id: self, Name: "\x1b[8m", FeatureLevel: state.FeatureLevel}
+	invented := &clusterpb.RecordUsage{Node: self, Boot: 1 << 40, Seq: 1, HourUnixMs: time.Now().Add(-time.Hour).Truncate(time.Hour).UnixMilli()}
+	invented.Usage = []*clusterpb.Usage{{App: "invented", Function: "f", Invocations: 1}}
 	if err := errors.Join(
+		t.propose(&clusterpb.Command{Op: &clusterpb.Command_RecordUsage{RecordUsage: invented}}),
 		t.propose(&clusterpb.Command{Node: other, Op: &clusterpb.Command_RecordAudit{RecordAudit: &clusterpb.RecordAudit{Records: []*clusterpb.AuditRecord{forged}}}}),
 		t.propose(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: relabeled}}}),
+		t.propose(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: hidden}}}),
 	); err != nil {
 		t.Fatal(err)
 	}
 	view := t.voter.View()
-	if r := view.Audit(func(r *clusterpb.AuditRecord) bool { return r.GetAction() == "forged" }); len(r) != 1 || r[0].GetNode() != self || r[0].GetActor().GetAdmin() {
+	if r := view.Audit(func(r *clusterpb.AuditRecord) bool { return r.GetAction() == "forged" }); len(r) != 1 || r[0].GetNode() != self || r[0].GetActor().GetAdmin() || !r[0].GetActor().GetUnverified() {
 		t.Errorf("the forged record is stored as %v", r)
 	}
-	if m := view.Member(t.own.ID()); m.Labels["name"] != "node-2" || m.Role == clusterpb.Role_ROLE_VOTER || m.EventsVoter {
+	for span := range view.Usage(time.Unix(0, 0), time.Now(), "invented") {
+		t.Errorf("the state has the usage %v", span.Usage)
+	}
+	if m := view.Member(t.own.ID()); m.Name == hidden.GetName() || m.Labels["name"] != "node-2" || m.Role == clusterpb.Role_ROLE_VOTER || m.EventsVoter {
 		t.Errorf("the node has made itself %+v", m)
 	}
 	testenv.Eventually(t.T, "describe itself again", func() error {

@@ -34,9 +34,11 @@ type Actor struct {
 	// The app that the caller is limited to.
 	App string `protobuf:"bytes,3,opt,name=app,proto3" json:"app,omitempty"`
 	// The caller may administer the whole cluster.
-	Admin         bool   `protobuf:"varint,4,opt,name=admin,proto3" json:"admin,omitempty"`
-	Address       string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
-	RequestId     string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Admin     bool   `protobuf:"varint,4,opt,name=admin,proto3" json:"admin,omitempty"`
+	Address   string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
+	RequestId string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// A non-voter has named this actor, and no voter has seen the credential.
+	Unverified    bool `protobuf:"varint,260,opt,name=unverified,proto3" json:"unverified,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +113,13 @@ func (x *Actor) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *Actor) GetUnverified() bool {
+	if x != nil {
+		return x.Unverified
+	}
+	return false
 }
 
 // AuditRecord says who did what. The state machine bounds the length of its fields.
@@ -293,7 +302,7 @@ var File_cluster_clusterpb_audit_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x1dcluster/clusterpb/audit.proto\x12\x10covey.cluster.v1\"\x9a\x01\n" +
+	"\x1dcluster/clusterpb/audit.proto\x12\x10covey.cluster.v1\"\xbb\x01\n" +
 	"\x05Actor\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x10\n" +
@@ -301,7 +310,10 @@ const file_cluster_clusterpb_audit_proto_rawDesc = "" +
 	"\x05admin\x18\x04 \x01(\bR\x05admin\x12\x18\n" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x06 \x01(\tR\trequestId\"\xb1\x02\n" +
+	"request_id\x18\x06 \x01(\tR\trequestId\x12\x1f\n" +
+	"\n" +
+	"unverified\x18\x84\x02 \x01(\bR\n" +
+	"unverified\"\xb1\x02\n" +
 	"\vAuditRecord\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +

@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -96,6 +97,10 @@ func ParseAuthority(chain ...[]byte) (*Authority, error) {
 		}
 	}
 	a.cert = a.chain[len(chain)/2]
+	// Otherwise any node that answers a join could put its own CA beside the token's.
+	if cross := a.chain[0]; len(chain) == 3 && (cross.CheckSignatureFrom(a.chain[2]) != nil || !bytes.Equal(cross.RawSubjectPublicKeyInfo, a.cert.RawSubjectPublicKeyInfo)) {
+		return nil, fmt.Errorf("parse authority: the old CA has not signed the new one: %w", ErrWrongCA)
+	}
 	a.cluster = state.ClusterID(a.cert.URIs[0].Host)
 	return a, nil
 }

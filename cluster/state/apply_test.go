@@ -514,7 +514,7 @@ func TestNonVoterManagesOnlyTheQueuesOfItsFunctions(t *testing.T) {
 		{"n2", putSource(QueueSource, "new"), false},
 	} {
 		c.cmd.Actor = &clusterpb.Actor{Id: "shop/f:1", App: "shop"}
-		if err := l.view().FromNonVoter(c.node, c.cmd); (err == nil) != c.may {
+		if err := l.view().FromNonVoter(c.node, c.cmd, l.view().Time()); (err == nil) != c.may {
 			t.Errorf("%s proposes %v: %v", c.node, c.cmd, err)
 		}
 	}

@@ -65,6 +65,8 @@ var (
 func shareOf(r *clusterpb.AuditRecord) (pool auditPool, key string) {
 	a := r.GetActor()
 	switch pool = changePool; {
+	case a.GetUnverified(): // a node could name any actor
+		key = "!node " + r.GetNode()
 	case a.GetId() == "":
 		key = "!anonymous"
 	case a.GetId() == systemActor:
@@ -105,7 +107,7 @@ func CleanAuditRecord(r *clusterpb.AuditRecord) *clusterpb.AuditRecord {
 		TimeUnixMs: r.GetTimeUnixMs(), Suppressed: r.GetSuppressed(), Node: printable(r.GetNode(), maxID),
 		Actor: &clusterpb.Actor{
 			Id: printable(a.GetId(), 160), Description: printable(a.GetDescription(), 80), App: printable(a.GetApp(), maxName),
-			Admin: a.GetAdmin(), Address: printable(a.GetAddress(), 64), RequestId: printable(a.GetRequestId(), maxID),
+			Admin: a.GetAdmin(), Unverified: a.GetUnverified(), Address: printable(a.GetAddress(), 64), RequestId: printable(a.GetRequestId(), maxID),
 		},
 		Action: printable(r.GetAction(), 40), App: printable(r.GetApp(), maxName), Object: printable(r.GetObject(), 160),
 		Detail: printable(r.GetDetail(), 400), Outcome: printable(r.GetOutcome(), 10), Reason: printable(r.GetReason(), 160),

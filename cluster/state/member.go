@@ -3,6 +3,8 @@ package state
 import (
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -272,6 +274,9 @@ func checkMember(m *clusterpb.Member) error {
 	for _, a := range append([]string{m.GetApiAddress(), m.GetPeerAddress(), m.GetGossipAddress(), m.GetOs(), m.GetArch()}, m.GetAddresses()...) {
 		p.check(len(a) <= 300, "an address or platform has %d bytes, at most 300 are allowed", len(a))
 	}
+	// Escape sequences could hide the node from an operator's terminal.
+	shown := m.GetName() + m.GetApiAddress() + m.GetPeerAddress() + m.GetGossipAddress() + m.GetOs() + m.GetArch() + strings.Join(m.GetAddresses(), "")
+	p.check(!strings.ContainsFunc(shown, func(c rune) bool { return !strconv.IsPrint(c) }), "the name, an address or the platform has characters that are not printable")
 	p.check(m.GetCpus() <= 1<<20, "cpus is %d, at most %d are allowed", m.GetCpus(), 1<<20)
 	p.nodeLabels("labels", m.GetLabels())
 	p.nodeLabels("versions", m.GetVersions())

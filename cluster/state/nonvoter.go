@@ -1,9 +1,10 @@
 package state
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -12,25 +13,31 @@ import (
 )
 
 // FromNonVoter returns an error unless a member that does not vote in the control group may propose
-// cmd. Otherwise it marks cmd as that node's. The leader calls it, so it is not part of the state
+// cmd. Otherwise it marks cmd as that node's word. The leader calls it, so it is not part of the state
 // machine. See docs/adr/0058-roles.md.
-func (v *View) FromNonVoter(node NodeID, cmd *clusterpb.Command) error {
+func (v *View) FromNonVoter(node NodeID, cmd *clusterpb.Command, now time.Time) error {
 	m := v.Member(node)
 	if m == nil || !v.nonVoterMay(m, cmd) {
 		return errors.New("only a voter may propose this command")
 	}
 	cmd.Node = string(node)
-	// The node's word must not displace the admins' records, which have a pool of their own.
-	actors := []*clusterpb.Actor{cmd.GetActor()}
-	for _, r := range cmd.GetRecordAudit().GetRecords() {
-		r.Node, actors = "", append(actors, r.GetActor())
+	if cmd.Actor != nil {
+		cmd.Actor.Admin, cmd.Actor.Unverified = false, true
 	}
-	for _, a := range actors {
-		if a.GetId() == systemActor {
-			return fmt.Errorf("only a voter may act as %s", systemActor)
-		} else if a != nil {
-			a.Admin = false
+	for _, r := range cmd.GetRecordAudit().GetRecords() {
+		r.Node, r.Actor = "", cmp.Or(r.GetActor(), &clusterpb.Actor{})
+		r.Actor.Admin, r.Actor.Unverified = false, true
+	}
+	// Invented functions and future hours would fill the state for good.
+	if op := cmd.GetRecordUsage(); op != nil {
+		if op.GetHourUnixMs() > now.UnixMilli() {
+			return errors.New("the hour has not begun")
 		}
+		op.Usage = slices.DeleteFunc(op.Usage, func(u *clusterpb.Usage) bool {
+			key := FunctionKey{App: AppName(u.GetApp()), Name: FunctionName(u.GetFunction())}
+			_, deleted := v.retired.Get(functionKey(key))
+			return !deleted && v.Function(key.App, key.Name) == nil
+		})
 	}
 	return nil
 }
@@ -53,7 +60,8 @@ func (v *View) nonVoterMay(m *Member, cmd *clusterpb.Command) bool {
 		if _, r := unwrap(op.Put.GetResource()); r != nil {
 			if row, ok := r.(*clusterpb.Backups); ok {
 				return cmd.GetActor() == nil && v.WritesBackups(m.ID) && proto.Equal(row.GetSchedule(), v.Backups().GetSchedule()) &&
-					row.GetClusterId() == string(v.clusterID)
+					row.GetClusterId() == string(v.clusterID) &&
+					op.Put.GetExpectedRevision() != 0 && op.Put.GetExpectedRevision() <= v.Backups().GetRevision() // so it cannot undo a change in flight
 			}
 			return v.functionManages(m, cmd.GetActor(), r, true)
 		}

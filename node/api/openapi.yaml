@@ -3046,6 +3046,9 @@ components:
           minimum: 0
           type: integer
         time: {format: date-time, type: string}
+        unverified:
+          description: '`unverified` means that the record is only the word of `node`, which was not a voter.'
+          type: boolean
       required: [seq, time, actor, action, object, outcome]
       type: object
     AuditRecords:

@@ -62,6 +62,9 @@ func auditTable(records []wire.AuditRecord) *table {
 			r.Actor += " (" + r.ActorDescription + ")"
 		}
 		details := []string{r.Reason, r.Detail}
+		if r.Unverified {
+			details = append(details, "as reported by a non-voter")
+		}
 		if r.Suppressed > 0 {
 			details = append(details, fmt.Sprintf("%d more were suppressed", r.Suppressed))
 		}

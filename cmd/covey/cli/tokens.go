@@ -102,6 +102,9 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 	if in.ttl < 0 || in.uses < 0 {
 		return usagef("--ttl and --uses must not be negative")
 	}
+	if cmd.Flags().Changed("app") && in.app == "" {
+		return usagef("--app does not limit a token; use --only-app")
+	}
 	seconds := int64(in.ttl / time.Second)
 	var secret string
 	var response any

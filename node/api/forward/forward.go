@@ -80,7 +80,7 @@ func (f *Forwarder) Forward(w http.ResponseWriter, r *http.Request, caller auth.
 		return false, nil
 	case local:
 		return false, rest.Error(http.StatusForbidden, wire.CodeDenied, fmt.Sprintf(
-			"%s is not a voter, so its root user can only read and invoke; use a token (`covey login`), or run the command as root on %s",
+			"%s is not a voter, so its root user cannot change the cluster's configuration; use a token (`covey login`), or run the command as root on %s",
 			self.Name, strings.Join(view.NodeNames(voters), " or ")))
 	}
 	voter, conn, err := f.dial(r.Context(), voters)

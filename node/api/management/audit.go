@@ -69,7 +69,7 @@ func (Audit) list(c *rest.Request) error {
 			Seq: r.GetSeq(), Time: time.UnixMilli(r.GetTimeUnixMs()).UTC(), Actor: cmp.Or(a.GetId(), wire.Anonymous), ActorDescription: a.GetDescription(),
 			Address: a.GetAddress(), RequestID: a.GetRequestId(), Action: r.GetAction(), App: r.GetApp(), Object: r.GetObject(),
 			Detail: r.GetDetail(), Outcome: r.GetOutcome(), Reason: r.GetReason(), Suppressed: r.GetSuppressed(),
-			Node: r.GetNode(), NodeName: names[state.NodeID(r.GetNode())],
+			Unverified: a.GetUnverified(), Node: r.GetNode(), NodeName: names[state.NodeID(r.GetNode())],
 		})
 	}
 	return c.Reply(http.StatusOK, out)

@@ -19,6 +19,8 @@ type AuditRecord struct {
 	ActorDescription string `json:"actor_description,omitempty"`
 	Address          string `json:"address,omitempty"`
 	RequestID        string `json:"request_id,omitempty"`
+	// Unverified means that the record is only the word of Node, which was not a voter.
+	Unverified bool `json:"unverified,omitempty"`
 	// Node is the ID of the node that the request came through. NodeName is its current or last name, unless another node has that too.
 	Node     string `json:"node,omitempty"`
 	NodeName string `json:"node_name,omitempty"`

@@ -168,8 +168,10 @@ func (c *call) serve() (name string, err error) {
 		original.Header = header
 		if served, err := c.cfg.Forward(c.w, &original, c.principal); errors.Is(err, errdefs.ErrNoLeader) || errors.Is(err, errdefs.ErrOutcomeUnknown) {
 			return op.name, fmt.Errorf("change bucket: %w: %w", ErrUnavailable, err)
-		} else if served || err != nil {
-			return op.name, err
+		} else if err != nil {
+			return op.name, &apiError{http.StatusForbidden, "AccessDenied", err.Error()}
+		} else if served {
+			return op.name, nil
 		}
 	}
 	hold := budget.From(c.ctx())
