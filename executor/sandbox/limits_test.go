@@ -69,11 +69,12 @@ func TestModesCPUTimeIsReported(t *testing.T) {
 		if got := c.line(t); got != "ready" {
 			t.Fatal(got)
 		}
-		if used := c.CPUTime(); used < 200*time.Millisecond || used > 3*time.Second {
+		// The child has used 200 ms by its own clock, which can be a tick ahead of what others see.
+		if used := c.CPUTime(); used < 180*time.Millisecond || used > 3*time.Second {
 			t.Errorf("living: %v", used)
 		}
 		c.Kill()
-		if used := c.CPUTime(); used < 200*time.Millisecond || used > 3*time.Second {
+		if used := c.CPUTime(); used < 180*time.Millisecond || used > 3*time.Second {
 			t.Errorf("dead: %v", used)
 		}
 	})
