@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/cluster"
@@ -39,9 +40,9 @@ const (
 	proto = "covey-api"
 	// clientHeader has the caller's address according to the forwarding node, and tlsHeader whether it used TLS.
 	clientHeader, tlsHeader = "Covey-Forwarded-For", "Covey-Forwarded-Tls"
-	// dialTimeout is how long the first attempt waits for each voter, so that a frozen one costs
-	// no more than an election. The second attempt allows for a busy machine.
-	dialTimeout, slowDialTimeout = time.Second, 3 * time.Second
+	// dialNext is how long a voter may take to greet before the next one is tried as well, so that a frozen
+	// one costs less than an election. dialTimeout allows for a busy machine, as long as there is a leader.
+	dialNext, dialTimeout = 500 * time.Millisecond, 15 * time.Second
 	// watchEvery is how often a request in flight checks that its voter is still up.
 	watchEvery = 500 * time.Millisecond
 )
@@ -115,20 +116,40 @@ func (f *Forwarder) voters(view *state.View) (ids []string) {
 // dial returns a connection to the first voter that greets. Each request has its own, because only
 // a new one shows that the voter is serving before anything is sent.
 func (f *Forwarder) dial(ctx context.Context, voters []string) (state.NodeID, net.Conn, error) {
-	for _, timeout := range []time.Duration{dialTimeout, slowDialTimeout} {
-		for _, id := range voters {
-			if conn := f.dialOne(ctx, state.NodeID(id), timeout); conn != nil {
-				return state.NodeID(id), conn, nil
+	ctx, stop := f.cluster.Group().WhileLed(ctx)
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	var (
+		dials sync.WaitGroup
+		first sync.Once
+		voter state.NodeID
+		conn  net.Conn
+	)
+	for _, id := range voters {
+		failed := make(chan struct{})
+		dials.Go(func() {
+			own := f.dialOne(ctx, state.NodeID(id))
+			if own == nil {
+				close(failed)
+				return
 			}
+			if first.Do(func() { voter, conn = state.NodeID(id), own; cancel() }); conn != own {
+				_ = own.Close()
+			}
+		})
+		if !backoff.SleepOrWake(ctx, dialNext, failed) {
+			break
 		}
+	}
+	if dials.Wait(); conn != nil {
+		return voter, conn, nil
 	}
 	return "", nil, errdefs.New(errdefs.ErrNoLeader, fmt.Sprintf("changes need a voter, and this node cannot reach %s; use another node, and run `covey doctor`",
 		strings.Join(f.cluster.View().NodeNames(voters), " or ")))
 }
 
-func (f *Forwarder) dialOne(ctx context.Context, voter state.NodeID, timeout time.Duration) net.Conn {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+func (f *Forwarder) dialOne(ctx context.Context, voter state.NodeID) net.Conn {
 	conn, err := f.cluster.Dial(ctx, voter, proto)
 	if err != nil {
 		return nil
