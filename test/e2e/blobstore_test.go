@@ -183,7 +183,7 @@ func TestIntegrationBlobStore(t *testing.T) {
 		}
 	}
 
-	t.Log("one node's flag migrates the cluster, which resumes after a kill")
+	t.Log("one voter's flag migrates the cluster, which resumes after a kill")
 	c := &s3Test{cluster: newClusterWith(t, 2, func(int) []string { return small })}
 	for _, n := range c.nodes {
 		n.bin = withKey
@@ -194,6 +194,9 @@ func TestIntegrationBlobStore(t *testing.T) {
 	store.uploads.Store(5)
 	c.nodes[1].kill()
 	c.nodes[1].start(flagged...)
+	c.shows("status", "node-2: it ignores --blob-store, because only a voter")
+	c.nodes[0].kill()
+	c.nodes[0].start(flagged...)
 	c.shows("status", "s3://covey/prod/", ") left", "the blob store is unavailable")
 	c.serves()
 	c.nodes[0].kill()
