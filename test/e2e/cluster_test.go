@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -73,7 +74,11 @@ func adminToken(t testing.TB, n *node) string {
 // joinToken creates a join token with the CLI.
 func (c *cluster) joinToken() string {
 	c.t.Helper()
-	out := c.covey("token", "create", "--kind", "join", "--uses", "99", "--data-dir", c.nodes[0].dir)
+	args := []string{"token", "create", "--kind", "join", "--uses", "99", "--data-dir", c.nodes[0].dir}
+	out, err := covey(args...)
+	if err != nil { // the node may have lost its vote, and root its right to write
+		out = c.covey(append(args, "--token-file", filepath.Join(c.nodes[0].dir, corenode.AdminTokenFile))...)
+	}
 	return strings.TrimSpace(out)
 }
 

@@ -38,10 +38,9 @@ other_clients() {
 	covey ca >ca.pem
 	retry run 'curl -sS --cacert ca.pem -H "Authorization: Bearer $TOKEN" -d "{\"name\":\"curl\"}" https://$api/v1/functions/hello/invocations' 'Hello, curl!'
 
-	machine 2
+	machine 1
 	eval "$(covey token create --kind aws-key --scope deploy)"
 	control=$(covey token create --scope read)
-	machine 1
 	run 'covey function list --addr $api' hello # with admin.token
 	laptop
 	retry run 'AWS_CA_BUNDLE=ca.pem aws --endpoint-url https://$api --region any s3 mb s3://photos' photos
