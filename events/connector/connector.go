@@ -14,13 +14,14 @@ import (
 	"hash/crc32"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rs/zerolog"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
@@ -58,20 +59,61 @@ type Client interface {
 	Close()
 }
 
-// Sink takes the events of one feed.
+// Sink is all that an engine can do within the cluster, for one feed. Its functions are safe for
+// concurrent use.
 type Sink struct {
-	// Process is [dispatch.Dispatcher.Process]. The tasks' leases must name Feed.Name.
+	// Process is [dispatch.Dispatcher.Process]. The tasks share one Revoked context.
 	Process func(*events.Work) ([]*eventspb.Settle, error)
-	// Policy returns the trigger's current batch size, window and cluster-wide limit.
-	Policy func() events.Policy
-	// Nodes returns the number of nodes that share that limit.
-	Nodes func() int
-	// Node is this node's ID, for Policy.Slots.
-	Node string
-	// Store and Blobs are the built-in stores.
-	Store  events.Store
-	Blobs  dispatch.Blobs
-	Logger zerolog.Logger
+	// Policy returns the trigger's current settings. It does not block.
+	Policy func() Policy
+	// Checkpoint returns the feed's checkpoint, which is zero before the first Commit.
+	Checkpoint func(context.Context) (Checkpoint, error)
+	// Commit replaces the checkpoint that has c.Revision, and returns the new revision. It fails with
+	// errdefs.ErrConflict if another node has replaced it. An engine that Copies may pass messages,
+	// which are appended to the source's stream in the same transaction. All but the last must fit
+	// in [MaxCommit].
+	Commit func(ctx context.Context, c Checkpoint, messages ...*eventspb.Message) (uint64, error)
+	// Bury stores a message of a polled queue as a dead letter.
+	Bury func(context.Context, *eventspb.Message, *eventspb.Settle) error
+	// Report sets the current problem of a part of the feed, such as "partition 3", or clears it if
+	// err is nil. It does not block. The error of Consume is reported for the part "", which the
+	// engine must clear once the server serves it.
+	Report func(part string, err error)
+	// Incident records a loss or a repetition that the operator must learn about, even though
+	// events flow again. It returns once the record is durable. The same text is recorded once.
+	Incident func(context.Context, error) error
+	Logger   zerolog.Logger
+}
+
+// Policy is the part of an [events.Policy] that an engine needs.
+type Policy struct {
+	Serve, Exclusive             bool
+	Batch, MaxInFlight, Attempts int
+	Window, Lease                time.Duration
+	// Nodes is how many nodes share MaxInFlight.
+	Nodes int
+	// Slots is how many jobs this node may hold, or -1 if the function is not a job.
+	Slots int
+}
+
+// Checkpoint is what an engine remembers about a feed, such as its position and the server's identity.
+type Checkpoint struct {
+	// Value is up to [MaxCheckpoint] bytes.
+	Value []byte
+	// Revision fences the consumers that have read an earlier checkpoint.
+	Revision uint64
+}
+
+// MaxCheckpoint and MaxCommit keep a commit, with one more message, within a transaction's size.
+const MaxCheckpoint, MaxCommit = 64 << 10, 256 << 10
+
+// CommitSize returns how much of [MaxCommit] a message of f takes. A large body becomes a blob.
+func CommitSize(f *Feed, m *eventspb.Message) int {
+	n := proto.Size(m) + len(f.Name) + events.EntryOverhead
+	if len(m.GetBody()) > events.MaxInlineBody {
+		n -= len(m.GetBody()) - events.EntryOverhead
+	}
+	return n
 }
 
 // Feed is one use of a connection. It is immutable.

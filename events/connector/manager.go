@@ -408,28 +408,18 @@ func (m *Manager) supervise(ctx, stop context.Context, wanted func(*state.View) 
 	}
 }
 
-// sink returns the Sink of a feed. ctx bounds the events in process.
-func (m *Manager) sink(ctx context.Context, f *Feed) Sink {
-	return Sink{
-		Process: func(w *events.Work) ([]*eventspb.Settle, error) { return m.cfg.Process(ctx, w) },
-		Policy:  func() events.Policy { return m.cfg.Policy(f.Name) },
-		Nodes:   func() int { return max(m.cfg.View().MemberCount(), 1) },
-		Node:    string(m.cfg.Self()),
-		Store:   m.cfg.Store, Blobs: m.cfg.Blobs, Logger: m.log.With().Str("feed", f.Name).Str("connection", f.Connection).Logger(),
-	}
-}
-
 // consume runs a feed's consumer until taking is done.
 func (m *Manager) consume(ctx, taking context.Context, f *Feed) {
 	sink := m.sink(ctx, f)
+	defer m.forget(f)
 	for failures := 0; taking.Err() == nil; failures++ {
 		began := time.Now()
 		err := m.use(taking, f.App, f.Connection, func(c Client) error { return c.Consume(taking, f, sink) })
 		if time.Since(began) > maxRestart {
 			failures = 0
 		}
-		if err != nil && failures == 0 && !errors.Is(err, context.Canceled) {
-			sink.Logger.Warn().Err(err).Msg("consumer failed; retrying")
+		if err != nil && taking.Err() == nil {
+			sink.Report("", err)
 		}
 		backoff.Sleep(taking, backoff.Jitter(backoff.Exponential(minRestart, maxRestart, failures)))
 	}

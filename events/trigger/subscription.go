@@ -81,7 +81,7 @@ func DeleteTxn(all ...*clusterpb.Trigger) *eventspb.Txn {
 		if stream := streamOf(t); stream != "" {
 			txn.Unsubscribes = append(txn.Unsubscribes, &eventspb.Unsubscribe{Stream: stream, Queue: queueOf(t)})
 		}
-		txn.Drops = append(txn.Drops, &eventspb.Drop{Queue: queueOf(t)})
+		txn.Drops = append(txn.Drops, &eventspb.Drop{Queue: queueOf(t), Keyspace: queueOf(t)})
 	}
 	return txn
 }
@@ -91,7 +91,7 @@ func DeleteTxn(all ...*clusterpb.Trigger) *eventspb.Txn {
 func DeleteSourceTxn(key state.SourceKey, triggers ...*clusterpb.Trigger) *eventspb.Txn {
 	txn := DeleteTxn(triggers...)
 	if key.Kind == state.QueueSource {
-		txn.Drops = append(txn.Drops, &eventspb.Drop{Queue: key.String()})
+		txn.Drops = append(txn.Drops, &eventspb.Drop{Queue: key.String(), Keyspace: key.String()})
 	} else {
 		txn.Drops = append(txn.Drops, &eventspb.Drop{Stream: key.String()}, &eventspb.Drop{Keyspace: key.String()})
 	}

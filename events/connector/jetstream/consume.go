@@ -50,6 +50,7 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	if err != nil {
 		return err
 	}
+	sink.Report("", nil)
 	defer func() { _ = js.Conn().FlushTimeout(dialTimeout) }() // a lost acknowledgment repeats its message
 	r := &consumption{conn: js.Conn(), feed: f, sink: sink, freed: make(chan struct{}, 1), held: map[jetstream.Msg]bool{}}
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -106,9 +107,9 @@ func (r *consumption) pull(ctx context.Context, consumer jetstream.Consumer, to 
 // room returns how many more messages this node may take.
 func (r *consumption) room() int {
 	policy := r.sink.Policy()
-	share := max(policy.MaxInFlight/r.sink.Nodes(), policy.Batch, 1)
-	if policy.Slots != nil { // a job runs on the node that takes it
-		share = policy.Slots(r.sink.Node)
+	share := max(policy.MaxInFlight/policy.Nodes, policy.Batch, 1)
+	if policy.Slots >= 0 { // a job runs on the node that takes it
+		share = policy.Slots
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -17,7 +17,6 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
-	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
@@ -222,13 +221,7 @@ func (c *client) bury(ctx context.Context, f *connector.Feed, s *eventspb.Settle
 	} else if err != nil {
 		return explain(err)
 	}
-	ctx, write := events.BeginWrite(ctx, f.App)
-	defer write.End()
-	letter, err := dispatch.DeadLetter(ctx, sink.Blobs, message(f, m.Subject, m.Header, m.Data, m.Sequence, m.Time), s)
-	if err == nil {
-		_, err = sink.Store.Commit(ctx, &eventspb.Txn{Appends: []*eventspb.Append{letter}})
-	}
-	return err
+	return sink.Bury(ctx, message(f, m.Subject, m.Header, m.Data, m.Sequence, m.Time), s)
 }
 
 // granted reports whether a lease's token, which a client supplies, is the subject that answers

@@ -89,6 +89,7 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	if err != nil {
 		return fmt.Errorf("configure the Kafka consumer: %w", err)
 	}
+	sink.Report("", nil)
 	var logged time.Time
 	for ctx.Err() == nil {
 		fetches := g.kafka.PollFetches(ctx)

@@ -187,7 +187,8 @@ func (p *partition) tasksOf(records []*kgo.Record) []*events.Task {
 // call processes tasks within this node's share of the trigger's limit. Their age counts from
 // the first attempt, so that a long backlog does not end as dead letters.
 func (p *partition) call(ctx context.Context, tasks []*events.Task, age time.Duration) ([]*eventspb.Settle, error) {
-	weight := allCalls / int64(max(p.sink.Policy().MaxInFlight/int(p.batch)/min(p.sink.Nodes(), p.maxMembers()), 1))
+	policy := p.sink.Policy()
+	weight := allCalls / int64(max(policy.MaxInFlight/int(p.batch)/min(policy.Nodes, p.maxMembers()), 1))
 	if err := p.calls.Acquire(ctx, weight); err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ func TestABatchWhoseResultsAreNotStoredUsesUpItsAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var attempts []uint32
 		p := &partition{batch: 1, consumer: &consumer{feed: new(connector.Feed), kafka: new(kgo.Client), calls: semaphore.NewWeighted(allCalls), sink: connector.Sink{
-			Policy: func() events.Policy { return events.Policy{} }, Nodes: func() int { return 1 },
+			Policy: func() connector.Policy { return connector.Policy{Nodes: 1} },
 			Process: func(w *events.Work) ([]*eventspb.Settle, error) {
 				if attempts = append(attempts, w.Tasks[0].GetLease().GetAttempt()); len(attempts) > 10 {
 					t.Fatal("the record comes again and again")

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,7 +13,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/eventspb"
 )
@@ -25,8 +23,6 @@ const (
 	reportInterval, silence = 2 * time.Second, time.Minute
 	// linger is how long events wait for more, so that they share a commit.
 	linger = 2 * time.Millisecond
-	// maxPending keeps a commit, with one more event, within a transaction's size.
-	maxPending = 256 << 10
 )
 
 // position orders events: by the commit record of their transaction, and then by their number in it.
@@ -46,36 +42,32 @@ type copier struct {
 	sink   connector.Sink
 	tables map[uint32]*table
 
-	stored   position // of the last durable event; it is an item in the source's keyspace
-	revision uint64   // of the item that holds stored; it fences earlier leaders
+	stored   position // of the last durable event
+	revision uint64   // of the checkpoint; it fences earlier leaders
 	at       position // of the last event read
 	began    time.Time
 	open     bool // within a transaction
 
-	pending   []*eventspb.Append
-	last      position        // of the last pending event
-	size      int             // of pending
-	writeCtx  context.Context // carries write
-	write     *events.Write   // keeps the blobs of pending
-	read      pglogrepl.LSN   // all transactions before it are durable or pending
-	confirmed pglogrepl.LSN   // all transactions before it are durable
+	pending   []*eventspb.Message
+	last      position      // of the last pending event
+	size      int           // of pending
+	read      pglogrepl.LSN // all transactions before it are durable or pending
+	confirmed pglogrepl.LSN // all transactions before it are durable
 }
 
 // Consume implements connector.Client.
 func (c client) Consume(ctx context.Context, f *connector.Feed, sink connector.Sink) error {
-	item, err := sink.Store.Get(ctx, f.Name, f.Group)
+	checkpoint, err := sink.Checkpoint(ctx)
 	if err != nil {
 		return err
 	}
-	r := &copier{client: c, feed: f, sink: sink, tables: map[uint32]*table{}, revision: item.GetRevision()}
-	if item != nil {
-		if _, err := fmt.Sscanf(string(item.GetValue()), "%d %d", &r.stored.commit, &r.stored.event); err != nil {
+	r := &copier{client: c, feed: f, sink: sink, tables: map[uint32]*table{}, revision: checkpoint.Revision}
+	if r.revision != 0 {
+		if _, err := fmt.Sscanf(string(checkpoint.Value), "%d %d", &r.stored.commit, &r.stored.event); err != nil {
 			return fmt.Errorf("read the position: %w", err)
 		}
 	}
 	r.last = r.stored
-	r.writeCtx, r.write = events.BeginWrite(ctx, f.App)
-	defer func() { r.write.End() }()
 	// DDL would load today's table definitions into the replication session's cache. The server
 	// would then decode older rows with them, and send wrong values or crash.
 	if err := c.with(ctx, false, func(s session) error { return r.publish(ctx, s) }); err != nil {
@@ -89,6 +81,7 @@ func (c client) Consume(ctx context.Context, f *connector.Feed, sink connector.S
 		if err := pglogrepl.StartReplication(ctx, s.PgConn, f.Group, 0, options); err != nil {
 			return err
 		}
+		sink.Report("", nil)
 		return r.copy(ctx, s)
 	})
 }
@@ -151,7 +144,7 @@ func (r *copier) copy(ctx context.Context, s session) error {
 		now, due := time.Now(), report
 		if len(r.pending) == 0 {
 			r.confirmed, flush = r.read, now.Add(linger)
-		} else if due = flush; r.size >= maxPending || now.After(flush) {
+		} else if due = flush; r.size >= connector.MaxCommit || now.After(flush) {
 			if err := r.commit(ctx); err != nil {
 				return err
 			}
@@ -237,44 +230,29 @@ func (r *copier) receive(ctx context.Context, data []byte) (urgent bool, err err
 	if len(changes) > 0 {
 		// The changes of one message share a position, so that it does not depend on the table's key.
 		if r.at.event++; r.at.after(r.stored) {
-			err = r.add(changes)
+			r.add(changes)
 		}
 	}
 	return false, err
 }
 
 // add makes changes pending.
-func (r *copier) add(changes []*change) error {
+func (r *copier) add(changes []*change) {
 	for i, c := range changes {
 		m := c.message(fmt.Sprintf("%016X-%d-%d", uint64(r.at.commit), r.at.event, i), r.at.commit, r.began)
-		if len(m.GetBody()) > events.MaxInlineBody {
-			digest, size, err := r.sink.Blobs.Put(r.writeCtx, bytes.NewReader(m.GetBody()))
-			if err != nil {
-				return fmt.Errorf("store a large row: %w", err)
-			}
-			m.Body, m.Blob, m.BlobBytes = nil, digest, size
-		}
-		a := &eventspb.Append{Stream: r.feed.Name, Message: events.Encode(m)}
-		r.pending, r.size = append(r.pending, a), r.size+len(a.GetMessage())+len(r.feed.Name)+events.EntryOverhead
+		r.pending, r.size = append(r.pending, m), r.size+max(connector.CommitSize(r.feed, m), len(m.GetBody())/16) // bounds the memory too
 	}
 	r.last = r.at
-	return nil
 }
 
 // commit makes the pending events durable. After an unknown outcome, the next copier finds
 // out from the position.
 func (r *copier) commit(ctx context.Context) error {
-	key := r.feed.Group
-	outcome, err := r.sink.Store.Commit(r.writeCtx, &eventspb.Txn{
-		Conditions: []*eventspb.Condition{{Keyspace: r.feed.Name, Key: key, Test: &eventspb.Condition_Revision{Revision: r.revision}}},
-		Puts:       []*eventspb.Put{{Keyspace: r.feed.Name, Key: key, Value: fmt.Appendf(nil, "%d %d", uint64(r.last.commit), r.last.event)}},
-		Appends:    r.pending,
-	})
+	value := fmt.Appendf(nil, "%d %d", uint64(r.last.commit), r.last.event)
+	revision, err := r.sink.Commit(ctx, connector.Checkpoint{Value: value, Revision: r.revision}, r.pending...)
 	if err != nil {
 		return fmt.Errorf("store changes: %w", err)
 	}
-	r.write.End()
-	r.writeCtx, r.write = events.BeginWrite(ctx, r.feed.App)
-	r.stored, r.revision, r.pending, r.size = r.last, outcome.GetRevision(), nil, 0
+	r.stored, r.revision, r.pending, r.size = r.last, revision, nil, 0
 	return nil
 }
