@@ -42,6 +42,8 @@ const (
 	KindUpload Kind = "upload"
 	// KindCode holds the code that an app has uploaded but not yet deployed, by digest.
 	KindCode Kind = "code"
+	// KindIncident holds the incidents of the triggers and sources that use connections.
+	KindIncident Kind = "incident"
 )
 
 // Name returns KIND/APP/NAME. The name may be empty if an app has only one of the kind.

@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
@@ -23,13 +24,16 @@ func engines() []connector.Engine {
 // openConnections creates the clients and consumers of connections, and the broker that uses them.
 func (n *Node) openConnections(out *egress.Client) (err error) {
 	n.connected.Builtin = n.events
+	reports := query.New(n.cluster, "Consumers", query.Member, query.Timeout, func(ctx context.Context, app string) (map[string]connector.Report, error) {
+		return n.connected.Manager.Reports(ctx, app)
+	})
 	n.connected.Manager, err = connector.New(connector.Config{
 		Engines: engines(), View: n.cluster.View, Self: n.cluster.ID, Changed: n.cluster.Changed, Secret: n.keys.secrets.Value,
 		Consuming: func(view *state.View) bool {
 			self := view.Member(n.cluster.ID())
 			return self != nil && !self.Draining
 		},
-		Dial: n.connectionDialer(out),
+		Dial: n.connectionDialer(out), Ask: reports.Live,
 		Process: func(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
 			return n.dispatch.Process(ctx, w)
 		},

@@ -61,7 +61,7 @@ func TestIntegrationPrometheusHasDataForTheDashboardAndAlerts(t *testing.T) {
 		}
 	}
 	for _, metric := range regexp.MustCompile(`covey_\w+`).FindAllString(monitoringFile(t, "alerts.yml"), -1) {
-		if !regexp.MustCompile(`^covey_(certificate_|token_|backup_age)`).MatchString(metric) { // this cluster has none of these
+		if !regexp.MustCompile(`^covey_(certificate_|token_|backup_age|connection_)`).MatchString(metric) { // this cluster has none of these
 			queries = append(queries, metric)
 		}
 	}

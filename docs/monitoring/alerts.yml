@@ -102,6 +102,21 @@ groups:
           summary: "{{ $labels.queue }} has a backlog that is older than 15 minutes."
           description: Run `covey events backlog`, and check that the trigger is enabled and keeps up.
 
+      - alert: CoveyConnectionFailing
+        expr: avg by (job, app, connection) (avg_over_time(covey_connection_up[5m])) < 0.5
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Events do not flow through connection {{ $labels.app }}/{{ $labels.connection }}."
+          description: Run `covey status`, which names the node, the cause and the remedy.
+
+      - alert: CoveyConnectionIncident
+        expr: max by (job, app, connection) (covey_connection_incidents) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Connection {{ $labels.app }}/{{ $labels.connection }} has missed or repeated events."
+          description: Run `covey status` to see which, and then `covey connection clear`.
+
       - alert: CoveyCertificateExpiring
         expr: min by (job, domain) (covey_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
         for: 15m

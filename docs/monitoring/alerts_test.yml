@@ -216,3 +216,25 @@ tests:
             exp_annotations:
               summary: The token or access key a is in use and expires within two weeks.
               description: Replace it with `covey token create`, then run `covey token delete`.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_connection_up{job="covey",app="shop",connection="db"}', values: 0x10 1 0x19}
+      - {series: 'covey_connection_up{job="covey",app="shop",connection="restarted"}', values: 1x10 0 1x19}
+      - {series: 'covey_connection_incidents{job="covey",app="shop",connection="db"}', values: 2x30}
+      - {series: 'covey_connection_incidents{job="covey",app="shop",connection="cleared"}', values: 1x5 0x25}
+    alert_rule_test:
+      - alertname: CoveyConnectionFailing
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: covey, app: shop, connection: db}
+            exp_annotations:
+              summary: Events do not flow through connection shop/db.
+              description: Run `covey status`, which names the node, the cause and the remedy.
+      - alertname: CoveyConnectionIncident
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: covey, app: shop, connection: db}
+            exp_annotations:
+              summary: Connection shop/db has missed or repeated events.
+              description: Run `covey status` to see which, and then `covey connection clear`.

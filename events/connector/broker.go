@@ -255,7 +255,7 @@ func (b Broker) Inspect(ctx context.Context, prefix string) (*eventspb.InspectRe
 	if err != nil || kind != events.KindQueue && kind != events.KindTrigger {
 		return found, err
 	}
-	for _, s := range b.Manager.Statuses(ctx, app) {
+	for _, s := range b.Manager.serverStatuses(ctx, app) {
 		for _, f := range s.Feeds {
 			if !strings.HasPrefix(f.Name, prefix) {
 				continue

@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
@@ -45,6 +46,8 @@ type Config struct {
 	Dial func(ctx context.Context, c *clusterpb.Connection, address string) (net.Conn, error)
 	// Process is [dispatch.Dispatcher.Process].
 	Process func(context.Context, *events.Work) ([]*eventspb.Settle, error)
+	// Ask returns the result of [Manager.Reports] on each live node.
+	Ask func(ctx context.Context, app string) []query.Result[map[string]Report]
 	// Policy returns the policy of a queue.
 	Policy     func(name string) events.Policy
 	Store      events.Store
@@ -60,6 +63,7 @@ type Manager struct {
 	draining context.Context
 	drain    context.CancelFunc
 	monitor  monitor
+	reports  reports
 
 	mu      sync.Mutex
 	clients map[revision]*shared // guarded by mu
@@ -91,7 +95,8 @@ type shared struct {
 func New(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, log: cfg.Logger.With().Str("component", "connector").Logger(), clients: map[revision]*shared{}}
 	m.draining, m.drain = context.WithCancel(context.Background())
-	return m, m.monitor.register(cfg.Registerer)
+	m.reports.byFeed = map[*Feed]*feedReport{}
+	return m, m.monitor.register(cfg.Registerer, m.log)
 }
 
 // use calls do with the client of an app's connection.
@@ -293,6 +298,7 @@ func (m *Manager) Lead(ctx context.Context) {
 
 // release deletes a feed's position on its server.
 func (m *Manager) release(ctx context.Context, c *clusterpb.Connection, f *Feed) {
+	_ = m.clearIncidents(ctx, f) // if they stay, they are not shown and go with the app
 	_, client, err := m.open(ctx, c)
 	if err == nil {
 		defer client.Close()
@@ -411,7 +417,7 @@ func (m *Manager) supervise(ctx, stop context.Context, wanted func(*state.View) 
 // consume runs a feed's consumer until taking is done.
 func (m *Manager) consume(ctx, taking context.Context, f *Feed) {
 	sink := m.sink(ctx, f)
-	defer m.forget(f)
+	defer m.track(f)()
 	for failures := 0; taking.Err() == nil; failures++ {
 		began := time.Now()
 		err := m.use(taking, f.App, f.Connection, func(c Client) error { return c.Consume(taking, f, sink) })

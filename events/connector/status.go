@@ -1,15 +1,20 @@
 package connector
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -21,20 +26,24 @@ const (
 	// statusTimeout bounds asking a server for one, and statusWait how long a caller waits
 	// before it takes the previous one.
 	statusTimeout, statusWait = 5 * time.Second, 750 * time.Millisecond
+	// statusConcurrency limits the reads of the event store for one request.
+	statusConcurrency = 16
+	// maxAlerts limits the problems, and the incidents, that the cluster's status shows for a connection.
+	maxAlerts = 8
 	// metricsInterval is how often the leader asks for the metrics.
 	metricsInterval = 5 * time.Second
 	// retainedWarning is how many bytes a server may retain for a feed without a warning.
 	retainedWarning = 1 << 30
 )
 
-// Status is what this node has last learned from a connection's server.
+// Status is the state of a connection.
 type Status struct {
 	Connection *clusterpb.Connection
-	// Checked is false until the first answer or failure.
+	// Checked is false while the server's answer or the incidents are unknown.
 	Checked bool
-	// Err says why the server cannot be used.
-	Err   error
-	Feeds []FeedStatus
+	// Failure says why this node cannot use the server, or is nil.
+	Failure *Problem
+	Feeds   []FeedStatus
 }
 
 // FeedStatus is the state of one feed.
@@ -43,12 +52,15 @@ type FeedStatus struct {
 	// Lag counts events, or bytes if Copies is set. It is 0 after an error.
 	Lag    uint64
 	Copies bool
-	Err    error
+	// Problems are current. Incidents have happened, and stay until they are cleared.
+	Problems, Incidents []Problem
 }
 
-// monitor caches statuses, which are fetched on demand.
+// monitor caches what the servers say, which is fetched on demand.
 type monitor struct {
-	up, lag, retained *prometheus.GaugeVec
+	up, incidents, lag, retained *prometheus.GaugeVec
+	// overflow logs the incidents that are too many to store.
+	overflow zerolog.Logger
 
 	mu     sync.Mutex
 	latest map[string]*inquiry // by app and connection; guarded by mu
@@ -61,20 +73,76 @@ type inquiry struct {
 	done     chan struct{}
 }
 
-func (o *monitor) register(r prometheus.Registerer) error {
+func (o *monitor) register(r prometheus.Registerer, log zerolog.Logger) error {
 	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
 		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help + " Only the leader reports it."}, labels)
 	}
-	o.latest = map[string]*inquiry{}
-	o.up = gauge("covey_connection_up", "1 if the server of a connection and all its feeds work.", "app", "connection")
+	o.latest, o.overflow = map[string]*inquiry{}, log.Sample(&zerolog.BurstSampler{Burst: logsPerMinute, Period: time.Minute})
+	o.up = gauge("covey_connection_up", "1 if the server of a connection and all its feeds work on every node.", "app", "connection")
+	o.incidents = gauge("covey_connection_incidents", "Gaps, rewinds and other incidents of a connection that are not cleared.", "app", "connection")
 	o.lag = gauge("covey_connection_lag_events", "Events on a connection's server that are not acknowledged, by queue.", "queue")
 	o.retained = gauge("covey_connection_retained_bytes", "Write-ahead log that a server retains for a source.", "source")
-	return errors.Join(r.Register(o.up), r.Register(o.lag), r.Register(o.retained))
+	return errors.Join(r.Register(o.up), r.Register(o.incidents), r.Register(o.lag), r.Register(o.retained))
 }
 
-// Statuses returns the state of an app's engines, or of all if app is empty. It blocks for
-// under a second; a slower server's previous status stands in, if it is recent.
-func (m *Manager) Statuses(ctx context.Context, app string) []Status {
+// Statuses returns the state of an app's engines, or of all if app is empty. It asks the servers,
+// the nodes and the event store, and blocks for at most [query.Timeout].
+func (m *Manager) Statuses(ctx context.Context, app string) (all []Status) {
+	view := m.cfg.View()
+	connections := view.Engines(state.AppName(app))
+	if len(connections) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, query.Timeout)
+	defer cancel()
+	var nodes []query.Result[map[string]Report]
+	var incidents sync.Map // by app; an app is missing if its incidents are unknown
+	var asking errgroup.Group
+	asking.SetLimit(statusConcurrency)
+	asking.Go(func() error { all = m.serverStatuses(ctx, app); return nil })
+	asking.Go(func() error { nodes = m.cfg.Ask(ctx, app); return nil })
+	for _, c := range slices.CompactFunc(connections, func(a, b *clusterpb.Connection) bool { return a.GetApp() == b.GetApp() }) {
+		asking.Go(func() error {
+			found, err := m.incidents(ctx, c.GetApp())
+			if err == nil {
+				incidents.Store(c.GetApp(), found)
+			}
+			return err
+		})
+	}
+	_ = asking.Wait() // the cluster's status says why the event store is unavailable
+	for i := range all {
+		s := &all[i]
+		found, known := incidents.Load(s.Connection.GetApp())
+		byGroup, _ := found.(map[string][]Problem)
+		s.Checked = s.Checked && (known || s.Failure != nil)
+		s.Feeds = m.completeFeeds(view, s)
+		for k := range s.Feeds {
+			f := &s.Feeds[k]
+			f.Incidents = byGroup[f.Group]
+			f.addReports(nodes)
+		}
+	}
+	return all
+}
+
+// completeFeeds returns a connection's present feeds, each with a copy of what the server has said about it.
+func (m *Manager) completeFeeds(view *state.View, s *Status) (all []FeedStatus) {
+	for _, f := range m.feeds(view, s.Connection.GetApp()) {
+		if engine := m.engineOf(view, f); f.Connection == s.Connection.GetName() && engine != nil {
+			status := FeedStatus{Feed: f, Copies: engine.Copies}
+			if i := slices.IndexFunc(s.Feeds, func(old FeedStatus) bool { return old.Group == f.Group }); i >= 0 {
+				status.Lag, status.Problems = s.Feeds[i].Lag, slices.Clone(s.Feeds[i].Problems)
+			}
+			all = append(all, status)
+		}
+	}
+	return all
+}
+
+// serverStatuses returns only what the servers say. It blocks for under a second; a slower
+// server's previous status stands in, if it is recent.
+func (m *Manager) serverStatuses(ctx context.Context, app string) []Status {
 	view, o := m.cfg.View(), &m.monitor
 	connections := view.Engines(state.AppName(app))
 	inquiries := make([]*inquiry, len(connections))
@@ -115,40 +183,65 @@ func (m *Manager) inquire(view *state.View, q *inquiry, c *clusterpb.Connection)
 	ctx, cancel := context.WithTimeout(m.draining, statusTimeout)
 	defer cancel()
 	s := Status{Connection: c, Checked: true}
-	s.Err = m.use(ctx, c.GetApp(), c.GetName(), func(client Client) error {
-		err := client.Check(ctx, nil)
-		for _, f := range m.feeds(view, c.GetApp()) {
-			if f.Connection == c.GetName() && err == nil {
-				status := FeedStatus{Feed: f, Copies: m.engineOf(view, f).Copies}
-				if status.Copies || f.Trigger != nil || f.Kind == string(state.QueueSource) {
-					status.Lag, status.Err = client.Lag(ctx, f)
-				}
-				s.Feeds = append(s.Feeds, status)
-			}
+	if err := m.use(ctx, c.GetApp(), c.GetName(), func(client Client) error {
+		if err := client.Check(ctx, nil); err != nil {
+			return err
 		}
-		return err
-	})
+		s.Feeds = m.completeFeeds(view, &s)
+		for i := range s.Feeds {
+			s.Feeds[i].measure(ctx, client)
+		}
+		return nil
+	}); err != nil {
+		s.Failure = new(problemOf(err))
+	}
 	m.monitor.mu.Lock()
 	defer m.monitor.mu.Unlock()
 	q.status, q.finished = s, time.Now()
 	close(q.done)
 }
 
-// Problems describes what is wrong with the connection, with remedies where they are known.
-func (s *Status) Problems() (all []error) {
-	name := s.Connection.GetApp() + "/" + s.Connection.GetName()
-	if s.Err != nil {
-		all = append(all, fmt.Errorf("connection %s does not work: %w", name, s.Err))
+// measure asks the server for the feed's lag, if it has a position there.
+func (f *FeedStatus) measure(ctx context.Context, client Client) {
+	if !f.Copies && f.Trigger == nil && f.Kind != string(state.QueueSource) {
+		return
+	}
+	var err error
+	if f.Lag, err = client.Lag(ctx, f.Feed); err != nil {
+		f.Problems = []Problem{problemOf(err)}
+	} else if f.Copies && f.Lag > retainedWarning {
+		f.Problems = []Problem{{
+			Text:   fmt.Sprintf("slot %s holds back %d MiB of write-ahead log", f.Group, f.Lag>>20),
+			Remedy: "end long transactions, make room in the app's quota, or delete the source before the server's disk fills",
+		}}
+	}
+}
+
+// Problems describes the first problems and incidents of the connection, each with a remedy.
+func (s *Status) Problems() []error {
+	app := s.Connection.GetApp()
+	name, list := app+"/"+s.Connection.GetName(), "see `covey connection list "+app+"`"
+	clearing := "run `covey connection clear " + name + "`"
+	var problems, incidents []error
+	if s.Failure != nil {
+		problems = append(problems, s.Failure.about("connection "+name+" does not work", list))
 	}
 	for _, f := range s.Feeds {
-		if f.Err != nil {
-			all = append(all, fmt.Errorf("%s cannot use connection %s: %w", f.Name, name, f.Err))
-		} else if f.Copies && f.Lag > retainedWarning {
-			all = append(all, errdefs.WithRemedy(fmt.Errorf("slot %s of %s holds back %d MiB of write-ahead log", f.Group, f.Name, f.Lag>>20),
-				"see the leader's log and the app's quota, or delete the source before the server's disk fills"))
+		for _, p := range f.Problems {
+			problems = append(problems, p.about(f.Name+" cannot use connection "+name, list))
+		}
+		for _, p := range f.Incidents {
+			p.Remedy = cmp.Or(p.Remedy, "check the data") + ", then " + clearing
+			incidents = append(incidents, p.about(f.Name+" had an incident", ""))
 		}
 	}
-	return all
+	first := func(all []error, what string) []error {
+		if len(all) <= maxAlerts {
+			return all
+		}
+		return append(all[:maxAlerts], errdefs.WithRemedy(fmt.Errorf("connection %s has %d more %s", name, len(all)-maxAlerts, what), list))
+	}
+	return append(first(problems, "problems"), first(incidents, "incidents")...)
 }
 
 // exportMetrics keeps the gauges current until ctx is done, and then removes them.
@@ -161,19 +254,22 @@ func (m *Manager) exportMetrics(ctx context.Context) {
 			all = m.Statuses(ctx, "")
 		}
 		o.up.Reset()
+		o.incidents.Reset()
 		o.lag.Reset()
 		o.retained.Reset()
 		for _, s := range all {
-			up := s.Err == nil
+			up, incidents := s.Failure == nil, 0
 			for _, f := range s.Feeds {
-				if up = up && f.Err == nil; f.Copies {
+				up, incidents = up && len(f.Problems) == 0, incidents+len(f.Incidents)
+				if known := s.Checked && s.Failure == nil && (f.Lag > 0 || len(f.Problems) == 0); known && f.Copies {
 					o.retained.WithLabelValues(f.Name).Set(float64(f.Lag))
-				} else if f.Err == nil {
+				} else if known {
 					o.lag.WithLabelValues(f.Name).Set(float64(f.Lag))
 				}
 			}
-			if s.Checked {
-				o.up.WithLabelValues(s.Connection.GetApp(), s.Connection.GetName()).Set(map[bool]float64{true: 1}[up])
+			if app, name := s.Connection.GetApp(), s.Connection.GetName(); s.Checked {
+				o.up.WithLabelValues(app, name).Set(map[bool]float64{true: 1}[up])
+				o.incidents.WithLabelValues(app, name).Set(float64(incidents))
 			}
 		}
 	}

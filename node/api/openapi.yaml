@@ -689,6 +689,23 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Creates or replaces a connection
       tags: [connections]
+  /v1/apps/{app}/connections/{connection}/clear:
+    post:
+      operationId: clearIncidents
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: connection, required: true, schema: {type: string}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Forgets the incidents of a connection's triggers and sources
+      tags: [connections]
   /v1/apps/{app}/connections/{connection}/test:
     post:
       operationId: testConnection
@@ -3229,8 +3246,8 @@ components:
           description: '`password_secret` names the secret that holds the password, or a NATS token or credentials file.'
           type: string
         state:
-          description: '`state` is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which are contacted only to send an event.'
-          enum: [ok, failed, pending, unchecked]
+          description: '`state` is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which are contacted only to send an event, and "degraded" if the server answers, but a user has a problem.'
+          enum: [ok, degraded, failed, pending, unchecked]
           type: string
         updated: {format: date-time, type: string}
         url:
@@ -3238,6 +3255,18 @@ components:
           type: string
         used_by: {items: {$ref: '#/components/schemas/ConnectionUser'}, type: array}
       required: [app, name, url, state, updated]
+      type: object
+    ConnectionProblem:
+      description: ConnectionProblem is a failure of a ConnectionUser.
+      properties:
+        nodes:
+          description: '`nodes` names the nodes that report it, if it is theirs.'
+          items: {type: string}
+          type: array
+        remedy: {type: string}
+        text: {type: string}
+        time: {description: '`time` is set for an incident.', format: date-time, type: string}
+      required: [text]
       type: object
     ConnectionSpec:
       description: ConnectionSpec says how to reach a server. Kafka, NATS and PostgreSQL take the secrets and certificates. HTTP and SMTP take the other settings, whose texts are templates with placeholders such as {{data.total}}.
@@ -3283,15 +3312,24 @@ components:
     ConnectionUser:
       description: ConnectionUser is a trigger or a source that uses a connection.
       properties:
-        error: {type: string}
+        disabled: {description: '`disabled` means that the trigger is disabled.', type: boolean}
+        error: {description: '`error` is the first of `problems`, as one line.', type: string}
         group:
           description: '`group` names its consumer group, durable consumer or replication slot.'
           type: string
+        incidents:
+          description: '`problems` are current. `incidents`, such as gaps, have happened and stay until they are cleared.'
+          items: {$ref: '#/components/schemas/ConnectionProblem'}
+          type: array
         lag:
           description: '`lag` counts the events on the server that are not acknowledged.'
           minimum: 0
           type: integer
         name: {description: '`name` is KIND/APP/NAME.', type: string}
+        problems:
+          description: '`problems` are current. `incidents`, such as gaps, have happened and stay until they are cleared.'
+          items: {$ref: '#/components/schemas/ConnectionProblem'}
+          type: array
         retained_bytes:
           description: '`retained_bytes` is the write-ahead log that a replication slot holds back.'
           minimum: 0

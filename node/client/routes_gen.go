@@ -196,6 +196,11 @@ func (c *Client) TestConnection(ctx context.Context, app, connection string, in 
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection)+"/test", in, &out, false)
 }
 
+// ClearIncidents forgets the incidents of a connection's triggers and sources.
+func (c *Client) ClearIncidents(ctx context.Context, app, connection string) error {
+	return c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection)+"/clear", nil, nil, true)
+}
+
 // Domains lists the domains that the caller may see, with their certificates.
 func (c *Client) Domains(ctx context.Context) ([]wire.Domain, error) {
 	var out wire.List[wire.Domain]

@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
@@ -23,7 +24,7 @@ func connectionCommand(sess *session) *cobra.Command {
 		session: sess, kind: "connection", example: "chat", list: (*client.Client).Connections, name: func(c wire.Connection) string { return c.Name },
 	}
 	cmd := group("connection", "Manage connections to Kafka, NATS, PostgreSQL, HTTP and SMTP servers",
-		createConnectionCommand(sess), testConnectionCommand(g),
+		createConnectionCommand(sess), testConnectionCommand(g), clearConnectionCommand(g),
 		g.listCommand("List connections, with the lag and errors of what uses them", []string{"CONNECTION", "URL", "USED BY", "LAG", "STATE"}, connectionRows),
 		g.showCommand("Show a connection's settings, without its credentials", (*client.Client).Connection),
 		g.deleteCommand("Delete a connection that nothing uses", "", (*client.Client).DeleteConnection))
@@ -111,8 +112,48 @@ func connectionRows(t *table, c wire.Connection) {
 		} else if user.Group != "" {
 			lag = fmt.Sprint(user.Lag)
 		}
-		t.row(c.App+"/"+c.Name, c.URL, user.Name, lag, cmp.Or(user.Error, c.State))
+		for i, text := range userStates(c, user) {
+			if i == 0 {
+				t.row(c.App+"/"+c.Name, c.URL, user.Name, lag, text)
+			} else {
+				t.row(c.App+"/"+c.Name, "", user.Name, "", text)
+			}
+		}
 	}
+}
+
+// userStates returns a line for each problem or else the state, and one for each incident.
+func userStates(c wire.Connection, user wire.ConnectionUser) (lines []string) {
+	switch {
+	case c.State == "degraded" && user.Error != "":
+	case c.State != "ok" && c.State != "degraded":
+		lines = append(lines, cmp.Or(c.Error, c.State))
+	case user.Disabled:
+		lines = append(lines, "disabled")
+	default:
+		lines = append(lines, "ok")
+	}
+	for _, p := range user.Problems {
+		lines = append(lines, connector.Problem(p).String())
+	}
+	for _, p := range user.Incidents {
+		lines = append(lines, "incident "+connector.Problem(p).String())
+	}
+	return lines
+}
+
+func clearConnectionCommand(g resourceCommands[wire.Connection]) *cobra.Command {
+	cmd := g.namedCommand("clear", "Forget a connection's incidents, once you have dealt with them", func(ctx context.Context, c *client.Client, app, name string) error {
+		if err := c.ClearIncidents(ctx, app, name); err != nil {
+			return err
+		}
+		g.say("cleared the incidents of connection %s/%s", app, name)
+		return nil
+	})
+	cmd.Long = `An incident is something that has happened to a trigger or a source, such as records that the server
+deleted before Covey had read them. "covey status" and "covey connection list" show it until you clear
+it, although events flow again. Current problems need no clearing: they end with their cause.`
+	return cmd
 }
 
 func testConnectionCommand(g resourceCommands[wire.Connection]) (cmd *cobra.Command) {

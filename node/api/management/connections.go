@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -25,6 +26,7 @@ type Connector interface {
 	AwaitSource(ctx context.Context, key state.SourceKey, revision uint64) error
 	Deleting(ctx context.Context, view *state.View, app, name string, remove func() error) error
 	Statuses(ctx context.Context, app string) []connector.Status
+	ClearIncidents(ctx context.Context, app, connection string) error
 }
 
 // Notifier seals the credentials of HTTP and SMTP connections, and sends events as [notify.Sender] does.
@@ -73,8 +75,8 @@ type Connection struct {
 	ConnectionSpec
 	HeaderNames []string `json:"header_names,omitempty"`
 	// State is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which
-	// are contacted only to send an event.
-	State   string           `json:"state" enum:"ok,failed,pending,unchecked"`
+	// are contacted only to send an event, and "degraded" if the server answers, but a user has a problem.
+	State   string           `json:"state" enum:"ok,degraded,failed,pending,unchecked"`
 	Error   string           `json:"error,omitempty"`
 	UsedBy  []ConnectionUser `json:"used_by,omitempty"`
 	Updated time.Time        `json:"updated"`
@@ -90,7 +92,23 @@ type ConnectionUser struct {
 	Lag uint64 `json:"lag"`
 	// RetainedBytes is the write-ahead log that a replication slot holds back.
 	RetainedBytes uint64 `json:"retained_bytes,omitempty"`
-	Error         string `json:"error,omitempty"`
+	// Disabled means that the trigger is disabled.
+	Disabled bool `json:"disabled,omitempty"`
+	// Error is the first of Problems, as one line.
+	Error string `json:"error,omitempty"`
+	// Problems are current. Incidents, such as gaps, have happened and stay until they are cleared.
+	Problems  []ConnectionProblem `json:"problems,omitempty"`
+	Incidents []ConnectionProblem `json:"incidents,omitempty"`
+}
+
+// ConnectionProblem is a failure of a [ConnectionUser].
+type ConnectionProblem struct {
+	// Nodes names the nodes that report it, if it is theirs.
+	Nodes  []string `json:"nodes,omitempty"`
+	Text   string   `json:"text"`
+	Remedy string   `json:"remedy,omitempty"`
+	// Time is set for an incident.
+	Time time.Time `json:"time,omitzero"`
 }
 
 // ConnectionTest is an event to send once to an HTTP or SMTP connection.
@@ -120,6 +138,8 @@ func (s Connections) Routes() []rest.Route {
 		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: deleteResource[*clusterpb.Connection]},
 		// TestConnection sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer.
 		{Method: "POST", Path: one + "/test", Action: auth.Deploy, Handle: s.test, In: ConnectionTest{}, Out: ConnectionTestResult{}, Once: true},
+		// ClearIncidents forgets the incidents of a connection's triggers and sources.
+		{Method: "POST", Path: one + "/clear", Action: auth.Deploy, Handle: s.clear},
 	}
 }
 
@@ -137,7 +157,7 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 	return func(view *state.View, p *clusterpb.Connection) Connection {
 		status := statuses[p.GetName()]
 		out := Connection{
-			App: p.GetApp(), Name: p.GetName(), HeaderNames: p.GetHeaderNames(), State: "ok", Error: errorText(status.Err),
+			App: p.GetApp(), Name: p.GetName(), HeaderNames: p.GetHeaderNames(), State: "ok",
 			Updated: time.UnixMilli(p.GetUpdatedUnixMs()).UTC(),
 			ConnectionSpec: ConnectionSpec{
 				URL: p.GetUrl(), PasswordSecret: p.GetPasswordSecret(), CA: p.GetCa(), Certificate: p.GetCertificate(), KeySecret: p.GetKeySecret(),
@@ -152,11 +172,20 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 			}
 		case !status.Checked:
 			out.State = "pending"
-		case status.Err != nil:
-			out.State = "failed"
+		case status.Failure != nil:
+			out.State, out.Error = "failed", status.Failure.String()
 		}
 		for _, f := range status.Feeds {
-			user := ConnectionUser{Name: f.Name, Group: f.Group, Lag: f.Lag, Error: errorText(f.Err)}
+			user := ConnectionUser{Name: f.Name, Group: f.Group, Lag: f.Lag, Disabled: f.Trigger.GetDisabled()}
+			for _, p := range f.Problems {
+				user.Error, user.Problems = cmp.Or(user.Error, p.String()), append(user.Problems, ConnectionProblem(p))
+			}
+			for _, p := range f.Incidents {
+				user.Incidents = append(user.Incidents, ConnectionProblem(p))
+			}
+			if user.Error != "" && out.Error == "" {
+				out.State = "degraded"
+			}
 			if f.Copies {
 				user.Lag, user.RetainedBytes = 0, f.Lag
 			}
@@ -209,6 +238,18 @@ func (s Connections) test(c *rest.Request) error {
 	}
 	event := notify.Event{ID: rest.NewID(), Time: s.Clock.Now(), Attributes: in.Attributes, ContentType: in.ContentType, Body: in.Data}
 	return c.Reply(http.StatusOK, ConnectionTestResult{Error: errorText(s.Notifier.Send(c.R.Context(), p.GetApp(), p.GetName(), event))})
+}
+
+func (s Connections) clear(c *rest.Request) error {
+	_, p, err := findResource[*clusterpb.Connection](c)
+	if err != nil {
+		return err
+	} else if s.Connector == nil {
+		return rest.ErrNoEvents
+	} else if err := s.Connector.ClearIncidents(c.R.Context(), p.GetApp(), p.GetName()); err != nil {
+		return err
+	}
+	return c.NoContent()
 }
 
 // checkFeed tests the server of a trigger or a source, if it has one.

@@ -11,8 +11,8 @@ type Connection struct {
 	ConnectionSpec
 	HeaderNames []string `json:"header_names,omitempty"`
 	// State is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which
-	// are contacted only to send an event.
-	State   string           `json:"state" enum:"ok,failed,pending,unchecked"`
+	// are contacted only to send an event, and "degraded" if the server answers, but a user has a problem.
+	State   string           `json:"state" enum:"ok,degraded,failed,pending,unchecked"`
 	Error   string           `json:"error,omitempty"`
 	UsedBy  []ConnectionUser `json:"used_by,omitempty"`
 	Updated time.Time        `json:"updated"`
@@ -54,7 +54,23 @@ type ConnectionUser struct {
 	Lag uint64 `json:"lag"`
 	// RetainedBytes is the write-ahead log that a replication slot holds back.
 	RetainedBytes uint64 `json:"retained_bytes,omitempty"`
-	Error         string `json:"error,omitempty"`
+	// Disabled means that the trigger is disabled.
+	Disabled bool `json:"disabled,omitempty"`
+	// Error is the first of Problems, as one line.
+	Error string `json:"error,omitempty"`
+	// Problems are current. Incidents, such as gaps, have happened and stay until they are cleared.
+	Problems  []ConnectionProblem `json:"problems,omitempty"`
+	Incidents []ConnectionProblem `json:"incidents,omitempty"`
+}
+
+// ConnectionProblem is a failure of a [ConnectionUser].
+type ConnectionProblem struct {
+	// Nodes names the nodes that report it, if it is theirs.
+	Nodes  []string `json:"nodes,omitempty"`
+	Text   string   `json:"text"`
+	Remedy string   `json:"remedy,omitempty"`
+	// Time is set for an incident.
+	Time time.Time `json:"time,omitzero"`
 }
 
 // ConnectionTest is an event to send once to an HTTP or SMTP connection.
