@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -51,7 +52,7 @@ func (b *batch) run(ctx context.Context) {
 			b.outcomes[i] = o
 		}
 	}
-	b.deliver(ctx, indexes)
+	b.deliverInTurn(ctx, b.calls(indexes), maxTurn)
 	for _, i := range indexes { // a cancellation or lost lease overrides the outcome
 		if e, over := revokedOutcome(b.tasks[i].Revoked); over && (e.kind == leaseLost || b.outcomes[i].kind != succeeded) {
 			b.outcomes[i] = e
@@ -59,8 +60,48 @@ func (b *batch) run(ctx context.Context) {
 	}
 }
 
+// calls divides tasks into calls. A retried event gets its own, or a bad one would fail the
+// others until all were dead-lettered.
+func (b *batch) calls(indexes []int) (all [][]int) {
+	for len(indexes) > 0 {
+		n := slices.IndexFunc(indexes, func(i int) bool { return b.tasks[i].GetLease().GetAttempt() > 1 })
+		if n < 0 {
+			n = len(indexes)
+		}
+		all, indexes = append(all, indexes[:max(n, 1)]), indexes[max(n, 1):]
+	}
+	return all
+}
+
+// maxTurn is how long the calls of one batch go on before the finished ones are acknowledged.
+const maxTurn = time.Second
+
+// deliverInTurn makes calls in order. It holds back the rest if one leaves an event unfinished,
+// because a partition's records must not overtake it, or after the given time.
+func (b *batch) deliverInTurn(ctx context.Context, calls [][]int, limit time.Duration) {
+	began, stop := time.Now(), false
+	for _, indexes := range calls {
+		if stop {
+			for _, i := range indexes {
+				b.outcomes[i] = outcome{kind: heldBack}
+			}
+			continue
+		}
+		b.deliver(ctx, indexes)
+		stop = time.Since(began) > limit || b.d.draining.Err() != nil || slices.ContainsFunc(indexes, b.unfinished)
+	}
+}
+
+// unfinished reports whether a task's outcome may lead to another delivery.
+func (b *batch) unfinished(i int) bool {
+	if b.outcomes[i].kind == failed {
+		return int(b.tasks[i].GetLease().GetAttempt()) < b.rule.Retry.Attempts
+	}
+	return slices.Contains([]kind{notStarted, interrupted, leaseLost, heldBack}, b.outcomes[i].kind)
+}
+
 // deliver invokes the function with the given tasks, halving the batch if it is too
-// large for one call.
+// large for one call. If a batch fails for good, each event gets a call of its own.
 func (b *batch) deliver(ctx context.Context, indexes []int) {
 	if indexes = b.holdBack(indexes); len(indexes) == 0 {
 		return
@@ -83,6 +124,10 @@ func (b *batch) deliver(ctx context.Context, indexes []int) {
 	if half := len(indexes) / 2; o.tooLarge && half > 0 {
 		b.deliver(ctx, indexes[:half])
 		b.deliver(ctx, indexes[half:])
+		return
+	}
+	if o.shared = len(indexes) > 1; o.shared && (o.kind == permanent || o.kind == failed && b.rule.Retry.Attempts == 1) {
+		b.deliverInTurn(ctx, slices.Collect(slices.Chunk(indexes, 1)), math.MaxInt64) // the rest would return as a batch
 		return
 	}
 	for _, i := range indexes {
@@ -112,7 +157,7 @@ func (b *batch) holdBack(indexes []int) (rest []int) {
 			b.outcomes[i] = outcome{kind: heldBack}
 		case given:
 			rest = append(rest, i)
-		case slices.Contains([]kind{failed, notStarted, interrupted, leaseLost, heldBack}, b.outcomes[i].kind):
+		case b.unfinished(i):
 			waiting.add(key)
 		}
 	}
@@ -146,7 +191,7 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 			reason += "; last error: " + last
 		}
 		return outcome{kind: refused, condition: format.RetriesExhausted, reason: reason}, false
-	case b.rule.Retry.MaxAge > 0 && ageOf(t.Delivery) > b.rule.Retry.MaxAge && (b.kind != events.KindQueue || attempt > 1 || t.GetLastReason() != ""):
+	case b.kind == events.KindAsync && b.rule.Retry.MaxAge > 0 && b.age(t.Delivery) > b.rule.Retry.MaxAge:
 		reason := fmt.Sprintf("it is older than %v", b.rule.Retry.MaxAge)
 		if last := t.GetLastReason(); last != "" {
 			reason += "; last error: " + last
@@ -180,7 +225,13 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	return outcome{}, true
 }
 
-func ageOf(d *eventspb.Delivery) time.Duration { return time.Duration(d.GetAgeMs()) * time.Millisecond }
+// age returns the time since an asynchronous call was accepted, or since an event's first delivery.
+func (b *batch) age(d *eventspb.Delivery) time.Duration {
+	if b.kind != events.KindAsync && d.GetLease().GetAttempt() <= 1 && d.GetLastReason() == "" {
+		return 0
+	}
+	return time.Duration(d.GetAgeMs()) * time.Millisecond
+}
 
 // fetch loads a message's payload from the blob store, if it is stored there.
 func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {

@@ -203,7 +203,7 @@ func (d *Dispatcher) runBatch(ctx context.Context, w *events.Work) *batch {
 	kind, app, _, _ := events.Split(w.Queue) // a bad name has no rule
 	b := &batch{d: d, queue: w.Queue, kind: kind, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
 	if b.rule = d.cfg.Rules(w.Queue); b.rule == nil {
-		b.rule = &Rule{App: app, Retry: DefaultRetry()}
+		b.rule = &Rule{App: app}
 		b.setAll(outcome{kind: notStarted, reason: "this node has no trigger for the queue"})
 	} else {
 		b.run(ctx)

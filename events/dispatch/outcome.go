@@ -57,6 +57,8 @@ type outcome struct {
 	filtered bool
 	// tooLarge means that the payload does not fit in one call.
 	tooLarge bool
+	// shared means that the call had other events too, which may have caused its failure.
+	shared bool
 	// node is where the call failed, if known.
 	node string
 	// saturated means that the Invoker returned ErrSaturated.

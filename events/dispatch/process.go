@@ -17,7 +17,8 @@ import (
 // Process runs a batch that an engine outside the cluster holds, and returns each task's verdict
 // in order. It returns once the dead letters and destination records are durable, and writes
 // nothing if there are none. The caller may then acknowledge the done and the dead tasks, and must
-// deliver the others again after their delay, counting an attempt for each retry. A revoked task
+// deliver the others again after their delay, counting an attempt for each retry. A task's age
+// counts from its first delivery. No task runs while an earlier retried one is unfinished. A revoked task
 // has a nil verdict. After an error, the caller must acknowledge nothing. Process is safe for
 // concurrent use, and the caller bounds how many batches it holds.
 func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
@@ -89,6 +90,7 @@ func DeadLetter(ctx context.Context, blobs Blobs, m *eventspb.Message, dead *eve
 	if proto.Size(m)-len(m.GetBody()) > maxLetterMetadata || max(len(m.GetId()), len(m.GetKey())) > maxLetterKey {
 		m = &eventspb.Message{
 			Id: fmt.Sprintf("%.200s", m.GetId()), TimeUnixMs: m.GetTimeUnixMs(), Body: m.GetBody(), Blob: m.GetBlob(), BlobBytes: m.GetBlobBytes(),
+			Tombstone: m.GetTombstone(),
 		}
 		dead = proto.CloneOf(dead)
 		dead.Reason += " (its key and attributes were too large to keep)"

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/plugins"
 )
 
 func TestProcessAnswersOnlyOnceItsWritesAreDurable(t *testing.T) {
@@ -60,6 +62,70 @@ func TestProcessAnswersOnlyOnceItsWritesAreDurable(t *testing.T) {
 					}
 				} else if err != nil || verdicts[0].GetVerdict() != c.verdict || !strings.Contains(reason, c.reason) {
 					t.Fatalf("got %v, %v, and the dead letter %q", verdicts, err, reason)
+				}
+			})
+		})
+	}
+}
+
+// engineTasks returns a task for each letter, with the same attempt and age.
+func engineTasks(ids string, attempt uint32, age time.Duration) *events.Work {
+	w := &events.Work{Queue: "trigger/default/t"}
+	for _, id := range ids {
+		w.Tasks = append(w.Tasks, &events.Task{Delivery: &eventspb.Delivery{
+			Lease: &eventspb.Lease{Queue: w.Queue, Attempt: attempt}, Message: &eventspb.Message{Id: string(id), Body: []byte{byte(id)}}, AgeMs: age.Milliseconds(),
+		}})
+	}
+	return w
+}
+
+func TestOnlyAnEventsOwnFailureDeadLettersIt(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	failure := &plugins.Result{FunctionError: &plugins.FunctionError{Type: "Bad"}}
+	rejection := new(plugins.Result)
+	rejection.Status = 400
+	for name, c := range map[string]struct {
+		attempt, attempts int
+		age               time.Duration
+		result            *plugins.Result // of a call with b
+		err               error
+		calls, verdicts   string
+	}{
+		"first attempt":         {1, 3, 0, failure, nil, "abc", "retry retry retry"},
+		"retry":                 {2, 3, 0, failure, nil, "a b", "done retry release"},
+		"last retry":            {3, 3, 0, failure, nil, "a b c", "done dead done"},
+		"crash":                 {3, 3, 0, nil, errors.New("the instance exited"), "a b c", "done dead done"},
+		"only attempt":          {1, 1, 0, failure, nil, "abc a b c", "done dead done"},
+		"rejection":             {1, 3, 0, rejection, nil, "abc a b c", "done dead done"},
+		"old backlog":           {1, 3, year, failure, nil, "abc", "retry retry retry"},
+		"retry after a pause":   {2, 9, year, &plugins.Result{}, nil, "a b c", "done done done"},
+		"failure beyond maxAge": {2, 9, year, failure, nil, "a b", "done dead release"},
+		"old, and overloaded":   {2, 9, year, nil, &plugins.BusyError{RetryAfter: time.Second}, "a b", "done release release"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				w := engineTasks("abc", uint32(c.attempt), c.age)
+				b.fakeBroker.mu.Lock()
+				b.rules[w.Queue] = &Rule{App: "default", Function: "f", Retry: DefaultRetry(), Payload: joinIDs("")}
+				b.rules[w.Queue].Retry.Attempts = c.attempts
+				b.fail = func(txn *eventspb.Txn) error { txn.Appends = nil; return nil } // the fake would deliver a dead letter
+				b.fakeBroker.mu.Unlock()
+				b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+					if strings.Contains(string(req.Body), "b") {
+						return c.result, c.err
+					}
+					return &plugins.Result{}, nil
+				}
+				settles, err := b.d.Process(t.Context(), w)
+				var calls, verdicts []string
+				for _, call := range b.requests() {
+					calls = append(calls, string(call.Body))
+				}
+				for _, s := range settles {
+					verdicts = append(verdicts, verdictName(s.GetVerdict()))
+				}
+				if err != nil || strings.Join(slices.Compact(calls), " ") != c.calls || strings.Join(verdicts, " ") != c.verdicts {
+					t.Errorf("got the calls %v and the verdicts %v, %v", calls, verdicts, err)
 				}
 			})
 		})

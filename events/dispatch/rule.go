@@ -55,8 +55,8 @@ type Retry struct {
 	// MinBackoff and MaxBackoff bound the delay after a failure. The defaults are 10 s
 	// and 2 min.
 	MinBackoff, MaxBackoff time.Duration
-	// MaxAge is the maximum age of a message at delivery; 0 means no limit. It does not
-	// apply to the first attempt in a user-created queue.
+	// MaxAge ends an event's retries that long after its first delivery, and an asynchronous call
+	// that long after it was accepted; 0 means no limit.
 	MaxAge time.Duration
 }
 

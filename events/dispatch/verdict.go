@@ -87,7 +87,7 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 		if b.d.draining.Err() == nil { // when draining, let another node take it immediately
-			s.DelayMs = max(o.after, releaseDelay(ageOf(t))).Milliseconds()
+			s.DelayMs = max(o.after, releaseDelay(b.age(t))).Milliseconds()
 		}
 	case failed:
 		if int(attempt) < b.rule.Retry.Attempts {
@@ -102,7 +102,22 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 			o.condition = format.RetriesExhausted
 		}
 	}
+	if b.expires(t, o, s) {
+		s.Verdict, s.DelayMs, o.condition = eventspb.Verdict_VERDICT_DEAD, 0, format.EventAgeExceeded
+		s.Reason = fmt.Sprintf("it has failed for its maxAge of %v; last error: %s", b.rule.Retry.MaxAge, reason)
+		if o.kind == notStarted {
+			o.kind = refused
+		}
+	}
 	return s
+}
+
+// expires reports whether an event that has just failed would be too old at its next delivery. An
+// event is judged only then, so waiting in a backlog or behind a disabled trigger never discards it.
+func (b *batch) expires(t *eventspb.Delivery, o *outcome, s *eventspb.Settle) bool {
+	own := o.kind == failed && !o.shared || o.kind == notStarted && o.after == 0 && t.GetLastReason() != ""
+	return own && !final(s) && b.d.draining.Err() == nil && b.kind != events.KindAsync && b.rule.Retry.MaxAge > 0 &&
+		b.age(t)+time.Duration(s.GetDelayMs())*time.Millisecond > b.rule.Retry.MaxAge
 }
 
 // followUpAttempts limits the attempts to store follow-up data. Giving up runs the

@@ -162,7 +162,9 @@ type Message struct {
 	BlobBytes  int64  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
 	TimeUnixMs int64  `protobuf:"varint,8,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
 	// Set if a kafka trigger consumed the message.
-	Kafka         *KafkaRecord `protobuf:"bytes,210,opt,name=kafka,proto3" json:"kafka,omitempty"`
+	Kafka *KafkaRecord `protobuf:"bytes,210,opt,name=kafka,proto3" json:"kafka,omitempty"`
+	// The value is null, which deletes the key.
+	Tombstone     bool `protobuf:"varint,211,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +262,13 @@ func (x *Message) GetKafka() *KafkaRecord {
 	return nil
 }
 
+func (x *Message) GetTombstone() bool {
+	if x != nil {
+		return x.Tombstone
+	}
+	return false
+}
+
 // KafkaRecord is what a Kafka record has besides its value and timestamp.
 type KafkaRecord struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -269,8 +278,8 @@ type KafkaRecord struct {
 	Headers   []*KafkaHeader         `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty"`
 	// The broker set the timestamp, not the producer.
 	LogAppendTime bool `protobuf:"varint,5,opt,name=log_append_time,json=logAppendTime,proto3" json:"log_append_time,omitempty"`
-	// The value is null.
-	Tombstone     bool `protobuf:"varint,6,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
+	// The whole value, if it is a structured CloudEvent and the body is only its data.
+	Envelope      []byte `protobuf:"bytes,7,opt,name=envelope,proto3" json:"envelope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -340,11 +349,11 @@ func (x *KafkaRecord) GetLogAppendTime() bool {
 	return false
 }
 
-func (x *KafkaRecord) GetTombstone() bool {
+func (x *KafkaRecord) GetEnvelope() []byte {
 	if x != nil {
-		return x.Tombstone
+		return x.Envelope
 	}
-	return false
+	return nil
 }
 
 type KafkaHeader struct {
@@ -760,7 +769,8 @@ type Delivery struct {
 	LastReason string `protobuf:"bytes,4,opt,name=last_reason,json=lastReason,proto3" json:"last_reason,omitempty"`
 	// The node on which the previous attempt failed, if known.
 	FailedOn string `protobuf:"bytes,6,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
-	// The time since the message was accepted or redriven, on the replicated clock.
+	// The time since an event's first delivery, once that has failed. Before that, and for
+	// asynchronous calls, the time since the message was accepted or redriven.
 	AgeMs int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
@@ -2738,7 +2748,7 @@ var File_events_eventspb_model_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\"\xf5\x02\n" +
+	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\"\x94\x03\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12!\n" +
@@ -2752,17 +2762,18 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12 \n" +
 	"\ftime_unix_ms\x18\b \x01(\x03R\n" +
 	"timeUnixMs\x123\n" +
-	"\x05kafka\x18\xd2\x01 \x01(\v2\x1c.covey.events.v1.KafkaRecordR\x05kafka\x1a=\n" +
+	"\x05kafka\x18\xd2\x01 \x01(\v2\x1c.covey.events.v1.KafkaRecordR\x05kafka\x12\x1d\n" +
+	"\ttombstone\x18\xd3\x01 \x01(\bR\ttombstone\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd3\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd1\x01\n" +
 	"\vKafkaRecord\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x126\n" +
 	"\aheaders\x18\x04 \x03(\v2\x1c.covey.events.v1.KafkaHeaderR\aheaders\x12&\n" +
-	"\x0flog_append_time\x18\x05 \x01(\bR\rlogAppendTime\x12\x1c\n" +
-	"\ttombstone\x18\x06 \x01(\bR\ttombstone\"7\n" +
+	"\x0flog_append_time\x18\x05 \x01(\bR\rlogAppendTime\x12\x1a\n" +
+	"\benvelope\x18\a \x01(\fR\benvelope\"7\n" +
 	"\vKafkaHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"\xbe\x01\n" +

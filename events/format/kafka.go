@@ -32,7 +32,9 @@ func Kafka(connection, topic string, batch []*eventspb.Delivery) ([]byte, error)
 		if k.GetLogAppendTime() {
 			r.TimestampType = "LOG_APPEND_TIME"
 		}
-		if r.Value == nil && !k.GetTombstone() {
+		if len(k.GetEnvelope()) > 0 {
+			r.Value = k.GetEnvelope()
+		} else if r.Value == nil && !m.GetTombstone() {
 			r.Value = []byte{}
 		}
 		for _, h := range k.GetHeaders() {

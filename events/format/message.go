@@ -12,6 +12,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -34,6 +35,7 @@ type Message struct {
 	Attributes  map[string]string // as stored, including internal ones
 	ContentType string            // empty means JSON
 	Body        []byte
+	Tombstone   bool   // the value is null, not empty
 	Position    uint64 // the stream position or sequence number
 	Attempt     int    // 1 on the first delivery
 }
@@ -44,7 +46,7 @@ func MessageOf(d *eventspb.Delivery) Message {
 	return Message{
 		ID: m.GetId(), Key: m.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Attributes: m.GetAttributes(),
 		Type: m.GetAttributes()[events.AttrType], Subject: m.GetAttributes()[events.AttrSubject],
-		Position: cmp.Or(d.GetPosition(), d.GetLease().GetSeq()), Attempt: int(d.GetLease().GetAttempt()),
+		Position: cmp.Or(d.GetPosition(), d.GetLease().GetSeq()), Attempt: int(d.GetLease().GetAttempt()), Tombstone: m.GetTombstone(),
 	}
 }
 
@@ -75,7 +77,44 @@ func CloudEvent(m Message) cloudevent.Event {
 	if m.Key != "" {
 		e.Extensions["partitionkey"] = m.Key
 	}
+	if m.Tombstone {
+		e.Extensions["tombstone"] = "true"
+	}
 	return e
+}
+
+// plainID matches the IDs that work as request IDs, and so in paths and lists.
+var plainID = regexp.MustCompile(`^[\w-][\w.-]{0,63}$`)
+
+// FromCloudEvent is the inverse of [CloudEvent]. The message has no ID if the event's cannot serve as one.
+func FromCloudEvent(e cloudevent.Event) *eventspb.Message {
+	all := map[string]string{events.AttrType: e.Type, events.AttrSource: e.Source}
+	m := &eventspb.Message{ContentType: cmp.Or(e.DataContentType, "application/json"), Body: e.Data, Attributes: all}
+	if plainID.MatchString(e.ID) {
+		m.Id = e.ID
+	} else {
+		all[events.AttrID] = e.ID
+	}
+	if !e.Time.IsZero() {
+		all[events.AttrTime] = e.Time.Format(time.RFC3339Nano)
+	}
+	if e.DataSchema != "" {
+		all[events.AttrSchema] = e.DataSchema
+	}
+	if e.Subject != "" {
+		all[events.AttrSubject] = e.Subject
+	}
+	for name, value := range e.Extensions {
+		switch name {
+		case "partitionkey":
+			m.Key = value
+		case "traceparent":
+			all[events.AttrTrace] = value
+		default:
+			events.SetAttribute(all, name, events.Attribute{Type: "String", Value: value})
+		}
+	}
+	return m
 }
 
 func extension(name string) string {

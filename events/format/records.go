@@ -100,10 +100,13 @@ type kinesisData struct {
 func Kinesis(messages []Message) ([]byte, error) {
 	return encodeRecords(messages, func(m Message) kinesisRecord {
 		position := strconv.FormatUint(m.Position, 10)
+		if m.Body == nil && !m.Tombstone {
+			m.Body = []byte{}
+		}
 		return kinesisRecord{
 			Kinesis: kinesisData{
 				SchemaVersion: "1.0", PartitionKey: cmp.Or(m.Key, m.ID), SequenceNumber: position,
-				Data: append([]byte{}, m.Body...), Arrival: seconds(m.Time),
+				Data: m.Body, Arrival: seconds(m.Time),
 			},
 			EventSource: "aws:kinesis", EventVersion: "1.0", EventName: "aws:kinesis:record",
 			EventID:           Shard + ":" + position,

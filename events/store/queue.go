@@ -2,7 +2,9 @@ package store
 
 import (
 	"cmp"
+	"strings"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
 )
@@ -35,6 +37,9 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 // settle applies the verdict for a verified lease.
 func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 	q, seq, h, msg := w.queue(s.GetLease().GetQueue()), s.GetLease().GetSeq(), c.header, c.msg
+	if h.GetAttempt() == 1 && h.GetReason() == "" && !strings.HasPrefix(s.GetLease().GetQueue(), string(events.KindAsync)+"/") {
+		h.AcceptedMs = w.state.GetClockMs() // an event's age counts from its first delivery
+	}
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_DONE:
 		w.removeMessage(q.GetWaiting(), seq, h)

@@ -71,6 +71,23 @@ func TestRedriveInvalidatesOldLeases(t *testing.T) {
 	}
 }
 
+func TestAnEventsAgeCountsFromItsFirstDelivery(t *testing.T) {
+	t.Parallel()
+	l := newFixture(t)
+	for queue, restarts := range map[string]bool{"trigger/a/t": true, "async/a/f": false} {
+		l.do(&eventspb.Txn{Appends: []*eventspb.Append{{Queue: queue, Message: events.Encode(&eventspb.Message{Id: "a"})}}})
+		var since []int64
+		for attempt := range uint32(3) {
+			got, _ := l.Message(queue, 1)
+			since = append(since, got.GetAcceptedMs())
+			l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle(queue, 1, attempt+1, eventspb.Verdict_VERDICT_RETRY)}})
+		}
+		if since[1] > since[0] != restarts || since[2] != since[1] {
+			t.Errorf("the age in %s counts from %v", queue, since)
+		}
+	}
+}
+
 func TestRecordOutlivesItsStreamWhileAQueueNeedsIt(t *testing.T) {
 	t.Parallel()
 	l := newFixture(t)

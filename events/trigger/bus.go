@@ -31,7 +31,9 @@ func eventBridge(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 func document(t resolved, m *eventspb.Message) ([]byte, error) {
 	sm := message(t, &eventspb.Delivery{Message: m})
 	sm.Source = busSource(t, m)
-	if len(sm.Body) == 0 || !json.Valid(sm.Body) {
+	if sm.Tombstone {
+		sm.Body = []byte("null")
+	} else if len(sm.Body) == 0 || !json.Valid(sm.Body) {
 		text, err := json.Marshal(string(sm.Body))
 		if err != nil {
 			return nil, fmt.Errorf("encode content: %w", err)

@@ -80,14 +80,16 @@ func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 		body, contentType := content(t, m)
 		return &dispatch.Payload{Body: body, ContentType: contentType, Attributes: attributes(m)}, nil
 	}
-	ids, size := make([]string, len(batch)), 1
-	for i, d := range batch {
-		ids[i], size = d.GetMessage().GetId(), size+len(d.GetMessage().GetBody())+1
+	size := 1
+	for _, d := range batch {
+		size += len(d.GetMessage().GetBody()) + 1
 	}
 	list := append(make([]byte, 0, size), '[')
 	for i, d := range batch {
 		body, _ := content(t, d.GetMessage())
-		if !json.Valid(body) { // json.Marshal of the list would scan each payload a second time
+		if d.GetMessage().GetTombstone() {
+			body = []byte("null")
+		} else if !json.Valid(body) { // json.Marshal of the list would scan each payload a second time
 			body, _ = json.Marshal(string(body)) // a string always encodes
 		}
 		if i > 0 {
@@ -95,7 +97,28 @@ func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 		}
 		list = append(list, body...)
 	}
-	return &dispatch.Payload{Body: append(list, ']'), ContentType: "application/json", Attributes: map[string]string{AttributeIDs: strings.Join(ids, ",")}}, nil
+	return &dispatch.Payload{Body: append(list, ']'), ContentType: "application/json", Attributes: batchAttributes(t, batch)}, nil
+}
+
+// batchAttributes returns what a list of payloads does not show.
+func batchAttributes(t resolved, batch []*eventspb.Delivery) map[string]string {
+	ids, keys, keyed := make([]string, len(batch)), make([]string, len(batch)), false
+	var tombstones []string
+	for i, d := range batch {
+		m := d.GetMessage()
+		if ids[i], keys[i], keyed = m.GetId(), m.GetKey(), keyed || m.GetKey() != ""; m.GetTombstone() {
+			tombstones = append(tombstones, m.GetId())
+		}
+	}
+	all := map[string]string{AttributeIDs: strings.Join(ids, ",")}
+	if keyed && t.kind.content == nil { // a change names its key
+		list, _ := json.Marshal(keys) // strings always encode
+		all["event-keys"] = string(list)
+	}
+	if tombstones != nil {
+		all["event-tombstones"] = strings.Join(tombstones, ",")
+	}
+	return all
 }
 
 // content returns the body of an event as the function sees it.
@@ -110,14 +133,17 @@ func content(t resolved, m *eventspb.Message) (body []byte, contentType string) 
 
 // attributes returns the message attributes that are visible to the function.
 func attributes(m *eventspb.Message) map[string]string {
-	out := map[string]string{"event-id": m.GetId()}
+	out := map[string]string{}
 	for name, v := range m.GetAttributes() {
 		if !events.Internal(name) {
 			out[name] = v
 		}
 	}
-	if m.GetKey() != "" {
+	if out["event-id"] = m.GetId(); m.GetKey() != "" { // a sender's attribute must not replace these
 		out["event-key"] = m.GetKey()
+	}
+	if delete(out, "event-tombstone"); m.GetTombstone() {
+		out["event-tombstone"] = "true"
 	}
 	return out
 }

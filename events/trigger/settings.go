@@ -88,7 +88,7 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 		{Name: "attempts", Value: &r.Attempts, Default: strconv.Itoa(defaultAttempts), Min: 1, Max: 1000, Help: "number of attempts before an event is dead-lettered"},
 		{Name: "minBackoff", Value: duration(&r.MinBackoffMs), Default: "10s", Max: setting.Day, Help: "minimum delay before a retry"},
 		{Name: "maxBackoff", Value: duration(&r.MaxBackoffMs), Default: setting.Millis(defaultMaxBackoff).String(), Max: setting.Day, Help: "maximum delay before a retry"},
-		{Name: "maxAge", Value: duration(&r.MaxAgeMs), Default: "6h", Max: 365 * setting.Day, Help: "age at which an event is dead-lettered"},
+		{Name: "maxAge", Value: duration(&r.MaxAgeMs), Default: "6h", Max: 365 * setting.Day, Help: "how long an event is retried after its first attempt, or an asynchronous call after it was accepted"},
 		{Name: "onSuccess", Value: destinationValue(&t.OnSuccess), Help: "destination for a record of each processed event: KIND/NAME or a URL"},
 		{Name: "onFailure", Value: destinationValue(&t.OnFailure), Help: "destination for a record of each failed event: KIND/NAME or a URL"},
 	}

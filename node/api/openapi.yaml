@@ -4813,6 +4813,9 @@ components:
           enum: [auto, raw, lambda, cloudevents, google]
           type: string
         function: {description: '`function` to call: NAME[:QUALIFIER], or connection/NAME.', type: string}
+        group:
+          description: Name of the consumer group or durable consumer, which Covey continues and never deletes (default a new one).
+          type: string
         input: {description: JSON text to send instead of a description of the run., type: string}
         jetstream: {description: '`stream` that supplies the events, as CONNECTION/STREAM.', type: string}
         jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}
@@ -4822,7 +4825,7 @@ components:
           format: date-time
           type: string
         max_age_ms:
-          description: Age at which an event is dead-lettered (default 6h; at most 8760h).
+          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 8760h).
           minimum: 0
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
@@ -4956,12 +4959,15 @@ components:
           enum: [auto, raw, lambda, cloudevents, google]
           type: string
         function: {description: '`function` to call: NAME[:QUALIFIER], or connection/NAME.', type: string}
+        group:
+          description: Name of the consumer group or durable consumer, which Covey continues and never deletes (default a new one).
+          type: string
         input: {description: JSON text to send instead of a description of the run., type: string}
         jetstream: {description: '`stream` that supplies the events, as CONNECTION/STREAM.', type: string}
         jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}
         kafka: {description: '`topic` that supplies the events, as CONNECTION/TOPIC.', type: string}
         max_age_ms:
-          description: Age at which an event is dead-lettered (default 6h; at most 8760h).
+          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 8760h).
           minimum: 0
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}

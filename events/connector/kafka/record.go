@@ -106,7 +106,7 @@ func (p *parts) messageOf(f *connector.Feed, r *kgo.Record) *eventspb.Message {
 		}
 	}
 	if f.Source == nil { // a stream's events do not show where it lives
-		k.Partition, k.Offset, k.Key, k.LogAppendTime, k.Tombstone = r.Partition, r.Offset, r.Key, r.Attrs.TimestampType() == 1, r.Value == nil
+		k.Partition, k.Offset, k.Key, k.LogAppendTime, m.Tombstone = r.Partition, r.Offset, r.Key, r.Attrs.TimestampType() == 1, r.Value == nil
 		m.Kafka = k
 		for _, h := range r.Headers {
 			k.Headers = append(k.Headers, &eventspb.KafkaHeader{Name: strings.ToValidUTF8(h.Key, "?"), Value: h.Value})

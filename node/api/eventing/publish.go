@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/cloudevent"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/budget"
@@ -178,37 +179,9 @@ func external(c *rest.Request, attributes map[string]string) map[string]string {
 
 // fromCloudEvent preserves every attribute of e.
 func fromCloudEvent(c *rest.Request, e cloudevent.Event) publish.Event {
-	out := publish.Event{ContentType: e.DataContentType, Body: e.Data, Attributes: map[string]string{
-		events.AttrType: e.Type, events.AttrSource: e.Source, events.AttrCaller: string(c.Caller.ID),
-	}}
-	if wire.ValidRequestID(e.ID) {
-		out.ID = e.ID
-	} else {
-		out.Attributes[events.AttrID] = e.ID
-	}
-	if !e.Time.IsZero() {
-		out.Attributes[events.AttrTime] = e.Time.Format(time.RFC3339Nano)
-	}
-	if e.DataSchema != "" {
-		out.Attributes[events.AttrSchema] = e.DataSchema
-	}
-	if out.ContentType == "" {
-		out.ContentType = "application/json"
-	}
-	if e.Subject != "" {
-		out.Attributes[events.AttrSubject] = e.Subject
-	}
-	for name, value := range e.Extensions {
-		switch name {
-		case "partitionkey":
-			out.Key = value
-		case "traceparent":
-			out.Attributes[events.AttrTrace] = value
-		default:
-			events.SetAttribute(out.Attributes, name, events.Attribute{Type: "String", Value: value})
-		}
-	}
-	return out
+	m := format.FromCloudEvent(e)
+	m.Attributes[events.AttrCaller] = string(c.Caller.ID)
+	return publish.Event{ID: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Body: m.GetBody(), Attributes: m.GetAttributes()}
 }
 
 // publishBatch serves POST …/events/batch.

@@ -27,7 +27,7 @@ type TriggerSpec struct {
 	MinBackoffMS uint64 `json:"min_backoff_ms,omitempty"`
 	// Maximum delay before a retry (default 2m; at most 24h).
 	MaxBackoffMS uint64 `json:"max_backoff_ms,omitempty"`
-	// Age at which an event is dead-lettered (default 6h; at most 8760h).
+	// How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 8760h).
 	MaxAgeMS uint64 `json:"max_age_ms,omitempty"`
 	// Destination for a record of each processed event: KIND/NAME or a URL.
 	OnSuccess string `json:"on_success,omitempty"`
@@ -59,6 +59,8 @@ type TriggerSpec struct {
 	Table string `json:"table,omitempty"`
 	// Topic that supplies the events, as CONNECTION/TOPIC.
 	Kafka string `json:"kafka,omitempty"`
+	// Name of the consumer group or durable consumer, which Covey continues and never deletes (default a new one).
+	Group string `json:"group,omitempty"`
 	// Stream that supplies the events, as CONNECTION/STREAM.
 	Jetstream string `json:"jetstream,omitempty"`
 	// Name of the postgres that supplies the events.
