@@ -152,8 +152,8 @@ type Config struct {
 
 	// Runtimes limits the runtimes that the node offers besides "go". Empty means all.
 	Runtimes []string
-	// Program is the path of the covey binary, which hosts the built-in runtimes. If it
-	// is empty, the node offers only the "go" runtime.
+	// Program is the path of the covey binary, which hosts the built-in runtimes and the
+	// connectors. If it is empty, the node offers only the "go" runtime, and no engines.
 	Program string
 	// Build is the binary's version, for display.
 	Build string

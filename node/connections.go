@@ -2,7 +2,10 @@ package node
 
 import (
 	"context"
+	"errors"
 	"net"
+	"os"
+	"slices"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/query"
@@ -13,7 +16,10 @@ import (
 	"github.com/covey-dev/covey/events/connector/kafka"
 	"github.com/covey-dev/covey/events/connector/postgres"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // engines lists the kinds of servers that connections can name.
@@ -33,13 +39,43 @@ func (n *Node) openConnections(out *egress.Client) (err error) {
 			self := view.Member(n.cluster.ID())
 			return self != nil && !self.Draining
 		},
-		Dial: n.connectionDialer(out), Ask: reports.Live,
+		Dial: n.connectionDialer(out), Ask: reports.Live, Launch: n.launchConnector, Budget: n.budget,
 		Process: func(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
 			return n.dispatch.Process(ctx, w)
 		},
 		Policy: n.eventPolicy, Store: n.events, Blobs: contentStore{n.quotas}, Logger: n.cfg.Logger, Registerer: n.registry,
 	})
+	n.onClose("connections", n.connected.Manager.Close)
 	return err
+}
+
+// connectorCommand is the first argument of a connection's process.
+const connectorCommand = "connector"
+
+// launchConnector starts this binary in the sandbox, where it calls ServeConnector.
+func (n *Node) launchConnector(ctx context.Context, name string, conn plugins.ConnConfig) (connector.Process, error) {
+	if n.program == nil {
+		return nil, errors.New("this node does not know its own binary")
+	}
+	return executor.StartService(ctx, n.sandbox, executor.ServiceSpec{
+		Program: n.program, Args: []string{"covey", connectorCommand, name}, Memory: connector.ProcessMemory, Conn: conn,
+	})
+}
+
+// ServeConnector runs the client of a connection, if a node has started this process for that.
+// It then returns true once the node is done with it. Otherwise it returns false at once.
+func ServeConnector() (bool, error) {
+	if len(os.Args) != 3 || os.Args[1] != connectorCommand || !slices.Contains(os.Environ(), plugins.Environment()[0]) {
+		return false, nil
+	}
+	conn, err := frame.FileConn(os.NewFile(plugins.FD, "data-plane"))
+	if err == nil {
+		_, err = os.Stdout.WriteString(frame.Handshake)
+	}
+	if err == nil {
+		err = connector.Serve(conn, engines())
+	}
+	return true, err
 }
 
 // connectionDialer returns a function that dials an address if the connection's app may.

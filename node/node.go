@@ -77,6 +77,7 @@ type Node struct {
 	cluster  *cluster.Cluster
 	sandbox  *sandbox.Sandbox
 	runtimes runtimes.Detected
+	program  *os.File // the covey binary; may be nil
 	// connected is events, together with the queues and streams that connections back.
 	connected connector.Broker
 	blobs     *clusterstore.Store
@@ -490,7 +491,12 @@ func (n *Node) openRetirer(context.Context) error {
 	n.lost = &lost.Data{Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Record: n.scanner.Record}
 	n.retirer = retire.New(retire.Config{
 		Cluster: n.cluster, Blobs: n.blobs, Describe: n.lost.Describe, Running: n.inspector.Running,
-		Entered: func() int { return max(n.path.Entered(), min(n.dispatch.Held(), 1)) },
+		Entered: func() int {
+			if n.dispatch.Busy() {
+				return max(n.path.Entered(), 1)
+			}
+			return n.path.Entered()
+		},
 		Notice: func() time.Duration {
 			if n.api.Watched() {
 				return n.cfg.ShutdownDelay
@@ -554,6 +560,7 @@ func (n *Node) openRuntimes(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open the covey binary: %w", err)
 	}
+	n.program = program
 	n.onClose("covey binary", program.Close)
 	sources, err := runtimes.Select(n.cfg.Runtimes)
 	if err != nil {

@@ -166,7 +166,8 @@ func (n *Node) drain() error {
 		// Continue the shutdown. The remaining calls die with their instances.
 		n.log.Warn().Err(err).Msg("calls were still running at the end of the drain timeout")
 	}
-	n.dispatch.AwaitExclusive(ctx)
+	n.dispatch.AwaitCalls(ctx)
+	n.connected.Manager.AwaitDrain(ctx)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"net"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -144,6 +145,9 @@ func (c *Client) Workers() int { return c.runner.frames.Workers() }
 func (c *Client) Claim(ctx context.Context, deadline time.Time) (*Worker, error) {
 	return c.runner.frames.Claim(ctx, deadline)
 }
+
+// SendSocket is [Conn.SendSocket].
+func (c *Client) SendSocket(f *os.File) error { return c.runner.frames.SendSocket(f) }
 
 // Drain asks an idle instance to exit. It does not wait, so an instance that ignores
 // the request cannot delay Kill.

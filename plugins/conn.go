@@ -1,6 +1,7 @@
 package plugins
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,8 @@ type ConnConfig struct {
 	Host HostHandler
 	// MaxBody is the largest request or unstreamed reply in bytes. Default 6 MiB.
 	MaxBody int
+	// MaxHostCalls limits the concurrent host calls. The default is 1024.
+	MaxHostCalls int
 	// MaxBulkConns limits the extra connections for large bodies. The default is 8. If
 	// all are busy, a call uses the main connection.
 	MaxBulkConns int
@@ -109,7 +112,7 @@ func NewConn(c *net.UnixConn, cfg ConnConfig) *Conn {
 }
 
 func (c *Conn) sessionConfig() frame.SessionConfig {
-	config := frame.SessionConfig{MaxBody: c.cfg.MaxBody, MaxIncoming: maxHostCalls, Pool: c.cfg.Pool, Reserve: c.cfg.Reserve}
+	config := frame.SessionConfig{MaxBody: c.cfg.MaxBody, MaxIncoming: cmp.Or(c.cfg.MaxHostCalls, maxHostCalls), Pool: c.cfg.Pool, Reserve: c.cfg.Reserve}
 	if c.cfg.Host != nil {
 		config.Handler = c.serveHostCall
 	}
@@ -296,6 +299,9 @@ func newSession(c *net.UnixConn, config frame.SessionConfig) *frame.Session {
 	}
 	return frame.NewSession(socket, config)
 }
+
+// SendSocket passes a descriptor to a process that takes no bulk connections, and closes f.
+func (c *Conn) SendSocket(f *os.File) error { return c.session.SendBulkConn(f) }
 
 // Ping checks that the instance is responsive. It must not overlap another Ping or
 // Close.

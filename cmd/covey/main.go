@@ -11,9 +11,15 @@ import (
 	"unsafe"
 
 	"github.com/covey-dev/covey/cmd/covey/cli"
+	"github.com/covey-dev/covey/node"
 )
 
 func main() {
+	if served, err := node.ServeConnector(); err != nil {
+		os.Exit(1) // the node reports it
+	} else if served {
+		return
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// Restore the default handler after the first signal, so that a second one kills a
 	// process that is slow to stop.

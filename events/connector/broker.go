@@ -25,11 +25,6 @@ type Producer interface {
 	Append(ctx context.Context, f *Feed, txn *eventspb.Txn, messages []*eventspb.Message) ([]*eventspb.Receipt, error)
 }
 
-// Reader is a Producer whose streams clients can read.
-type Reader interface {
-	Read(ctx context.Context, f *Feed, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error)
-}
-
 // Receiver is a Producer whose queues clients can poll. Its leases have a Token, with which
 // any node can settle them.
 type Receiver interface {
@@ -71,14 +66,17 @@ func (b Broker) consumesRemotely(queue string) bool {
 	return err == nil && slices.ContainsFunc(b.Manager.feeds(b.Manager.cfg.View(), app), func(f *Feed) bool { return f.Name == queue })
 }
 
-// with calls do with a feed's client, if its engine is a T.
+// with calls do with a feed's client, whose engine may lack the operation.
 func with[T any](ctx context.Context, b Broker, f *Feed, operation string, do func(T) error) error {
-	return b.Manager.use(ctx, f.App, f.Connection, func(c Client) error {
-		if able, ok := c.(T); ok {
-			return do(able)
-		}
-		return fmt.Errorf("%w: %s is backed by connection %s, which cannot %s", ErrRefused, f.Name, f.Connection, operation)
-	})
+	err := b.Manager.use(ctx, f.App, f.Connection, func(c Client) error { return do(c.(T)) })
+	if errors.Is(err, errUnable) {
+		return unable(f, operation)
+	}
+	return err
+}
+
+func unable(f *Feed, operation string) error {
+	return fmt.Errorf("%w: %s is backed by connection %s, which cannot %s", ErrRefused, f.Name, f.Connection, operation)
 }
 
 // Append implements [events.Log].
@@ -184,16 +182,11 @@ func (b Broker) publish(ctx context.Context, f *Feed, txn *eventspb.Txn) (receip
 }
 
 // Read implements [events.Log].
-func (b Broker) Read(ctx context.Context, req *eventspb.ReadRequest) (out *eventspb.ReadResponse, err error) {
-	f := b.backing(req.GetStream())
-	if f == nil {
-		return b.Builtin.Read(ctx, req)
+func (b Broker) Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error) {
+	if f := b.backing(req.GetStream()); f != nil {
+		return nil, unable(f, "be read by position; use a trigger, or the engine's own client")
 	}
-	err = with(ctx, b, f, "be read by position; use a trigger, or the engine's own client", func(r Reader) (err error) {
-		out, err = r.Read(ctx, f, req)
-		return err
-	})
-	return out, err
+	return b.Builtin.Read(ctx, req)
 }
 
 // Lease implements [events.Log]. A backed queue's redriven dead letters come first, from the

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,9 +17,13 @@ import (
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/connector/connectorpb"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/plugins"
 )
 
 const (
@@ -28,6 +33,10 @@ const (
 	minRestart, maxRestart = 200 * time.Millisecond, 10 * time.Second
 	// releaseAttempts lets the leader try for about ten minutes to release a deleted feed.
 	releaseAttempts = 60
+	// maxIdle is how long a node keeps the process of a connection that it does not use.
+	maxIdle = 2 * time.Minute
+	// maxChecks bounds the processes for connections that are not stored yet.
+	maxChecks = 4
 )
 
 // Config configures a Manager. All fields are required.
@@ -44,6 +53,10 @@ type Config struct {
 	Secret func(ctx context.Context, app, name string) ([]byte, error)
 	// Dial connects to an address, if the connection's app may.
 	Dial func(ctx context.Context, c *clusterpb.Connection, address string) (net.Conn, error)
+	// Launch starts a process that runs [Serve], limited to [ProcessMemory]. The name is for display.
+	Launch func(ctx context.Context, name string, conn plugins.ConnConfig) (Process, error)
+	// Budget bounds what the node holds for those processes.
+	Budget *budget.Budget
 	// Process is [dispatch.Dispatcher.Process].
 	Process func(context.Context, *events.Work) ([]*eventspb.Settle, error)
 	// Ask returns the result of [Manager.Reports] on each live node.
@@ -62,8 +75,13 @@ type Manager struct {
 	log      zerolog.Logger
 	draining context.Context
 	drain    context.CancelFunc
-	monitor  monitor
-	reports  reports
+	running  atomic.Bool   // until Run's consumers have ended
+	checks   chan struct{} // holds a token for each running Check
+	restarts *prometheus.CounterVec
+	// newClient is newRemote, except in tests on a fake clock.
+	newClient func(*clusterpb.Connection, *connectorpb.Envelope_Login) Client
+	monitor   monitor
+	reports   reports
 
 	mu      sync.Mutex
 	clients map[revision]*shared // guarded by mu
@@ -85,10 +103,11 @@ func revisionOf(view *state.View, c *clusterpb.Connection) revision {
 	}
 }
 
-// shared is a client, which closes when it is outdated and unused.
+// shared is a client, which closes when it is unused, and outdated or idle.
 type shared struct {
 	Client
-	users int // guarded by Manager.mu
+	users int       // guarded by Manager.mu
+	used  time.Time // guarded by Manager.mu
 }
 
 // New returns a Manager and registers its metrics.
@@ -96,34 +115,43 @@ func New(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, log: cfg.Logger.With().Str("component", "connector").Logger(), clients: map[revision]*shared{}}
 	m.draining, m.drain = context.WithCancel(context.Background())
 	m.reports.byFeed = map[*Feed]*feedReport{}
-	return m, m.monitor.register(cfg.Registerer, m.log)
+	m.checks, m.newClient = make(chan struct{}, maxChecks), m.newRemote
+	m.restarts = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "covey_connection_crashes_total", Help: "Times that a connection's process on this node crashed, hung or ran out of memory.",
+	}, []string{"app", "connection"})
+	return m, errors.Join(cfg.Registerer.Register(m.restarts), m.monitor.register(cfg.Registerer, m.log))
 }
 
 // use calls do with the client of an app's connection.
 func (m *Manager) use(ctx context.Context, app, name string, do func(Client) error) error {
-	view := m.cfg.View()
+	client, done, err := m.borrow(ctx, m.cfg.View(), app, name)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return do(client)
+}
+
+// borrow returns the client of a connection as it is in view. The client stays open until done.
+func (m *Manager) borrow(ctx context.Context, view *state.View, app, name string) (_ Client, done func(), _ error) {
 	c := view.Connection(state.AppName(app), name)
 	if c == nil {
-		return fmt.Errorf("no connection %s/%s; see `covey connection create --help`", app, name)
+		return nil, nil, fmt.Errorf("no connection %s/%s; see `covey connection create --help`", app, name)
 	}
 	at := revisionOf(view, c)
 	s := m.retain(at, nil)
 	if s == nil {
 		_, client, err := m.open(ctx, c)
 		if err != nil {
-			return fmt.Errorf("connection %s: %w", name, err)
+			return nil, nil, fmt.Errorf("connection %s: %w", name, err)
 		}
-		s = m.retain(at, &shared{Client: client})
-		if s.Client != client {
-			client.Close()
-		}
+		s = m.retain(at, &shared{Client: client}) // if another was faster, this one has no process yet
 	}
-	defer func() {
+	return s.Client, func() {
 		m.mu.Lock()
-		s.users--
-		m.mu.Unlock()
-	}()
-	return do(s.Client)
+		defer m.mu.Unlock()
+		s.users, s.used = s.users-1, time.Now()
+	}, nil
 }
 
 // retain returns the client of a revision, after storing fresh if there is none.
@@ -140,12 +168,12 @@ func (m *Manager) retain(at revision, fresh *shared) *shared {
 	return s
 }
 
-// closeUnused closes the unused clients that view has outdated, or all of them if it is nil.
+// closeUnused closes the unused clients that are idle or outdated in view. If view is nil, it closes all.
 func (m *Manager) closeUnused(view *state.View) {
 	var unused []Client
 	m.mu.Lock()
 	for at, s := range m.clients {
-		if s.users == 0 && (view == nil || revisionOf(view, view.Connection(state.AppName(at.app), at.name)) != at) {
+		if view == nil || s.users == 0 && (time.Since(s.used) > maxIdle || revisionOf(view, view.Connection(state.AppName(at.app), at.name)) != at) {
 			delete(m.clients, at)
 			unused = append(unused, s.Client)
 		}
@@ -166,6 +194,12 @@ func (m *Manager) engineOf(view *state.View, f *Feed) *Engine {
 func (m *Manager) Check(ctx context.Context, c *clusterpb.Connection) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	select {
+	case m.checks <- struct{}{}:
+		defer func() { <-m.checks }()
+	case <-ctx.Done():
+		return fmt.Errorf("%w: this node is testing %d other connections", errdefs.ErrOverloaded, maxChecks)
+	}
 	engine, client, err := m.open(ctx, c)
 	if err != nil {
 		return err
@@ -260,15 +294,34 @@ func sourceFeed(view *state.View, s *clusterpb.Source) *Feed {
 // Drain stops the consumers of triggers for good. They finish the events in process.
 func (m *Manager) Drain() { m.drain() }
 
+// AwaitDrain waits until those events are acknowledged, or ctx is done.
+func (m *Manager) AwaitDrain(ctx context.Context) {
+	for m.running.Load() && backoff.Sleep(ctx, 10*time.Millisecond) {
+	}
+}
+
 // Run consumes for triggers until ctx is done, which cancels the events in process.
 func (m *Manager) Run(ctx context.Context) error {
-	defer m.closeUnused(nil)
+	var closer sync.WaitGroup
+	defer closer.Wait()
+	closer.Go(func() {
+		for backoff.Sleep(ctx, time.Second) {
+			m.closeUnused(m.cfg.View())
+		}
+	})
+	m.running.Store(true)
+	defer m.running.Store(false)
 	m.supervise(ctx, m.draining, func(view *state.View) []*Feed {
-		m.closeUnused(view)
 		return slices.DeleteFunc(m.feeds(view, ""), func(f *Feed) bool {
 			return f.Trigger == nil || f.Trigger.GetDisabled() || !m.cfg.Consuming(view)
 		})
 	})
+	return nil
+}
+
+// Close ends the processes of all connections. Call it after Run and Lead have returned.
+func (m *Manager) Close() error {
+	m.closeUnused(nil)
 	return nil
 }
 
@@ -284,8 +337,8 @@ func (m *Manager) Lead(ctx context.Context) {
 		feeds := m.feeds(view, "")
 		for _, old := range before {
 			if !slices.ContainsFunc(feeds, func(f *Feed) bool { return f.Group == old.Group }) {
-				c := earlier.Connection(state.AppName(old.App), old.Connection)
-				work.Go(func() { m.release(ctx, c, old) })
+				then := earlier
+				work.Go(func() { m.release(ctx, then, old) })
 			}
 		}
 		before, earlier = feeds, view
@@ -296,12 +349,12 @@ func (m *Manager) Lead(ctx context.Context) {
 	})
 }
 
-// release deletes a feed's position on its server.
-func (m *Manager) release(ctx context.Context, c *clusterpb.Connection, f *Feed) {
+// release deletes a feed's position on its server. The feed exists in view.
+func (m *Manager) release(ctx context.Context, view *state.View, f *Feed) {
 	_ = m.clearIncidents(ctx, f) // if they stay, they are not shown and go with the app
-	_, client, err := m.open(ctx, c)
+	client, done, err := m.borrow(ctx, view, f.App, f.Connection)
 	if err == nil {
-		defer client.Close()
+		defer done()
 		err = retryRelease(ctx, client, f)
 	}
 	if err != nil && m.cfg.View().Connection(state.AppName(f.App), f.Connection) != nil { // otherwise see Deleting
@@ -333,10 +386,10 @@ func (m *Manager) Deleting(ctx context.Context, view *state.View, app, name stri
 		if name != "" && f.Name != name {
 			continue
 		}
-		if _, client, err := m.open(ctx, view.Connection(state.AppName(app), f.Connection)); err != nil {
+		if client, done, err := m.borrow(ctx, view, app, f.Connection); err != nil {
 			failures[f] = err
 		} else {
-			defer client.Close()
+			defer done()
 			clients[f] = client
 		}
 	}

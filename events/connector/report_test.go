@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/connector/connectorpb"
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
@@ -76,13 +76,13 @@ func newPair(t *testing.T) *pair {
 		n := new(pairNode)
 		var err error
 		if n.Manager, err = New(Config{
-			Engines: []Engine{{Name: "nats", Kinds: []string{"jetstream"}, Open: func(*Server) (Client, error) { return lagging{lag: &p.lag}, nil }}},
+			Engines: []Engine{{Name: "nats", Kinds: []string{"jetstream"}}},
 			View:    p.View, Self: func() state.NodeID { return member.ID }, Ask: p.ask, Store: store,
-			Dial:   func(context.Context, *clusterpb.Connection, string) (net.Conn, error) { return nil, net.ErrClosed },
 			Logger: zerolog.New(zerolog.SyncWriter(&n.log)), Registerer: prometheus.NewRegistry(),
 		}); err != nil {
 			t.Fatal(err)
 		}
+		n.newClient = func(*clusterpb.Connection, *connectorpb.Envelope_Login) Client { return lagging{lag: &p.lag} }
 		n.feed = n.feeds(p.View(), "")[0]
 		n.sink, n.stop = n.Manager.sink(t.Context(), n.feed), n.track(n.feed)
 		p.nodes[i] = n
@@ -197,7 +197,7 @@ func TestIncidentsStayUntilCleared(t *testing.T) {
 		}
 		p.expect("")
 		record(a, "a gap")
-		a.release(t.Context(), p.View().Connection("shop", "bus"), a.feed)
+		a.release(t.Context(), p.View(), a.feed)
 		p.expect("")
 	})
 }

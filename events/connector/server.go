@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events/connector/connectorpb"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
@@ -77,37 +78,45 @@ func parseURL(engines []Engine, text string) (*Engine, *Server, error) {
 	return &engines[i], s, nil
 }
 
-// open returns a client for c, which need not be stored yet.
+// open returns a client for c, which need not be stored yet. Its process starts at its first use.
 func (m *Manager) open(ctx context.Context, c *clusterpb.Connection) (*Engine, Client, error) {
-	engine, s, err := parseURL(m.cfg.Engines, c.GetUrl())
+	engine, _, err := parseURL(m.cfg.Engines, c.GetUrl())
 	if err != nil {
 		return nil, nil, err
 	}
-	var password, key []byte
-	for name, value := range map[*string]*[]byte{&c.PasswordSecret: &password, &c.KeySecret: &key} {
+	login := &connectorpb.Envelope_Login{Url: c.GetUrl(), Ca: c.GetCa(), Certificate: c.GetCertificate()}
+	for name, value := range map[*string]*[]byte{&c.PasswordSecret: &login.Password, &c.KeySecret: &login.Key} {
 		if *name != "" {
 			if *value, err = m.cfg.Secret(ctx, c.GetApp(), *name); err != nil {
 				return nil, nil, err
 			}
 		}
 	}
+	return engine, m.newClient(c, login), nil
+}
+
+// openEngine returns the engine's own client. It runs in the connection's process.
+func openEngine(engines []Engine, c *connectorpb.Envelope_Login, dial func(context.Context, string, string) (net.Conn, error)) (Client, error) {
+	engine, s, err := parseURL(engines, c.GetUrl())
+	if err != nil {
+		return nil, err
+	}
+	password, key := c.GetPassword(), c.GetKey()
 	s.Password, s.TLS = strings.TrimRight(string(password), "\r\n"), &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.GetCa() != "" {
 		if s.TLS.RootCAs = x509.NewCertPool(); !s.TLS.RootCAs.AppendCertsFromPEM([]byte(c.GetCa())) {
-			return nil, nil, errors.New("the CA is not a PEM certificate")
+			return nil, errors.New("the CA is not a PEM certificate")
 		}
 	}
 	if c.GetCertificate() != "" || key != nil {
 		pair, err := tls.X509KeyPair([]byte(c.GetCertificate()), key)
 		if err != nil {
-			return nil, nil, fmt.Errorf("a client certificate needs --client-cert and --key-secret, both in PEM: %w", err)
+			return nil, fmt.Errorf("a client certificate needs --client-cert and --key-secret, both in PEM: %w", err)
 		}
 		s.TLS.Certificates = []tls.Certificate{pair}
 	}
-	s.Secure = s.Secure || c.GetCa() != "" || key != nil
-	s.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.cfg.Dial(ctx, c, address) }
-	client, err := engine.Open(s)
-	return engine, client, err
+	s.Secure, s.Dial = s.Secure || c.GetCa() != "" || key != nil, dial
+	return engine.Open(s)
 }
 
 // Explain adds a remedy to a failure, unless that is empty. Failures of TLS and of the network

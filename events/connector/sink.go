@@ -5,12 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
+
+// commitTimeout includes storing the large events as blobs.
+const commitTimeout = time.Minute
 
 // sink returns the Sink of a feed. ctx bounds the events in process.
 func (m *Manager) sink(ctx context.Context, f *Feed) Sink {
@@ -47,13 +52,19 @@ func (m *Manager) policy(f *Feed) Policy {
 
 // commit implements [Sink.Commit]. The checkpoint is an item in the feed's keyspace.
 func (m *Manager) commit(ctx context.Context, f *Feed, c Checkpoint, messages []*eventspb.Message) (uint64, error) {
-	if engine := m.engineOf(m.cfg.View(), f); len(messages) > 0 && (engine == nil || !engine.Copies) {
+	view := m.cfg.View()
+	if engine := m.engineOf(view, f); len(messages) > 0 && (engine == nil || !engine.Copies) {
 		return 0, fmt.Errorf("copying events is %w for %s", ErrRefused, f.Name)
 	} else if len(c.Value) > MaxCheckpoint {
 		return 0, fmt.Errorf("a checkpoint of %d bytes is %w", len(c.Value), ErrRefused)
 	} else if len(messages) == 0 {
+		if !slices.ContainsFunc(m.feeds(view, f.App), func(now *Feed) bool { return now.Group == f.Group }) {
+			return 0, errdefs.New(errdefs.ErrNotFound, f.Name+" is deleted") // its checkpoint would stay behind
+		}
 		ctx = events.WithoutQuota(ctx)
 	}
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
 	ctx, write := events.BeginWrite(ctx, f.App)
 	defer write.End()
 	txn := &eventspb.Txn{

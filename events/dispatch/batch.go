@@ -347,10 +347,8 @@ func (d *Dispatcher) sleep(ctx context.Context, delay time.Duration) bool {
 
 // invokeOnce makes one call and copies the parts of the response that are needed later.
 func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string) outcome {
-	if req.Exclusive {
-		b.d.exclusive.Add(1)
-		defer b.d.exclusive.Add(-1)
-	}
+	b.d.calls.Add(1)
+	defer b.d.calls.Add(-1)
 	start := time.Now()
 	resp, node, err := b.d.cfg.Invoker.Deliver(ctx, req, avoid)
 	defer resp.Release()

@@ -27,8 +27,8 @@ type Dispatcher struct {
 	pacers  pacers
 	// jobs maps the call of each running job to its description.
 	jobs sync.Map
-	// exclusive counts the running calls under exclusive leases.
-	exclusive atomic.Int64
+	// calls counts the running calls and notifications.
+	calls atomic.Int64
 	// draining is done once this node stops accepting work.
 	draining context.Context
 	drain    context.CancelFunc
@@ -55,21 +55,21 @@ func New(cfg Config) (*Dispatcher, error) {
 // are released, and running calls continue.
 func (d *Dispatcher) Drain() { d.drain() }
 
-// AwaitExclusive waits until no ordered call or job is running, or ctx is done. Such a call may
-// run on another node, where cancelling it could kill an instance that others share.
-func (d *Dispatcher) AwaitExclusive(ctx context.Context) {
-	for d.exclusive.Load() > 0 && backoff.Sleep(ctx, 10*time.Millisecond) {
+// AwaitCalls waits until no call or notification is running, or ctx is done. A call may run on
+// another node, where it would go on if this one stopped, and its event would run twice.
+func (d *Dispatcher) AwaitCalls(ctx context.Context) {
+	for d.calls.Load() > 0 && backoff.Sleep(ctx, 10*time.Millisecond) {
 	}
 }
 
 // Pause stops or resumes the leasing of messages. Those that are leased already are processed.
 func (d *Dispatcher) Pause(on bool) { d.pause.set(on) }
 
-// Held returns the number of slots that leased messages take, which is at least one for each.
-func (d *Dispatcher) Held() int {
+// Busy reports whether the node holds leased messages, or is calling a function for an engine's.
+func (d *Dispatcher) Busy() bool {
 	d.slots.mu.Lock()
 	defer d.slots.mu.Unlock()
-	return d.cfg.Slots - d.slots.free
+	return d.slots.free < d.cfg.Slots || d.calls.Load() > 0
 }
 
 // Run leases and processes messages until ctx is done. It then cancels running calls,

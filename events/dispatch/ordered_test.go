@@ -101,7 +101,7 @@ func TestLosingOneExclusiveLeaseCancelsItsBatch(t *testing.T) {
 			}
 			brief, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			if b.d.AwaitExclusive(brief); brief.Err() == nil {
+			if b.d.AwaitCalls(brief); brief.Err() == nil {
 				t.Error("a drain does not wait for the call")
 			}
 			revoke(events.ErrLeaseLost)

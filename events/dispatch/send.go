@@ -126,6 +126,8 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 
 // notify makes one attempt to send an event to a receiver.
 func (d *Dispatcher) notify(ctx context.Context, app, receiver string, e notify.Event) outcome {
+	d.calls.Add(1)
+	defer d.calls.Add(-1)
 	err := d.cfg.Notify(ctx, app, receiver, e)
 	status, answered := errors.AsType[*notify.StatusError](err)
 	switch {
@@ -140,6 +142,8 @@ func (d *Dispatcher) notify(ctx context.Context, app, receiver string, e notify.
 }
 
 func (d *Dispatcher) post(ctx context.Context, app, url string, t *events.Task) outcome {
+	d.calls.Add(1)
+	defer d.calls.Add(-1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if t.Revoked != nil {

@@ -27,6 +27,8 @@ const (
 	// Event is the payloads of the events that an app is handling. The share is small,
 	// because events can wait in their queue and their handlers' host calls cannot.
 	Event Kind = "event"
+	// Connector is the messages and sockets of the processes of an app's connections.
+	Connector Kind = "connector"
 	// Key is the requests that name an existing access key, until their signature is verified.
 	Key Kind = "key"
 	// Result is the results that an app's instances are still sending. They have their

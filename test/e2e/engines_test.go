@@ -225,7 +225,7 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 	testJobFromJetStream(o, js)
 	testAppDeletion(o, db, sql)
 
-	// Events flow from both servers while the leader dies, a node joins and the servers restart.
+	// Events flow from both servers while the connectors and the leader die, a node joins and the servers restart.
 	messages, changes := deployRelay(o, "messages"), deployRelay(o, "changes")
 	const delivery = " --batch 50 --attempts 2 --min-backoff 100ms --max-backoff 100ms"
 	o.do("trigger create messages messages --jetstream bus/ORDERS" + delivery)
@@ -248,6 +248,7 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 		changes.await(t, from)
 	}
 	send()
+	c.signalConnectors(syscall.SIGKILL)
 	send()
 	leader.kill()
 	send()

@@ -601,7 +601,7 @@ func (k *kafkaRig) faults(t *testing.T) {
 			k.exports(t, `covey_connection_up{app="default",connection="k"} 0`)
 			k.startBroker(t)
 		},
-		func() {},
+		func() { k.signalConnectors(syscall.SIGKILL) },
 	} {
 		var records []*kgo.Record
 		for n := round * total / rounds; n < (round+1)*total/rounds; n++ {
