@@ -63,7 +63,7 @@ demo: build ## three nodes on loopback, a photograph through each, the leader ki
 	@scripts/compile -ldflags '-s -w' -o build/functions/ ./plugins/examples/thumbnail
 	@KEEP=$(KEEP) scripts/demo
 
-bench: build examples ## benchmarks (root; QUICK=1 shortens them, PARTS=spike,paths or ONLY=REGEXP selects some, BASELINE=BINARY compares starts)
+bench: build examples ## benchmarks (root; QUICK=1 shortens them, PARTS=spike,paths or ONLY=REGEXP selects some, BASELINE=BINARY compares starts and Kafka)
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
 	$(GO) run ./cmd/covey-bench $(if $(QUICK),-quick) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
 		$(if $(or $(WRITE),$(if $(PARTS)$(value ONLY),,all)),-write docs/internals/benchmarks.md)

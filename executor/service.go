@@ -106,7 +106,8 @@ func (s *Service) spawn(ctx context.Context, box *sandbox.Sandbox, spec ServiceS
 	output.Go(func() { s.read(lines, filter) })
 	run := sandbox.Spec{
 		Instance: "service-" + strconv.FormatUint(serviceSerial.Add(1), 10), Code: spec.Program, Args: spec.Args,
-		Env:   append(plugins.Environment(), "GOMEMLIMIT="+strconv.FormatInt(spec.Memory/4*3, 10)),
+		// With its small heap, the default GOGC would collect every few milliseconds.
+		Env:   append(plugins.Environment(), "GOGC=400", "GOMEMLIMIT="+strconv.FormatInt(spec.Memory/4*3, 10)),
 		Files: []*os.File{theirs}, Stdout: printed, Stderr: printed, Memory: spec.Memory,
 	}
 	for _, name := range []string{"SSL_CERT_FILE", "SSL_CERT_DIR"} { // it trusts the CAs that the node trusts

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	kafkaTopic, kafkaPartitions = "bench", 12
+	kafkaPartitions, kafkaRounds = 12, 3
 	// sleeperFunction is this program as a function that takes a second for each call.
 	sleeperFunction = "sleeper"
 )
@@ -48,38 +48,74 @@ func (b *bench) kafka(ctx context.Context) error {
 	}
 	defer broker.kill()
 	writer, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.TransactionalID("bench"), kgo.TransactionTimeout(15*time.Minute),
-		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(64<<10), kgo.DefaultProduceTopic(kafkaTopic))
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(64<<10))
 	if err != nil {
 		return err
 	}
 	defer writer.Close()
-	if err := await(ctx, 5*time.Minute, func() error {
-		_, err := kadm.NewClient(writer).CreateTopic(ctx, kafkaPartitions, 1, nil, kafkaTopic)
-		return err
-	}); err != nil {
-		return err
-	}
-	if err := b.kafkaRate(ctx, address, writer); err != nil {
+	if err := b.kafkaRates(ctx, address, writer); err != nil {
 		return err
 	}
 	return b.kafkaBacklog(ctx, address, dir)
 }
 
-// kafkaRate fills the topic in one transaction, whose commit is the starting signal.
-func (b *bench) kafkaRate(ctx context.Context, address string, writer *kgo.Client) error {
-	on, events := b.cluster, b.plan.kafkaEvents
-	if err := errors.Join(on.deploy(ctx, "consumer", b.echo, wire.FunctionSpec{Concurrency: 64, Min: 3}), consumeKafka(ctx, on, address, "consumer"), writer.BeginTransaction()); err != nil {
+// kafkaRates reports the medians of a few rounds. With -baseline, a cluster of that binary runs before each.
+func (b *bench) kafkaRates(ctx context.Context, address string, writer *kgo.Client) (err error) {
+	clusters := []*nodes{b.cluster}
+	if b.baseline != "" {
+		old, err := startCluster(ctx, b.baseline, b.dir, len(b.cluster.members))
+		if err != nil {
+			return fmt.Errorf("baseline: %w", err)
+		}
+		defer old.stop()
+		clusters = append(clusters, old)
+	}
+	var rates, cpus [2][]float64
+	var last row
+	for round := range kafkaRounds {
+		for i, on := range slices.Backward(clusters) {
+			if last, err = b.kafkaRate(ctx, on, address, topicOf(round, i), writer); err != nil {
+				return err
+			}
+			rates[i], cpus[i] = append(rates[i], last.Value), append(cpus[i], last.CPUUS)
+		}
+	}
+	bare, err := consumeBare(ctx, address, b.plan.kafkaEvents)
+	last.Bytes, last.Value, last.Ratio, last.CPUUS = bare.Bytes, median(rates[0]), median(rates[0])/bare.Value, median(cpus[0])
+	b.report.add(bare, last)
+	if b.baseline != "" {
+		old := median(rates[1])
+		b.report.add(row{
+			Name: "kafka_baseline", Bytes: bare.Bytes, Unit: "events/s", Value: old, Ratio: old / bare.Value, CPUUS: median(cpus[1]),
+			note: fmt.Sprintf("the baseline binary; this one has %.2f of its rate", last.Value/old),
+		})
+	}
+	return err
+}
+
+func topicOf(round, cluster int) string { return fmt.Sprint("bench", round, "-", cluster) }
+
+// kafkaRate fills a new topic in one transaction, whose commit is the starting signal.
+func (b *bench) kafkaRate(ctx context.Context, on *nodes, address, topic string, writer *kgo.Client) (row, error) {
+	events := b.plan.kafkaEvents
+	if err := await(ctx, 5*time.Minute, func() error {
+		_, err := kadm.NewClient(writer).CreateTopic(ctx, kafkaPartitions, 1, nil, topic)
 		return err
+	}); err != nil {
+		return row{}, err
+	}
+	if err := errors.Join(on.deploy(ctx, "consumer", b.echo, wire.FunctionSpec{Concurrency: 64, Min: 3}), consumeKafka(ctx, on, address, topic, "consumer"), writer.BeginTransaction()); err != nil {
+		return row{}, err
 	}
 	written := kgo.AbortingFirstErrPromise(writer)
 	for n := range events {
 		value := fmt.Appendf(nil, `{"sensor":"sensor-%04d","n":%d,"value":%.3f,"unit":"celsius","token":"%016x"}`, n%1000, n, 100*rand.Float64(), rand.Uint64())
-		writer.Produce(ctx, &kgo.Record{Value: value}, written.Promise())
+		writer.Produce(ctx, &kgo.Record{Topic: topic, Value: value}, written.Promise())
 	}
-	shares, err := awaitShares(ctx, on, kadm.NewClient(writer))
+	shares, err := awaitShares(ctx, on, kadm.NewClient(writer), topic)
 	before, err1 := on.groups(ctx, on.members[0], "applied_index")
 	if err := errors.Join(err, err1, written.Err()); err != nil {
-		return err
+		return row{}, err
 	}
 	cpu := func() (all time.Duration) {
 		for _, m := range on.members {
@@ -89,12 +125,12 @@ func (b *bench) kafkaRate(ctx context.Context, address string, writer *kgo.Clien
 	}
 	used, started := cpu(), time.Now()
 	if err := writer.EndTransaction(ctx, kgo.TryCommit); err != nil {
-		return err
+		return row{}, err
 	}
 	if err := await(ctx, time.Hour, func() error {
 		left := float64(events)
 		for _, m := range on.members {
-			done, err := on.scrape(ctx, m, `covey_dispatch_settled_total{queue="trigger/default/kafka",verdict="`)
+			done, err := on.scrape(ctx, m, settledOf(topic))
 			if left -= done["done"]; err != nil {
 				return err
 			}
@@ -104,48 +140,48 @@ func (b *bench) kafkaRate(ctx context.Context, address string, writer *kgo.Clien
 		}
 		return nil
 	}); err != nil {
-		return err
+		return row{}, err
 	}
 	rate, used := float64(events)/time.Since(started).Seconds(), cpu()-used
 	after, err := on.groups(ctx, on.members[0], "applied_index")
-	if err := errors.Join(err, on.client.DeleteFunctionWithTriggers(ctx, "default", "consumer")); err != nil {
-		return err
-	}
-	bare, err := consumeBare(ctx, address, events)
-	b.report.add(bare, row{
-		Name: "kafka_function", Bytes: bare.Bytes, Unit: "events/s", Value: rate, Ratio: rate / bare.Value, CPUUS: micros(used) / float64(events),
+	return row{
+		Name: "kafka_function", Unit: "events/s", Value: rate, CPUUS: micros(used) / float64(events),
 		note: fmt.Sprintf("batches of %d; partitions per node %v; %v entries in the events log", batchEvents, shares, after["events"]-before["events"]),
-	})
-	return err
+	}, errors.Join(err, on.client.DeleteFunctionWithTriggers(ctx, "default", "consumer"))
+}
+
+// settledOf returns the start of the metric that counts the events of a topic's trigger.
+func settledOf(topic string) string {
+	return `covey_dispatch_settled_total{queue="trigger/default/` + topic + `",verdict="`
 }
 
 // consumeKafka lets a function consume the whole topic.
-func consumeKafka(ctx context.Context, on *nodes, address, function string) error {
+func consumeKafka(ctx context.Context, on *nodes, address, topic, function string) error {
 	return await(ctx, time.Minute, func() error {
 		err := on.approveLoopback(ctx)
 		if err == nil {
 			err = on.client.PutConnection(ctx, "default", "kafka", wire.ConnectionSpec{URL: "kafka://" + address})
 		}
 		if err == nil {
-			_, err = on.client.PutTrigger(ctx, "default", "kafka", wire.TriggerSpec{Function: function, Kafka: "kafka/" + kafkaTopic, Batch: batchEvents, Start: "all"}, 0)
+			_, err = on.client.PutTrigger(ctx, "default", topic, wire.TriggerSpec{Function: function, Kafka: "kafka/" + topic, Batch: batchEvents, Start: "all"}, 0)
 		}
 		return err
 	})
 }
 
 // awaitShares returns the number of partitions of each node, once every node has some.
-func awaitShares(ctx context.Context, on *nodes, admin *kadm.Client) (shares []int, err error) {
+func awaitShares(ctx context.Context, on *nodes, admin *kadm.Client, topic string) (shares []int, err error) {
 	err = await(ctx, 5*time.Minute, func() error {
 		time.Sleep(time.Second)
 		groups, err := admin.DescribeGroups(ctx)
 		shares = nil
 		for _, g := range groups {
 			for _, m := range g.Members {
-				if assigned, ok := m.Assigned.AsConsumer(); ok && len(assigned.Topics) > 0 {
+				if assigned, ok := m.Assigned.AsConsumer(); ok && len(assigned.Topics) > 0 && assigned.Topics[0].Topic == topic {
 					shares = append(shares, len(assigned.Topics[0].Partitions))
 				}
 			}
-			if len(shares) == len(on.members) && len(g.AssignedPartitions()[kafkaTopic]) == kafkaPartitions {
+			if len(shares) == len(on.members) && len(g.AssignedPartitions()[topic]) == kafkaPartitions {
 				return nil
 			}
 		}
@@ -156,7 +192,7 @@ func awaitShares(ctx context.Context, on *nodes, admin *kadm.Client) (shares []i
 
 // consumeBare reads the topic with franz-go's defaults, and encodes each batch as a JSON array.
 func consumeBare(ctx context.Context, address string, events int) (row, error) {
-	reader, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.ConsumeTopics(kafkaTopic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	reader, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.ConsumeTopics(topicOf(0, 0)), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if err != nil {
 		return row{}, err
 	}
@@ -191,14 +227,20 @@ func (b *bench) kafkaBacklog(ctx context.Context, address, dir string) error {
 	defer on.stop()
 	self, err := os.Executable()
 	err = errors.Join(err, on.deploy(ctx, sleeperFunction, self, wire.FunctionSpec{Concurrency: 64}))
-	before, peak := anonymous(on.members[0].pid()), 0.0
+	memory := func() (kib float64) { // includes the connector
+		for _, pid := range append(descendants(on.members[0].pid()), on.members[0].pid()) {
+			kib += anonymous(pid)
+		}
+		return kib
+	}
+	before, peak := memory(), 0.0
 	if err == nil {
-		err = consumeKafka(ctx, on, address, sleeperFunction)
+		err = consumeKafka(ctx, on, address, topicOf(0, 0), sleeperFunction)
 	}
 	for end := time.Now().Add(3 * b.plan.idleWindow); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		peak = max(peak, anonymous(on.members[0].pid()))
+		peak = max(peak, memory())
 	}
-	done, err1 := on.scrape(ctx, on.members[0], `covey_dispatch_settled_total{queue="trigger/default/kafka",verdict="`)
+	done, err1 := on.scrape(ctx, on.members[0], settledOf(topicOf(0, 0)))
 	b.report.add(row{
 		Name: "kafka_backlog", Unit: "MiB", Value: (peak - before) / 1024,
 		note: fmt.Sprintf("added to one node by a backlog of %d, of which a slow function took %v", b.plan.kafkaEvents, done["done"]),

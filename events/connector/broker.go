@@ -26,7 +26,7 @@ type Producer interface {
 }
 
 // Receiver is a Producer whose queues clients can poll. Its leases have a Token, with which
-// any node can settle them.
+// any node can settle them. Lease returns at most one Work.
 type Receiver interface {
 	Lease(ctx context.Context, f *Feed, req *eventspb.LeaseRequest, sink Sink) ([]*events.Work, error)
 	Extend(ctx context.Context, f *Feed, lease *eventspb.Lease, timeout time.Duration) error

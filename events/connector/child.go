@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -250,13 +251,8 @@ func (c *child) serveSink(ctx context.Context, l *loan, op string, in, out *enve
 		disarm(l.feed, m)
 	}
 	switch {
-	case op == opProcess && l.feed.Trigger != nil && len(in.GetDeliveries()) > 0:
-		l.busy.Add(1)
-		defer l.busy.Add(-1)
-		defer l.served.Add(1)
-		verdicts, err := l.sink.Process(workOf(l.feed, in.GetDeliveries(), ctx))
-		out.Settles = withoutLeases(verdicts)
-		return err
+	case op == opProcess && l.feed.Trigger != nil:
+		out.Settles, err = l.process(ctx, in)
 	case op == opPolicy:
 		out.Value, err = json.Marshal(l.sink.Policy())
 	case op == opCheckpoint:
@@ -266,9 +262,9 @@ func (c *child) serveSink(ctx context.Context, l *loan, op string, in, out *enve
 	case op == opCommit:
 		out.Number, err = l.sink.Commit(ctx, Checkpoint{in.GetValue(), in.GetNumber()}, in.GetMessages()...)
 	case op == opBury && len(in.GetMessages()) == 1 && len(in.GetSettles()) == 1:
-		dead := in.GetSettles()[0]
-		dead.Lease, dead.Reason = leaseOf(l.feed, dead.GetLease()), printable(dead.GetReason(), maxText)
-		err = l.sink.Bury(ctx, in.GetMessages()[0], dead)
+		claim := in.GetSettles()[0]
+		lease := &eventspb.Lease{Queue: l.feed.Name, Seq: claim.GetLease().GetSeq(), Attempt: claim.GetLease().GetAttempt()}
+		err = l.sink.Bury(ctx, in.GetMessages()[0], &eventspb.Settle{Lease: lease, Verdict: claim.GetVerdict(), Reason: printable(claim.GetReason(), 4<<10)})
 	case op == opReport:
 		l.sink.Report(string(in.GetValue()), decodeError(in.GetError()))
 	case op == opIncident && in.GetError() != nil:
@@ -281,27 +277,26 @@ func (c *child) serveSink(ctx context.Context, l *loan, op string, in, out *enve
 	return err
 }
 
-// workOf turns deliveries from a process into work of its own feed, whatever they claim.
-// revoked may be nil.
-func workOf(f *Feed, deliveries []*eventspb.Delivery, revoked context.Context) *events.Work {
-	w, tasks := &events.Work{Queue: f.Name, Tasks: make([]*events.Task, len(deliveries))}, make([]events.Task, len(deliveries))
-	for i, d := range deliveries {
-		if d.Message == nil {
-			d.Message = new(eventspb.Message)
-		}
-		disarm(f, d.Message)
-		d.Lease = leaseOf(f, d.GetLease())
-		tasks[i], w.Tasks[i] = events.Task{Delivery: d, Revoked: revoked}, &tasks[i]
+// process runs the tasks in a message. They are revoked if the process cancels the call, or ends.
+func (l *loan) process(ctx context.Context, in *envelope) ([]*eventspb.Settle, error) {
+	w, err := decodeTasks(in, l.feed)
+	if err != nil || len(w.Tasks) == 0 {
+		return nil, err
 	}
-	return w
-}
-
-func leaseOf(f *Feed, l *eventspb.Lease) *eventspb.Lease {
-	if l == nil {
-		l = new(eventspb.Lease)
+	for _, t := range w.Tasks {
+		t.Revoked = ctx
 	}
-	l.Queue, l.Attempt, l.Job, l.Fence = f.Name, max(l.GetAttempt(), 1), false, 0
-	return l
+	l.busy.Add(1)
+	defer l.busy.Add(-1)
+	defer l.served.Add(1)
+	verdicts, err := l.sink.Process(w)
+	if !slices.ContainsFunc(verdicts, func(v *eventspb.Settle) bool { return v.GetVerdict() != eventspb.Verdict_VERDICT_DONE }) {
+		return nil, err
+	}
+	for i, v := range verdicts {
+		verdicts[i] = &eventspb.Settle{Verdict: v.GetVerdict(), DelayMs: v.GetDelayMs(), Reason: v.GetReason(), FailedOn: v.GetFailedOn()}
+	}
+	return verdicts, err
 }
 
 // disarm removes from a message all that could read another app's blob, name another caller or
@@ -313,20 +308,6 @@ func disarm(f *Feed, m *eventspb.Message) {
 	if named {
 		m.Attributes[events.AttrCaller] = "connection/" + f.Connection
 	}
-}
-
-// withoutLeases returns verdicts as opProcess sends them.
-func withoutLeases(verdicts []*eventspb.Settle) (bare []*eventspb.Settle) {
-	for _, v := range verdicts {
-		if v.GetVerdict() == eventspb.Verdict_VERDICT_DONE {
-			continue
-		}
-		for _, v := range verdicts {
-			bare = append(bare, &eventspb.Settle{Verdict: v.GetVerdict(), DelayMs: v.GetDelayMs(), Reason: v.GetReason(), FailedOn: v.GetFailedOn()})
-		}
-		break
-	}
-	return bare
 }
 
 // dial connects to an address that the app may reach, and passes the process a Unix socket that

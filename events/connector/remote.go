@@ -159,12 +159,14 @@ func (r *remote) Lease(ctx context.Context, f *Feed, req *eventspb.LeaseRequest,
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(req.GetWaitMs())*time.Millisecond+checkTimeout)
 	defer cancel()
 	out, err := r.call(ctx, opLease, f, &sink, &envelope{LeaseRequest: req})
-	if n := len(out.GetDeliveries()); err != nil || n == 0 {
+	if err != nil || out.GetObjects() == 0 {
 		return nil, err
-	} else if n > int(max(req.GetMax(), 1)) {
-		return nil, errors.New("its connector leased more messages than were asked for")
 	}
-	return []*events.Work{workOf(f, out.GetDeliveries(), nil)}, nil
+	w, err := decodeTasks(out, f)
+	if err != nil || len(w.Tasks) > int(max(req.GetMax(), 1)) {
+		return nil, errors.New("its connector did not return the messages that were asked for")
+	}
+	return []*events.Work{w}, nil
 }
 
 // Extend implements [Receiver].

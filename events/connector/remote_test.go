@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -122,7 +123,7 @@ func TestAProcessCannotSpeakForAnotherFeed(t *testing.T) {
 	forged := &eventspb.Message{Id: "1", Blob: strings.Repeat("a", 64), BlobBytes: 1, Attributes: map[string]string{
 		"color": "red", events.AttrCaller: "token/admin", events.ReservedPrefix + "callback": "http://x",
 	}}
-	lease := &eventspb.Lease{Queue: "trigger/bank/payments", Seq: 7, Fence: 99, Job: true}
+	lease := &eventspb.Lease{Queue: "trigger/bank/payments", Seq: 7, Attempt: 1, Fence: 99, Job: true}
 	var kept Sink
 	r, f := newRemote(t, 1<<30, func(ctx context.Context, _ *Server, sink Sink) error {
 		kept = sink
@@ -267,12 +268,50 @@ func TestAProcessThatIgnoresAStopIsKilledOnceItsEventsHaveEnded(t *testing.T) {
 	})
 }
 
-func FuzzObjects(f *testing.F) {
-	seed, _ := proto.Marshal(&envelope{Deliveries: []*eventspb.Delivery{{Message: &eventspb.Message{Attributes: map[string]string{"a": "b"}}}}})
+// fill gives every field of m a value.
+func fill(m protoreflect.Message) {
+	for i := range m.Descriptor().Fields().Len() {
+		switch field := m.Descriptor().Fields().Get(i); {
+		case field.IsMap():
+			m.Mutable(field).Map().Set(protoreflect.ValueOfString("name").MapKey(), protoreflect.ValueOfString("value"))
+		case field.IsList():
+			fill(m.Mutable(field).List().AppendMutable().Message())
+		case field.Message() != nil:
+			fill(m.Mutable(field).Message())
+		default:
+			m.Set(field, protoreflect.ValueOf(map[protoreflect.Kind]any{
+				protoreflect.BoolKind: true, protoreflect.StringKind: string(field.Name()), protoreflect.BytesKind: []byte(field.Name()),
+				protoreflect.Int32Kind: int32(-i), protoreflect.Int64Kind: int64(-i), protoreflect.Uint32Kind: uint32(i + 2), protoreflect.Uint64Kind: uint64(i + 2),
+			}[field.Kind()]))
+		}
+	}
+}
+
+func TestEveryFieldOfADeliveryCrossesOrIsWithheld(t *testing.T) {
+	t.Parallel()
+	want, e := new(eventspb.Delivery), new(envelope)
+	fill(want.ProtoReflect())
+	encodeTasks(e, work(t.Context(), want).Tasks)
+	got, err := decodeTasks(e, &Feed{Name: "own"})
+	want.Lease.Queue, want.Lease.Job, want.Lease.Fence, want.Position, want.Message.Blob, want.Message.BlobBytes = "own", false, 0, 0, "", 0
+	if err != nil || !proto.Equal(got.Tasks[0].Delivery, want) {
+		t.Errorf("got %v, %v\nwant %v", got.Tasks[0].Delivery, err, want)
+	}
+}
+
+func FuzzEnvelope(f *testing.F) {
+	full, e := new(eventspb.Delivery), new(envelope)
+	fill(full.ProtoReflect())
+	encodeTasks(e, work(f.Context(), full, full).Tasks)
+	seed, _ := proto.Marshal(e)
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e := new(envelope)
-		if n, err := objects(b, e.ProtoReflect().Descriptor()); err == nil && proto.Unmarshal(b, e) == nil && n < int64(len(e.GetDeliveries())+len(e.GetMessages())) {
+		n, err := objects(b, e.ProtoReflect().Descriptor())
+		if err != nil || n > 1<<16 || proto.Unmarshal(b, e) != nil {
+			return
+		}
+		if w, _ := decodeTasks(e, new(Feed)); n < int64(taskObjects*len(w.Tasks)+len(e.GetMessages())+len(e.GetSettles())) {
 			t.Errorf("counted %d objects in %v", n, e)
 		}
 	})

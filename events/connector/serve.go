@@ -116,8 +116,8 @@ func (s *server) run(ctx context.Context, op string, in, out *envelope) (err err
 	case op == opLease && receives:
 		var works []*events.Work
 		works, err = receiver.Lease(ctx, f, in.GetLeaseRequest(), sink)
-		for _, w := range works {
-			out.Deliveries = append(out.Deliveries, deliveriesOf(w)...)
+		if len(works) > 0 {
+			encodeTasks(out, works[0].Tasks)
 		}
 	case op == opExtend && receives:
 		err = receiver.Extend(ctx, f, in.GetSettles()[0].GetLease(), time.Duration(in.GetSettles()[0].GetDelayMs())*time.Millisecond)
@@ -129,14 +129,6 @@ func (s *server) run(ctx context.Context, op string, in, out *envelope) (err err
 	return err
 }
 
-func deliveriesOf(w *events.Work) []*eventspb.Delivery {
-	all := make([]*eventspb.Delivery, len(w.Tasks))
-	for i, t := range w.Tasks {
-		all[i] = t.Delivery
-	}
-	return all
-}
-
 // ask calls the node, and waits while that is short of memory. If refused is not nil, it gets each
 // refusal. After a cancellation, ask returns once the node has ended the call.
 func (s *server) ask(ctx context.Context, op string, in *envelope, refused func(n int, err error)) (*envelope, error) {
@@ -144,6 +136,7 @@ func (s *server) ask(ctx context.Context, op string, in *envelope, refused func(
 	if err != nil {
 		return nil, err
 	}
+	in.Tasks = nil // a call may take minutes
 	for n := 0; ; n++ {
 		reply, err := s.session.Call(ctx, frame.HostCallRequest, &frame.HostRequest{Op: op}, body)
 		if cancelled, ok := errors.AsType[*frame.CanceledError](err); ok {
@@ -276,7 +269,9 @@ func (b *borrowed) process(w *events.Work) ([]*eventspb.Settle, error) {
 	revoked, cancel := context.WithCancel(cmp.Or(w.Tasks[0].Revoked, context.Background()))
 	defer cancel()
 	verdicts := make([]*eventspb.Settle, len(w.Tasks))
-	out, err := b.ask(revoked, opProcess, &envelope{Deliveries: deliveriesOf(w)})
+	in := new(envelope)
+	encodeTasks(in, w.Tasks)
+	out, err := b.ask(revoked, opProcess, in)
 	if err != nil && revoked.Err() != nil {
 		return verdicts, nil
 	} else if err != nil {

@@ -26,7 +26,7 @@ const (
 	opLag     = "lag"     // → number
 	opRelease = "release" //
 	opAppend  = "append"  // txn, messages → receipts
-	opLease   = "lease"   // lease_request → deliveries
+	opLease   = "lease"   // lease_request → tasks
 	opExtend  = "extend"  // settles, with the timeout as the delay
 	opSettle  = "settle"  // settles
 )
@@ -34,7 +34,7 @@ const (
 // The calls from that process to the node. All but the first are the functions of a [Sink].
 const (
 	opDial       = "dial"       // value → number of the socket that the node has just passed
-	opProcess    = "process"    // deliveries → settles without leases, or none if all are done
+	opProcess    = "process"    // tasks → settles without leases, or none if all are done
 	opPolicy     = "policy"     // → value in JSON
 	opCheckpoint = "checkpoint" // → value, number
 	opCommit     = "commit"     // value, number, messages → number
@@ -100,6 +100,9 @@ func decodeError(e *connectorpb.Error) error {
 // its strings.
 const objectMemory = 160
 
+// announced is the field that counts the objects in an envelope's tasks.
+const announced = "covey.connector.v1.Envelope.objects"
+
 // objects returns how many messages and map entries decoding b would allocate. Each can take as
 // little as two bytes, so the size of b is no bound for the memory. No type in an envelope
 // contains itself, which bounds the recursion.
@@ -125,6 +128,9 @@ func objects(b []byte, of protoreflect.MessageDescriptor) (n int64, _ error) {
 			n += 1 + int64(size)*8/objectMemory
 		} else if field.IsList() {
 			n++
+		} else if field.FullName() == announced {
+			more, _ := protowire.ConsumeVarint(b[tag:])
+			n += int64(uint32(more))
 		}
 		b = b[tag+size:]
 	}

@@ -39,11 +39,13 @@ type Envelope struct {
 	Txn          *eventspb.Txn          `protobuf:"bytes,5,opt,name=txn,proto3" json:"txn,omitempty"`
 	LeaseRequest *eventspb.LeaseRequest `protobuf:"bytes,6,opt,name=lease_request,json=leaseRequest,proto3" json:"lease_request,omitempty"`
 	Messages     []*eventspb.Message    `protobuf:"bytes,7,rep,name=messages,proto3" json:"messages,omitempty"`
-	Deliveries   []*eventspb.Delivery   `protobuf:"bytes,8,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
 	Settles      []*eventspb.Settle     `protobuf:"bytes,9,rep,name=settles,proto3" json:"settles,omitempty"`
 	Receipts     []*eventspb.Receipt    `protobuf:"bytes,10,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	Number       uint64                 `protobuf:"varint,11,opt,name=number,proto3" json:"number,omitempty"`
 	Value        []byte                 `protobuf:"bytes,12,opt,name=value,proto3" json:"value,omitempty"`
+	// Deliveries in the format of connector.encodeTasks, and the number of objects in them.
+	Tasks   []byte `protobuf:"bytes,8,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	Objects uint32 `protobuf:"varint,14,opt,name=objects,proto3" json:"objects,omitempty"`
 	// The result of a call, or the argument of a report.
 	Error         *Error `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -129,13 +131,6 @@ func (x *Envelope) GetMessages() []*eventspb.Message {
 	return nil
 }
 
-func (x *Envelope) GetDeliveries() []*eventspb.Delivery {
-	if x != nil {
-		return x.Deliveries
-	}
-	return nil
-}
-
 func (x *Envelope) GetSettles() []*eventspb.Settle {
 	if x != nil {
 		return x.Settles
@@ -162,6 +157,20 @@ func (x *Envelope) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *Envelope) GetTasks() []byte {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *Envelope) GetObjects() uint32 {
+	if x != nil {
+		return x.Objects
+	}
+	return 0
 }
 
 func (x *Envelope) GetError() *Error {
@@ -314,7 +323,7 @@ var File_events_connector_connectorpb_connector_proto protoreflect.FileDescripto
 
 const file_events_connector_connectorpb_connector_proto_rawDesc = "" +
 	"\n" +
-	",events/connector/connectorpb/connector.proto\x12\x12covey.connector.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1bevents/eventspb/model.proto\x1a\x1devents/eventspb/service.proto\"\xdf\x05\n" +
+	",events/connector/connectorpb/connector.proto\x12\x12covey.connector.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1bevents/eventspb/model.proto\x1a\x1devents/eventspb/service.proto\"\xd4\x05\n" +
 	"\bEnvelope\x128\n" +
 	"\x05login\x18\x01 \x01(\v2\".covey.connector.v1.Envelope.LoginR\x05login\x123\n" +
 	"\atrigger\x18\x02 \x01(\v2\x19.covey.cluster.v1.TriggerR\atrigger\x120\n" +
@@ -322,15 +331,14 @@ const file_events_connector_connectorpb_connector_proto_rawDesc = "" +
 	"\x04sink\x18\x04 \x01(\x04R\x04sink\x12&\n" +
 	"\x03txn\x18\x05 \x01(\v2\x14.covey.events.v1.TxnR\x03txn\x12B\n" +
 	"\rlease_request\x18\x06 \x01(\v2\x1d.covey.events.v1.LeaseRequestR\fleaseRequest\x124\n" +
-	"\bmessages\x18\a \x03(\v2\x18.covey.events.v1.MessageR\bmessages\x129\n" +
-	"\n" +
-	"deliveries\x18\b \x03(\v2\x19.covey.events.v1.DeliveryR\n" +
-	"deliveries\x121\n" +
+	"\bmessages\x18\a \x03(\v2\x18.covey.events.v1.MessageR\bmessages\x121\n" +
 	"\asettles\x18\t \x03(\v2\x17.covey.events.v1.SettleR\asettles\x124\n" +
 	"\breceipts\x18\n" +
 	" \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x16\n" +
 	"\x06number\x18\v \x01(\x04R\x06number\x12\x14\n" +
-	"\x05value\x18\f \x01(\fR\x05value\x12/\n" +
+	"\x05value\x18\f \x01(\fR\x05value\x12\x14\n" +
+	"\x05tasks\x18\b \x01(\fR\x05tasks\x12\x18\n" +
+	"\aobjects\x18\x0e \x01(\rR\aobjects\x12/\n" +
 	"\x05error\x18\r \x01(\v2\x19.covey.connector.v1.ErrorR\x05error\x1ay\n" +
 	"\x05Login\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x0e\n" +
@@ -365,26 +373,24 @@ var file_events_connector_connectorpb_connector_proto_goTypes = []any{
 	(*eventspb.Txn)(nil),          // 5: covey.events.v1.Txn
 	(*eventspb.LeaseRequest)(nil), // 6: covey.events.v1.LeaseRequest
 	(*eventspb.Message)(nil),      // 7: covey.events.v1.Message
-	(*eventspb.Delivery)(nil),     // 8: covey.events.v1.Delivery
-	(*eventspb.Settle)(nil),       // 9: covey.events.v1.Settle
-	(*eventspb.Receipt)(nil),      // 10: covey.events.v1.Receipt
+	(*eventspb.Settle)(nil),       // 8: covey.events.v1.Settle
+	(*eventspb.Receipt)(nil),      // 9: covey.events.v1.Receipt
 }
 var file_events_connector_connectorpb_connector_proto_depIdxs = []int32{
-	2,  // 0: covey.connector.v1.Envelope.login:type_name -> covey.connector.v1.Envelope.Login
-	3,  // 1: covey.connector.v1.Envelope.trigger:type_name -> covey.cluster.v1.Trigger
-	4,  // 2: covey.connector.v1.Envelope.source:type_name -> covey.cluster.v1.Source
-	5,  // 3: covey.connector.v1.Envelope.txn:type_name -> covey.events.v1.Txn
-	6,  // 4: covey.connector.v1.Envelope.lease_request:type_name -> covey.events.v1.LeaseRequest
-	7,  // 5: covey.connector.v1.Envelope.messages:type_name -> covey.events.v1.Message
-	8,  // 6: covey.connector.v1.Envelope.deliveries:type_name -> covey.events.v1.Delivery
-	9,  // 7: covey.connector.v1.Envelope.settles:type_name -> covey.events.v1.Settle
-	10, // 8: covey.connector.v1.Envelope.receipts:type_name -> covey.events.v1.Receipt
-	1,  // 9: covey.connector.v1.Envelope.error:type_name -> covey.connector.v1.Error
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	2, // 0: covey.connector.v1.Envelope.login:type_name -> covey.connector.v1.Envelope.Login
+	3, // 1: covey.connector.v1.Envelope.trigger:type_name -> covey.cluster.v1.Trigger
+	4, // 2: covey.connector.v1.Envelope.source:type_name -> covey.cluster.v1.Source
+	5, // 3: covey.connector.v1.Envelope.txn:type_name -> covey.events.v1.Txn
+	6, // 4: covey.connector.v1.Envelope.lease_request:type_name -> covey.events.v1.LeaseRequest
+	7, // 5: covey.connector.v1.Envelope.messages:type_name -> covey.events.v1.Message
+	8, // 6: covey.connector.v1.Envelope.settles:type_name -> covey.events.v1.Settle
+	9, // 7: covey.connector.v1.Envelope.receipts:type_name -> covey.events.v1.Receipt
+	1, // 8: covey.connector.v1.Envelope.error:type_name -> covey.connector.v1.Error
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_events_connector_connectorpb_connector_proto_init() }
