@@ -166,6 +166,7 @@ type Command struct {
 	//	*Command_UseGossipKey
 	//	*Command_UpdateMember
 	//	*Command_SetEventsVoter
+	//	*Command_PauseConnection
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -583,6 +584,15 @@ func (x *Command) GetSetEventsVoter() *SetEventsVoter {
 	return nil
 }
 
+func (x *Command) GetPauseConnection() *PauseConnection {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PauseConnection); ok {
+			return x.PauseConnection
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -739,6 +749,10 @@ type Command_SetEventsVoter struct {
 	SetEventsVoter *SetEventsVoter `protobuf:"bytes,262,opt,name=set_events_voter,json=setEventsVoter,proto3,oneof"`
 }
 
+type Command_PauseConnection struct {
+	PauseConnection *PauseConnection `protobuf:"bytes,270,opt,name=pause_connection,json=pauseConnection,proto3,oneof"`
+}
+
 func (*Command_BootstrapCluster) isCommand_Op() {}
 
 func (*Command_PutMember) isCommand_Op() {}
@@ -812,6 +826,8 @@ func (*Command_UseGossipKey) isCommand_Op() {}
 func (*Command_UpdateMember) isCommand_Op() {}
 
 func (*Command_SetEventsVoter) isCommand_Op() {}
+
+func (*Command_PauseConnection) isCommand_Op() {}
 
 // BootstrapCluster is the first command in a cluster's log.
 type BootstrapCluster struct {
@@ -957,6 +973,67 @@ func (x *RemoveMember) GetId() string {
 	return ""
 }
 
+// PauseConnection pauses or resumes a connection.
+type PauseConnection struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Paused        bool                   `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseConnection) Reset() {
+	*x = PauseConnection{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseConnection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseConnection) ProtoMessage() {}
+
+func (x *PauseConnection) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseConnection.ProtoReflect.Descriptor instead.
+func (*PauseConnection) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *PauseConnection) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *PauseConnection) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PauseConnection) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
 // SetVoters chooses the number of voters in each Raft group.
 type SetVoters struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -968,7 +1045,7 @@ type SetVoters struct {
 
 func (x *SetVoters) Reset() {
 	*x = SetVoters{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -980,7 +1057,7 @@ func (x *SetVoters) String() string {
 func (*SetVoters) ProtoMessage() {}
 
 func (x *SetVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -993,7 +1070,7 @@ func (x *SetVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVoters.ProtoReflect.Descriptor instead.
 func (*SetVoters) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{4}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetVoters) GetVoters() uint32 {
@@ -1016,7 +1093,7 @@ type UpdateMember struct {
 
 func (x *UpdateMember) Reset() {
 	*x = UpdateMember{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1105,7 @@ func (x *UpdateMember) String() string {
 func (*UpdateMember) ProtoMessage() {}
 
 func (x *UpdateMember) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1118,7 @@ func (x *UpdateMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMember.ProtoReflect.Descriptor instead.
 func (*UpdateMember) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *UpdateMember) GetId() string {
@@ -1083,7 +1160,7 @@ type SetEventsVoter struct {
 
 func (x *SetEventsVoter) Reset() {
 	*x = SetEventsVoter{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1172,7 @@ func (x *SetEventsVoter) String() string {
 func (*SetEventsVoter) ProtoMessage() {}
 
 func (x *SetEventsVoter) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1185,7 @@ func (x *SetEventsVoter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetEventsVoter.ProtoReflect.Descriptor instead.
 func (*SetEventsVoter) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetEventsVoter) GetId() string {
@@ -1136,7 +1213,7 @@ type SetRole struct {
 
 func (x *SetRole) Reset() {
 	*x = SetRole{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1225,7 @@ func (x *SetRole) String() string {
 func (*SetRole) ProtoMessage() {}
 
 func (x *SetRole) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1238,7 @@ func (x *SetRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRole.ProtoReflect.Descriptor instead.
 func (*SetRole) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetRole) GetId() string {
@@ -1191,7 +1268,7 @@ type SetDraining struct {
 
 func (x *SetDraining) Reset() {
 	*x = SetDraining{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1280,7 @@ func (x *SetDraining) String() string {
 func (*SetDraining) ProtoMessage() {}
 
 func (x *SetDraining) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1293,7 @@ func (x *SetDraining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDraining.ProtoReflect.Descriptor instead.
 func (*SetDraining) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetDraining) GetId() string {
@@ -1258,7 +1335,7 @@ type Deploy struct {
 
 func (x *Deploy) Reset() {
 	*x = Deploy{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1270,7 +1347,7 @@ func (x *Deploy) String() string {
 func (*Deploy) ProtoMessage() {}
 
 func (x *Deploy) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1283,7 +1360,7 @@ func (x *Deploy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deploy.ProtoReflect.Descriptor instead.
 func (*Deploy) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Deploy) GetApp() string {
@@ -1342,7 +1419,7 @@ type DeleteFunction struct {
 
 func (x *DeleteFunction) Reset() {
 	*x = DeleteFunction{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1431,7 @@ func (x *DeleteFunction) String() string {
 func (*DeleteFunction) ProtoMessage() {}
 
 func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1444,7 @@ func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFunction.ProtoReflect.Descriptor instead.
 func (*DeleteFunction) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteFunction) GetApp() string {
@@ -1401,7 +1478,7 @@ type DeleteVersion struct {
 
 func (x *DeleteVersion) Reset() {
 	*x = DeleteVersion{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1490,7 @@ func (x *DeleteVersion) String() string {
 func (*DeleteVersion) ProtoMessage() {}
 
 func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1503,7 @@ func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVersion.ProtoReflect.Descriptor instead.
 func (*DeleteVersion) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteVersion) GetVersion() *VersionRef {
@@ -1456,7 +1533,7 @@ type PutAlias struct {
 
 func (x *PutAlias) Reset() {
 	*x = PutAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1545,7 @@ func (x *PutAlias) String() string {
 func (*PutAlias) ProtoMessage() {}
 
 func (x *PutAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1558,7 @@ func (x *PutAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAlias.ProtoReflect.Descriptor instead.
 func (*PutAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PutAlias) GetApp() string {
@@ -1539,7 +1616,7 @@ type DeleteAlias struct {
 
 func (x *DeleteAlias) Reset() {
 	*x = DeleteAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1628,7 @@ func (x *DeleteAlias) String() string {
 func (*DeleteAlias) ProtoMessage() {}
 
 func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1641,7 @@ func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlias.ProtoReflect.Descriptor instead.
 func (*DeleteAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteAlias) GetApp() string {
@@ -1607,7 +1684,7 @@ type PutAssignments struct {
 
 func (x *PutAssignments) Reset() {
 	*x = PutAssignments{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1696,7 @@ func (x *PutAssignments) String() string {
 func (*PutAssignments) ProtoMessage() {}
 
 func (x *PutAssignments) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1709,7 @@ func (x *PutAssignments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAssignments.ProtoReflect.Descriptor instead.
 func (*PutAssignments) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PutAssignments) GetPut() []*Assignment {
@@ -1660,7 +1737,7 @@ type PutReservations struct {
 
 func (x *PutReservations) Reset() {
 	*x = PutReservations{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1672,7 +1749,7 @@ func (x *PutReservations) String() string {
 func (*PutReservations) ProtoMessage() {}
 
 func (x *PutReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1685,7 +1762,7 @@ func (x *PutReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutReservations.ProtoReflect.Descriptor instead.
 func (*PutReservations) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PutReservations) GetChanges() []*ReservationChange {
@@ -1707,7 +1784,7 @@ type ReservationChange struct {
 
 func (x *ReservationChange) Reset() {
 	*x = ReservationChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1796,7 @@ func (x *ReservationChange) String() string {
 func (*ReservationChange) ProtoMessage() {}
 
 func (x *ReservationChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1809,7 @@ func (x *ReservationChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservationChange.ProtoReflect.Descriptor instead.
 func (*ReservationChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReservationChange) GetApp() string {
@@ -1770,7 +1847,7 @@ type ShareChange struct {
 
 func (x *ShareChange) Reset() {
 	*x = ShareChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1859,7 @@ func (x *ShareChange) String() string {
 func (*ShareChange) ProtoMessage() {}
 
 func (x *ShareChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1872,7 @@ func (x *ShareChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareChange.ProtoReflect.Descriptor instead.
 func (*ShareChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ShareChange) GetNode() string {
@@ -1829,7 +1906,7 @@ type PutToken struct {
 
 func (x *PutToken) Reset() {
 	*x = PutToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1918,7 @@ func (x *PutToken) String() string {
 func (*PutToken) ProtoMessage() {}
 
 func (x *PutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1931,7 @@ func (x *PutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutToken.ProtoReflect.Descriptor instead.
 func (*PutToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PutToken) GetToken() *Token {
@@ -1874,7 +1951,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +1963,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +1976,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RevokeToken) GetId() string {
@@ -1919,7 +1996,7 @@ type TouchTokens struct {
 
 func (x *TouchTokens) Reset() {
 	*x = TouchTokens{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2008,7 @@ func (x *TouchTokens) String() string {
 func (*TouchTokens) ProtoMessage() {}
 
 func (x *TouchTokens) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2021,7 @@ func (x *TouchTokens) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchTokens.ProtoReflect.Descriptor instead.
 func (*TouchTokens) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TouchTokens) GetUses() []*TokenUse {
@@ -1965,7 +2042,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +2054,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +2067,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TokenUse) GetId() string {
@@ -2018,7 +2095,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2107,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2120,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -2073,7 +2150,7 @@ type PutLimits struct {
 
 func (x *PutLimits) Reset() {
 	*x = PutLimits{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2162,7 @@ func (x *PutLimits) String() string {
 func (*PutLimits) ProtoMessage() {}
 
 func (x *PutLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2175,7 @@ func (x *PutLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLimits.ProtoReflect.Descriptor instead.
 func (*PutLimits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PutLimits) GetApp() string {
@@ -2135,7 +2212,7 @@ type PutBudgetStatus struct {
 
 func (x *PutBudgetStatus) Reset() {
 	*x = PutBudgetStatus{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2147,7 +2224,7 @@ func (x *PutBudgetStatus) String() string {
 func (*PutBudgetStatus) ProtoMessage() {}
 
 func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2160,7 +2237,7 @@ func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBudgetStatus.ProtoReflect.Descriptor instead.
 func (*PutBudgetStatus) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PutBudgetStatus) GetApp() string {
@@ -2201,7 +2278,7 @@ type RecordUsage struct {
 
 func (x *RecordUsage) Reset() {
 	*x = RecordUsage{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2290,7 @@ func (x *RecordUsage) String() string {
 func (*RecordUsage) ProtoMessage() {}
 
 func (x *RecordUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2303,7 @@ func (x *RecordUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordUsage.ProtoReflect.Descriptor instead.
 func (*RecordUsage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordUsage) GetNode() string {
@@ -2278,7 +2355,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2367,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2380,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Put) GetResource() *Resource {
@@ -2345,7 +2422,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +2434,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +2447,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Delete) GetResource() *Resource {
@@ -2411,7 +2488,7 @@ type UseSealingKey struct {
 
 func (x *UseSealingKey) Reset() {
 	*x = UseSealingKey{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2500,7 @@ func (x *UseSealingKey) String() string {
 func (*UseSealingKey) ProtoMessage() {}
 
 func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2513,7 @@ func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSealingKey.ProtoReflect.Descriptor instead.
 func (*UseSealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UseSealingKey) GetFingerprint() []byte {
@@ -2459,7 +2536,7 @@ type Reseal struct {
 
 func (x *Reseal) Reset() {
 	*x = Reseal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2471,7 +2548,7 @@ func (x *Reseal) String() string {
 func (*Reseal) ProtoMessage() {}
 
 func (x *Reseal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2484,7 +2561,7 @@ func (x *Reseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reseal.ProtoReflect.Descriptor instead.
 func (*Reseal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Reseal) GetOld() [][]byte {
@@ -2511,7 +2588,7 @@ type RetireSealingKeys struct {
 
 func (x *RetireSealingKeys) Reset() {
 	*x = RetireSealingKeys{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2600,7 @@ func (x *RetireSealingKeys) String() string {
 func (*RetireSealingKeys) ProtoMessage() {}
 
 func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2613,7 @@ func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireSealingKeys.ProtoReflect.Descriptor instead.
 func (*RetireSealingKeys) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RetireSealingKeys) GetFingerprints() [][]byte {
@@ -2557,7 +2634,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2646,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2659,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2602,7 +2679,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2691,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2704,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2649,7 +2726,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2661,7 +2738,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2674,7 +2751,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2712,7 +2789,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2724,7 +2801,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2737,7 +2814,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2792,7 +2869,7 @@ type RecordCollection struct {
 
 func (x *RecordCollection) Reset() {
 	*x = RecordCollection{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2804,7 +2881,7 @@ func (x *RecordCollection) String() string {
 func (*RecordCollection) ProtoMessage() {}
 
 func (x *RecordCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2817,7 +2894,7 @@ func (x *RecordCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordCollection.ProtoReflect.Descriptor instead.
 func (*RecordCollection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RecordCollection) GetName() string {
@@ -2831,7 +2908,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xcc\x15\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\x9d\x16\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2879,7 +2956,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\rput_authority\x18\xf0\x01 \x01(\v2\x1b.covey.cluster.v1.AuthorityH\x00R\fputAuthority\x12D\n" +
 	"\x0euse_gossip_key\x18\xf1\x01 \x01(\v2\x1b.covey.cluster.v1.GossipKeyH\x00R\fuseGossipKey\x12F\n" +
 	"\rupdate_member\x18\x85\x02 \x01(\v2\x1e.covey.cluster.v1.UpdateMemberH\x00R\fupdateMember\x12M\n" +
-	"\x10set_events_voter\x18\x86\x02 \x01(\v2 .covey.cluster.v1.SetEventsVoterH\x00R\x0esetEventsVoterB\x04\n" +
+	"\x10set_events_voter\x18\x86\x02 \x01(\v2 .covey.cluster.v1.SetEventsVoterH\x00R\x0esetEventsVoter\x12O\n" +
+	"\x10pause_connection\x18\x8e\x02 \x01(\v2!.covey.cluster.v1.PauseConnectionH\x00R\x0fpauseConnectionB\x04\n" +
 	"\x02op\"V\n" +
 	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
@@ -2888,7 +2966,11 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\tPutMember\x120\n" +
 	"\x06member\x18\x01 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\"\x1e\n" +
 	"\fRemoveMember\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"#\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"O\n" +
+	"\x0fPauseConnection\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06paused\x18\x03 \x01(\bR\x06paused\"#\n" +
 	"\tSetVoters\x12\x16\n" +
 	"\x06voters\x18\x01 \x01(\rR\x06voters\"\x82\x02\n" +
 	"\fUpdateMember\x12\x0e\n" +
@@ -3040,129 +3122,131 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
 	(*BootstrapCluster)(nil),  // 2: covey.cluster.v1.BootstrapCluster
 	(*PutMember)(nil),         // 3: covey.cluster.v1.PutMember
 	(*RemoveMember)(nil),      // 4: covey.cluster.v1.RemoveMember
-	(*SetVoters)(nil),         // 5: covey.cluster.v1.SetVoters
-	(*UpdateMember)(nil),      // 6: covey.cluster.v1.UpdateMember
-	(*SetEventsVoter)(nil),    // 7: covey.cluster.v1.SetEventsVoter
-	(*SetRole)(nil),           // 8: covey.cluster.v1.SetRole
-	(*SetDraining)(nil),       // 9: covey.cluster.v1.SetDraining
-	(*Deploy)(nil),            // 10: covey.cluster.v1.Deploy
-	(*DeleteFunction)(nil),    // 11: covey.cluster.v1.DeleteFunction
-	(*DeleteVersion)(nil),     // 12: covey.cluster.v1.DeleteVersion
-	(*PutAlias)(nil),          // 13: covey.cluster.v1.PutAlias
-	(*DeleteAlias)(nil),       // 14: covey.cluster.v1.DeleteAlias
-	(*PutAssignments)(nil),    // 15: covey.cluster.v1.PutAssignments
-	(*PutReservations)(nil),   // 16: covey.cluster.v1.PutReservations
-	(*ReservationChange)(nil), // 17: covey.cluster.v1.ReservationChange
-	(*ShareChange)(nil),       // 18: covey.cluster.v1.ShareChange
-	(*PutToken)(nil),          // 19: covey.cluster.v1.PutToken
-	(*RevokeToken)(nil),       // 20: covey.cluster.v1.RevokeToken
-	(*TouchTokens)(nil),       // 21: covey.cluster.v1.TouchTokens
-	(*TokenUse)(nil),          // 22: covey.cluster.v1.TokenUse
-	(*UseJoinToken)(nil),      // 23: covey.cluster.v1.UseJoinToken
-	(*PutLimits)(nil),         // 24: covey.cluster.v1.PutLimits
-	(*PutBudgetStatus)(nil),   // 25: covey.cluster.v1.PutBudgetStatus
-	(*RecordUsage)(nil),       // 26: covey.cluster.v1.RecordUsage
-	(*Put)(nil),               // 27: covey.cluster.v1.Put
-	(*Delete)(nil),            // 28: covey.cluster.v1.Delete
-	(*UseSealingKey)(nil),     // 29: covey.cluster.v1.UseSealingKey
-	(*Reseal)(nil),            // 30: covey.cluster.v1.Reseal
-	(*RetireSealingKeys)(nil), // 31: covey.cluster.v1.RetireSealingKeys
-	(*BootstrapEvents)(nil),   // 32: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 33: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 34: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 35: covey.cluster.v1.Result
-	(*RecordCollection)(nil),  // 36: covey.cluster.v1.RecordCollection
-	nil,                       // 37: covey.cluster.v1.UpdateMember.SetLabelsEntry
-	(*Actor)(nil),             // 38: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 39: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 40: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 41: covey.cluster.v1.AwsSdk
-	(*BlobStore)(nil),         // 42: covey.cluster.v1.BlobStore
-	(*Advisories)(nil),        // 43: covey.cluster.v1.Advisories
-	(*Authority)(nil),         // 44: covey.cluster.v1.Authority
-	(*GossipKey)(nil),         // 45: covey.cluster.v1.GossipKey
-	(*Member)(nil),            // 46: covey.cluster.v1.Member
-	(Role)(0),                 // 47: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 48: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 49: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 50: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 51: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 52: covey.cluster.v1.Token
-	(*Limits)(nil),            // 53: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 54: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 55: covey.cluster.v1.Usage
-	(*Resource)(nil),          // 56: covey.cluster.v1.Resource
+	(*PauseConnection)(nil),   // 5: covey.cluster.v1.PauseConnection
+	(*SetVoters)(nil),         // 6: covey.cluster.v1.SetVoters
+	(*UpdateMember)(nil),      // 7: covey.cluster.v1.UpdateMember
+	(*SetEventsVoter)(nil),    // 8: covey.cluster.v1.SetEventsVoter
+	(*SetRole)(nil),           // 9: covey.cluster.v1.SetRole
+	(*SetDraining)(nil),       // 10: covey.cluster.v1.SetDraining
+	(*Deploy)(nil),            // 11: covey.cluster.v1.Deploy
+	(*DeleteFunction)(nil),    // 12: covey.cluster.v1.DeleteFunction
+	(*DeleteVersion)(nil),     // 13: covey.cluster.v1.DeleteVersion
+	(*PutAlias)(nil),          // 14: covey.cluster.v1.PutAlias
+	(*DeleteAlias)(nil),       // 15: covey.cluster.v1.DeleteAlias
+	(*PutAssignments)(nil),    // 16: covey.cluster.v1.PutAssignments
+	(*PutReservations)(nil),   // 17: covey.cluster.v1.PutReservations
+	(*ReservationChange)(nil), // 18: covey.cluster.v1.ReservationChange
+	(*ShareChange)(nil),       // 19: covey.cluster.v1.ShareChange
+	(*PutToken)(nil),          // 20: covey.cluster.v1.PutToken
+	(*RevokeToken)(nil),       // 21: covey.cluster.v1.RevokeToken
+	(*TouchTokens)(nil),       // 22: covey.cluster.v1.TouchTokens
+	(*TokenUse)(nil),          // 23: covey.cluster.v1.TokenUse
+	(*UseJoinToken)(nil),      // 24: covey.cluster.v1.UseJoinToken
+	(*PutLimits)(nil),         // 25: covey.cluster.v1.PutLimits
+	(*PutBudgetStatus)(nil),   // 26: covey.cluster.v1.PutBudgetStatus
+	(*RecordUsage)(nil),       // 27: covey.cluster.v1.RecordUsage
+	(*Put)(nil),               // 28: covey.cluster.v1.Put
+	(*Delete)(nil),            // 29: covey.cluster.v1.Delete
+	(*UseSealingKey)(nil),     // 30: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 31: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 32: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 33: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 34: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 35: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 36: covey.cluster.v1.Result
+	(*RecordCollection)(nil),  // 37: covey.cluster.v1.RecordCollection
+	nil,                       // 38: covey.cluster.v1.UpdateMember.SetLabelsEntry
+	(*Actor)(nil),             // 39: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 40: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 41: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 42: covey.cluster.v1.AwsSdk
+	(*BlobStore)(nil),         // 43: covey.cluster.v1.BlobStore
+	(*Advisories)(nil),        // 44: covey.cluster.v1.Advisories
+	(*Authority)(nil),         // 45: covey.cluster.v1.Authority
+	(*GossipKey)(nil),         // 46: covey.cluster.v1.GossipKey
+	(*Member)(nil),            // 47: covey.cluster.v1.Member
+	(Role)(0),                 // 48: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 49: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 50: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 51: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 52: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 53: covey.cluster.v1.Token
+	(*Limits)(nil),            // 54: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 55: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 56: covey.cluster.v1.Usage
+	(*Resource)(nil),          // 57: covey.cluster.v1.Resource
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	38, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	39, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
-	8,  // 4: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
-	9,  // 5: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
-	10, // 6: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
-	11, // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
-	12, // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
-	13, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
-	14, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
-	15, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
-	19, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
-	20, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
-	23, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
-	21, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
-	24, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
-	25, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
-	26, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	39, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	33, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
-	16, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	40, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	41, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	42, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
-	36, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
-	43, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	29, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	30, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	31, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
-	27, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
-	28, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
-	32, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	5,  // 33: covey.cluster.v1.Command.set_voters:type_name -> covey.cluster.v1.SetVoters
-	44, // 34: covey.cluster.v1.Command.put_authority:type_name -> covey.cluster.v1.Authority
-	45, // 35: covey.cluster.v1.Command.use_gossip_key:type_name -> covey.cluster.v1.GossipKey
-	6,  // 36: covey.cluster.v1.Command.update_member:type_name -> covey.cluster.v1.UpdateMember
-	7,  // 37: covey.cluster.v1.Command.set_events_voter:type_name -> covey.cluster.v1.SetEventsVoter
-	46, // 38: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	37, // 39: covey.cluster.v1.UpdateMember.set_labels:type_name -> covey.cluster.v1.UpdateMember.SetLabelsEntry
-	47, // 40: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	48, // 41: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	49, // 42: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	50, // 43: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	51, // 44: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	49, // 45: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	17, // 46: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	18, // 47: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	52, // 48: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	22, // 49: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	53, // 50: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	54, // 51: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	55, // 52: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	56, // 53: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
-	56, // 54: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
-	0,  // 55: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	34, // 56: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	9,  // 4: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
+	10, // 5: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
+	11, // 6: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
+	12, // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
+	13, // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
+	14, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
+	15, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
+	16, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
+	20, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
+	21, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
+	24, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
+	22, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
+	25, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
+	26, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
+	27, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
+	40, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	34, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	17, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
+	41, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	42, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	43, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
+	37, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
+	44, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	30, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	31, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	32, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	28, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
+	29, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
+	33, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	6,  // 33: covey.cluster.v1.Command.set_voters:type_name -> covey.cluster.v1.SetVoters
+	45, // 34: covey.cluster.v1.Command.put_authority:type_name -> covey.cluster.v1.Authority
+	46, // 35: covey.cluster.v1.Command.use_gossip_key:type_name -> covey.cluster.v1.GossipKey
+	7,  // 36: covey.cluster.v1.Command.update_member:type_name -> covey.cluster.v1.UpdateMember
+	8,  // 37: covey.cluster.v1.Command.set_events_voter:type_name -> covey.cluster.v1.SetEventsVoter
+	5,  // 38: covey.cluster.v1.Command.pause_connection:type_name -> covey.cluster.v1.PauseConnection
+	47, // 39: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	38, // 40: covey.cluster.v1.UpdateMember.set_labels:type_name -> covey.cluster.v1.UpdateMember.SetLabelsEntry
+	48, // 41: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	49, // 42: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	50, // 43: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	51, // 44: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	52, // 45: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	50, // 46: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	18, // 47: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	19, // 48: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	53, // 49: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	23, // 50: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	54, // 51: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	55, // 52: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	56, // 53: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	57, // 54: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
+	57, // 55: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
+	0,  // 56: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	35, // 57: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3212,15 +3296,16 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_UseGossipKey)(nil),
 		(*Command_UpdateMember)(nil),
 		(*Command_SetEventsVoter)(nil),
+		(*Command_PauseConnection)(nil),
 	}
-	file_cluster_clusterpb_command_proto_msgTypes[5].OneofWrappers = []any{}
+	file_cluster_clusterpb_command_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1585,6 +1585,10 @@ type Connection struct {
 	From    string   `protobuf:"bytes,25,opt,name=from,proto3" json:"from,omitempty"`
 	To      []string `protobuf:"bytes,26,rep,name=to,proto3" json:"to,omitempty"`
 	Subject string   `protobuf:"bytes,27,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The cluster does not contact the server. Only PauseConnection and a restore change these.
+	Paused bool `protobuf:"varint,30,opt,name=paused,proto3" json:"paused,omitempty"`
+	// It is paused because the cluster was restored from a backup.
+	Restored bool `protobuf:"varint,31,opt,name=restored,proto3" json:"restored,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
 	UpdatedUnixMs int64  `protobuf:"varint,15,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
@@ -1725,6 +1729,20 @@ func (x *Connection) GetSubject() string {
 		return x.Subject
 	}
 	return ""
+}
+
+func (x *Connection) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *Connection) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
 }
 
 func (x *Connection) GetRevision() uint64 {
@@ -1892,7 +1910,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"connection\x18\x01 \x01(\tR\n" +
 	"connection\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05group\x18\x03 \x01(\tR\x05group\"\xd0\x03\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\"\x84\x04\n" +
 	"\n" +
 	"Connection\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
@@ -1910,7 +1928,9 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x04body\x18\x18 \x01(\tR\x04body\x12\x12\n" +
 	"\x04from\x18\x19 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x1a \x03(\tR\x02to\x12\x18\n" +
-	"\asubject\x18\x1b \x01(\tR\asubject\x12\x1a\n" +
+	"\asubject\x18\x1b \x01(\tR\asubject\x12\x16\n" +
+	"\x06paused\x18\x1e \x01(\bR\x06paused\x12\x1a\n" +
+	"\brestored\x18\x1f \x01(\bR\brestored\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x0f \x01(\x03R\rupdatedUnixMsJ\x04\b\b\x10\tB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 

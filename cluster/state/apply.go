@@ -130,6 +130,8 @@ func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refu
 		return tx.recordCollection(op.RecordCollection.GetName())
 	case *clusterpb.Command_SetVoters:
 		return tx.setVoters(op.SetVoters.GetVoters())
+	case *clusterpb.Command_PauseConnection:
+		return tx.pauseConnection(op.PauseConnection)
 	case *clusterpb.Command_PutAwsSdk:
 		return tx.putAWSSDK(op.PutAwsSdk)
 	case *clusterpb.Command_PutAdvisories:

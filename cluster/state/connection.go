@@ -1,10 +1,14 @@
 package state
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Limits on connections. Every node keeps a client for each engine, and a consumer for each of
@@ -26,6 +30,8 @@ func connectionTable() table[*clusterpb.Connection] {
 			return SealedConnection + c.GetApp() + "/" + c.GetName(), &c.Sealed
 		},
 		withoutKeys: func(c *clusterpb.Connection) { c.Sealed = nil },
+		// The original cluster may still run, and the two would share their positions on the servers.
+		restored: func(c *clusterpb.Connection) { c.Paused, c.Restored = true, true },
 	}
 }
 
@@ -69,8 +75,38 @@ func (v *View) ConnectionUsers(c *clusterpb.Connection) (users []string) {
 	return append(users, v.triggersUsing(bound, app, "connection", c.GetName())...)
 }
 
-// admitConnection applies the separate limits of engines and receivers.
+// ErrPaused means that a connection is paused, so nothing was sent to its server.
+var ErrPaused = errdefs.New(errdefs.ErrConflict, "paused")
+
+// CheckNotPaused returns an error that wraps ErrPaused if c is paused. c may be nil.
+func CheckNotPaused(c *clusterpb.Connection) error {
+	if !c.GetPaused() {
+		return nil
+	}
+	name := c.GetApp() + "/" + c.GetName()
+	err, remedy := fmt.Errorf("connection %s is %w", name, ErrPaused), "run `covey connection resume "+name+"`"
+	if c.GetRestored() {
+		err, remedy = fmt.Errorf("%w, because this cluster was restored from a backup", err), "once the original cluster has stopped for good, "+remedy
+	}
+	return errdefs.WithRemedy(err, remedy)
+}
+
+func (tx txn) pauseConnection(op *clusterpb.PauseConnection) *clusterpb.Refusal {
+	old := tx.Connection(AppName(op.GetApp()), op.GetName())
+	if old == nil {
+		return connectionTable().missing(&clusterpb.Connection{App: op.GetApp(), Name: op.GetName()})
+	} else if old.GetPaused() != op.GetPaused() {
+		c := proto.CloneOf(old)
+		c.Paused, c.Restored = op.GetPaused(), false
+		tx.stamp(old, c)
+		connectionTable().set(tx, c)
+	}
+	return nil
+}
+
+// admitConnection keeps a pause, and applies the separate limits of engines and receivers.
 func (tx txn) admitConnection(old, c *clusterpb.Connection) *clusterpb.Refusal {
+	c.Paused, c.Restored = old.GetPaused(), old.GetRestored()
 	if old != nil && IsReceiver(old) == IsReceiver(c) {
 		return nil
 	} else if old != nil {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
@@ -18,6 +19,10 @@ func putReceiver(name string) *clusterpb.Command {
 
 func deleteConnection(name string) *clusterpb.Command {
 	return Delete(&clusterpb.Connection{App: "shop", Name: name})
+}
+
+func pauseConnection(name string, paused bool) *clusterpb.Command {
+	return &clusterpb.Command{Op: &clusterpb.Command_PauseConnection{PauseConnection: &clusterpb.PauseConnection{App: "shop", Name: name, Paused: paused}}}
 }
 
 func backedBy(connection string) func(*clusterpb.Source) {
@@ -77,4 +82,29 @@ func TestReceiverExistsWhileATriggerUsesIt(t *testing.T) {
 	l.ok(deleteTrigger("a"))
 	l.ok(deleteTrigger("b"))
 	l.ok(deleteConnection("chat"))
+}
+
+func TestOnlyItsOwnCommandResumesAConnection(t *testing.T) {
+	t.Parallel()
+	l := eventHarness(t)
+	l.no(pauseConnection("bus", true), codeNotFound, "no connection")
+	l.ok(putConnection("bus"))
+	l.ok(putReceiver("chat"))
+	withoutKeys := l.view().ForNewCluster("new")
+	for _, v := range []*View{withoutKeys, withoutKeys.WithSealed(l.view())} {
+		for _, name := range []string{"bus", "chat"} {
+			if err := CheckNotPaused(v.Connection("shop", name)); !errors.Is(err, ErrPaused) || l.view().Connection("shop", name).GetPaused() {
+				t.Errorf("%s after a restore: %v", name, err)
+			}
+		}
+	}
+	for verb, paused := range map[string]bool{"pause": true, "resume": false} {
+		l.ok(pauseConnection("bus", paused))
+		if r := wholeAudit(l.view())[0]; r.GetAction() != verb || r.GetObject() != "connection/bus" {
+			t.Errorf("the audit log has %v", r)
+		}
+		if l.ok(putConnection("bus")); l.view().Connection("shop", "bus").GetPaused() != paused {
+			t.Errorf("replacing the connection undoes %s", verb)
+		}
+	}
 }

@@ -34,6 +34,7 @@ var descriptions = map[protoreflect.Name]description{
 	"set_draining":        {"drain", "", "node/${id}", ""},
 	"update_member":       {"update", "", "node/${id}", "set_labels remove_labels never_vote"},
 	"set_voters":          {"put", "", "voters", "voters"},
+	"pause_connection":    {"pause", "${app}", "connection/${name}", ""},
 	"put_token":           {"create", "${token.app}", "token/${token.id}", "token.kind token.scopes token.uses token.description"},
 	"revoke_token":        {"delete", "", "token/${id}", ""},
 	"put_network_rules":   {"put", "", "network", "default ceiling private"},
@@ -141,6 +142,10 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 			r.Action = "undrain"
 		} else if op.SetDraining.GetLeaving() {
 			r.Detail += " leaving=true"
+		}
+	case *clusterpb.Command_PauseConnection:
+		if !op.PauseConnection.GetPaused() {
+			r.Action = "resume"
 		}
 	case *clusterpb.Command_RevokeToken:
 		if token := before.Token(TokenID(op.RevokeToken.GetId())); token != nil {

@@ -11,7 +11,7 @@ func IsSystemWrite(cmd *clusterpb.Command) bool {
 		*clusterpb.Command_BootstrapCluster, *clusterpb.Command_BootstrapEvents, *clusterpb.Command_RaiseFeatureLevel,
 		*clusterpb.Command_PutMember, *clusterpb.Command_RemoveMember, *clusterpb.Command_SetRole,
 		*clusterpb.Command_SetDraining, *clusterpb.Command_SetVoters, *clusterpb.Command_UseJoinToken,
-		*clusterpb.Command_UpdateMember, *clusterpb.Command_SetEventsVoter,
+		*clusterpb.Command_UpdateMember, *clusterpb.Command_SetEventsVoter, *clusterpb.Command_PauseConnection,
 		*clusterpb.Command_PutAssignments, *clusterpb.Command_PutReservations, *clusterpb.Command_PutBudgetStatus,
 		*clusterpb.Command_TouchTokens, *clusterpb.Command_RecordUsage,
 		*clusterpb.Command_UseBlobStore, *clusterpb.Command_RecordCollection,

@@ -134,6 +134,8 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 			return &clusterpb.Command{Op: &clusterpb.Command_PutAuthority{PutAuthority: &clusterpb.Authority{Chain: chain}}}
 		} else if rapid.Bool().Draw(t, "gossip key") {
 			return &clusterpb.Command{Op: &clusterpb.Command_UseGossipKey{UseGossipKey: &clusterpb.GossipKey{Fingerprint: make([]byte, 8), Removed: uint32(number % 2)}}}
+		} else if rapid.Bool().Draw(t, "pause") {
+			return pauseConnection(source, number%2 == 0)
 		} else if rapid.Bool().Draw(t, "voters") {
 			return &clusterpb.Command{Op: &clusterpb.Command_SetVoters{SetVoters: &clusterpb.SetVoters{Voters: rapid.Uint32Range(0, 5).Draw(t, "count")}}}
 		} else if rapid.Bool().Draw(t, "member") {

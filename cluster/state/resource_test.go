@@ -27,6 +27,8 @@ func (s *sample) fill(m protoreflect.Message) {
 		case field.IsList() || field.IsMap():
 		case field.Name() == "app":
 			m.Set(field, protoreflect.ValueOfString("ghost"))
+		case field.Name() == "paused", field.Name() == "restored": // a restore sets these
+			m.Set(field, protoreflect.ValueOfBool(true))
 		case field.Kind() == protoreflect.StringKind:
 			m.Set(field, protoreflect.ValueOfString("x"))
 		case field.Kind() == protoreflect.BytesKind && strings.Contains(strings.ToLower(string(field.FullName())), "sealed"):

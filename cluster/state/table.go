@@ -49,6 +49,8 @@ type table[T Resource] struct {
 	// withoutKeys clears what a restore without the old keys makes useless. If it is nil, such
 	// a restore drops the rows of a table that has sealed values.
 	withoutKeys func(T)
+	// restored changes a row of a table that has sealed values, for the cluster that restores it.
+	restored func(T)
 
 	// maintained means that the cluster writes rows by itself, and must be able to on a full disk.
 	maintained bool
@@ -248,6 +250,9 @@ func (t table[T]) restore(tx txn, old *View, withKeys bool) {
 			t.withoutKeys(row)
 		default:
 			continue
+		}
+		if t.restored != nil {
+			t.restored(row)
 		}
 		t.set(tx, row)
 	}

@@ -54,11 +54,11 @@ func (v *View) Routes(app AppName) iter.Seq[*clusterpb.Trigger] {
 	return all(v.bound, boundRoute+"/"+string(app)+"/")
 }
 
-// SameTriggers reports whether two views of one store have the same sources and
-// triggers, so that derived data such as route tables can be reused. It only compares
+// SameTriggers reports whether two views of one store have the same sources, triggers and
+// connections, so that derived data such as route tables can be reused. It only compares
 // pointers.
 func (v *View) SameTriggers(other *View) bool {
-	return sameRows[*clusterpb.Source](v, other) && sameRows[*clusterpb.Trigger](v, other)
+	return sameRows[*clusterpb.Source](v, other) && sameRows[*clusterpb.Trigger](v, other) && sameRows[*clusterpb.Connection](v, other)
 }
 
 // Key prefixes in View.bound, in addition to the source kinds.

@@ -175,7 +175,7 @@ func (b Broker) publish(ctx context.Context, f *Feed, txn *eventspb.Txn) (receip
 		receipts, err = p.Append(ctx, f, txn, messages)
 		return err
 	})
-	if err != nil && !errors.Is(err, events.ErrInvalid) {
+	if err != nil && !errors.Is(err, events.ErrInvalid) && !errors.Is(err, state.ErrPaused) {
 		err = fmt.Errorf("publish to connection %s: %w: %w", f.Connection, errdefs.ErrOutcomeUnknown, err)
 	}
 	return receipts, err

@@ -23,6 +23,8 @@ func incidentsOf(app string) string { return events.Name(events.KindIncident, ap
 
 // incident implements [Sink.Incident].
 func (m *Manager) incident(ctx context.Context, f *Feed, cause error) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
 	p, keyspace := problemOf(cause), incidentsOf(f.App)
 	if self := m.cfg.View().Member(m.cfg.Self()); self != nil {
 		p.Nodes = []string{self.Name}

@@ -132,11 +132,13 @@ func (m *Manager) use(ctx context.Context, app, name string, do func(Client) err
 	return do(client)
 }
 
-// borrow returns the client of a connection as it is in view. The client stays open until done.
+// borrow returns the client of a connection as it is in view, unless it is paused. The client stays open until done.
 func (m *Manager) borrow(ctx context.Context, view *state.View, app, name string) (_ Client, done func(), _ error) {
 	c := view.Connection(state.AppName(app), name)
 	if c == nil {
 		return nil, nil, fmt.Errorf("no connection %s/%s; see `covey connection create --help`", app, name)
+	} else if err := state.CheckNotPaused(c); err != nil {
+		return nil, nil, err
 	}
 	at := revisionOf(view, c)
 	s := m.retain(at, nil)
@@ -213,7 +215,8 @@ func (m *Manager) Check(ctx context.Context, c *clusterpb.Connection) error {
 	return client.Check(ctx, nil)
 }
 
-// CheckFeed tests a trigger or a source that is about to be stored. One of them may be nil.
+// CheckFeed tests a trigger or a source that is about to be stored. One of them may be nil. After
+// [state.ErrPaused] it may still be stored, because it asks nothing new of its server.
 func (m *Manager) CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *clusterpb.Source) error {
 	view := m.cfg.View()
 	if ref := t.GetSource(); ref != nil {
@@ -229,6 +232,8 @@ func (m *Manager) CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *cluste
 		return nil
 	} else if v, err := view.Resolve(state.AppName(f.App), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err == nil && v.Config.GetJob() && engine != nil && engine.NoJobs {
 		return fmt.Errorf("starting a job from %s is %w; let a function pass the work to a queue", engine.Name, ErrRefused)
+	} else if err := paused(view, f); err != nil && !f.unchanged(view) {
+		return errdefs.New(errdefs.ErrConflict, "its server cannot be checked: "+err.Error())
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -241,7 +246,7 @@ func (m *Manager) AwaitSource(ctx context.Context, key state.SourceKey, revision
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	err := errors.New("this node has not seen it yet")
-	for n := 0; err != nil && backoff.Sleep(ctx, backoff.Exponential(10*time.Millisecond, time.Second, n)); n++ {
+	for n := 0; err != nil && !errors.Is(err, state.ErrPaused) && backoff.Sleep(ctx, backoff.Exponential(10*time.Millisecond, time.Second, n)); n++ {
 		if s := m.cfg.View().Source(key); s.GetRevision() >= revision {
 			latest := m.use(ctx, s.GetApp(), s.GetConnection(), func(c Client) error {
 				_, err := c.Lag(ctx, FeedOf(nil, s))
@@ -352,6 +357,9 @@ func (m *Manager) Lead(ctx context.Context) {
 // release deletes a feed's position on its server. The feed exists in view.
 func (m *Manager) release(ctx context.Context, view *state.View, f *Feed) {
 	_ = m.clearIncidents(ctx, f) // if they stay, they are not shown and go with the app
+	if paused(view, f) != nil || paused(m.cfg.View(), f) != nil {
+		return // another cluster may use the position
+	}
 	client, done, err := m.borrow(ctx, view, f.App, f.Connection)
 	if err == nil {
 		defer done()
@@ -411,7 +419,11 @@ func (m *Manager) Deleting(ctx context.Context, view *state.View, app, name stri
 	work.Wait()
 	var left []error
 	for f, err := range failures {
-		if engine := m.engineOf(view, f); err != nil && engine != nil && engine.Copies {
+		switch engine := m.engineOf(view, f); {
+		case err == nil || engine == nil || !engine.Copies:
+		case errors.Is(err, state.ErrPaused):
+			left = append(left, fmt.Errorf("connection %s is %w, so slot %s stays on its server; drop it there only if no other cluster uses it", f.Connection, state.ErrPaused, f.Group))
+		default:
 			left = append(left, fmt.Errorf("%w; run SELECT pg_drop_replication_slot('%s') there (%w)", ErrNotReleased, f.Group, err))
 		}
 	}
@@ -438,6 +450,9 @@ func (m *Manager) supervise(ctx, stop context.Context, wanted func(*state.View) 
 		changed, view := m.cfg.Changed(), m.cfg.View()
 		next, nextEnded := map[consumer]context.CancelFunc{}, map[string]chan struct{}{}
 		for _, f := range wanted(view) {
+			if paused(view, f) != nil {
+				continue
+			}
 			c := consumer{f.Group, f.Trigger.GetRevision(), f.Source.GetRevision(), revisionOf(view, view.Connection(state.AppName(f.App), f.Connection))}
 			if next[c], nextEnded[f.Group] = running[c], ended[f.Group]; next[c] != nil {
 				continue

@@ -120,7 +120,9 @@ func (m *Manager) Statuses(ctx context.Context, app string) (all []Status) {
 		for k := range s.Feeds {
 			f := &s.Feeds[k]
 			f.Incidents = byGroup[f.Group]
-			f.addReports(nodes)
+			if !s.Connection.GetPaused() {
+				f.addReports(nodes)
+			}
 		}
 	}
 	return all
@@ -223,7 +225,7 @@ func (s *Status) Problems() []error {
 	name, list := app+"/"+s.Connection.GetName(), "see `covey connection list "+app+"`"
 	clearing := "run `covey connection clear " + name + "`"
 	var problems, incidents []error
-	if s.Failure != nil {
+	if s.Failure != nil && !s.Connection.GetPaused() { // the caller names the paused ones together
 		problems = append(problems, s.Failure.about("connection "+name+" does not work", list))
 	}
 	for _, f := range s.Feeds {

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/notify"
@@ -133,6 +134,8 @@ func (d *Dispatcher) notify(ctx context.Context, app, receiver string, e notify.
 	switch {
 	case err == nil:
 		return outcome{kind: succeeded}
+	case errors.Is(err, state.ErrPaused):
+		return outcome{kind: notStarted, reason: err.Error()}
 	case answered:
 		return classifyStatus(status.Code, status.RetryAfter)
 	case errors.Is(err, notify.ErrUndeliverable):

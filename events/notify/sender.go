@@ -72,12 +72,14 @@ type Sender struct {
 }
 
 // Send makes one attempt to deliver an event, and blocks for at most 30 s. The error may be
-// a [*StatusError], [ErrUndeliverable] or an error of Dial. After any other, the server may
+// a [*StatusError], [ErrUndeliverable], [state.ErrPaused] or an error of Dial. After any other, the server may
 // have received the event.
 func (s *Sender) Send(ctx context.Context, app, name string, event Event) error {
 	e := s.Connection(state.AppName(app), name)
 	if !state.IsReceiver(e) {
 		return fmt.Errorf("there is no HTTP or SMTP connection %s/%s", app, name)
+	} else if err := state.CheckNotPaused(e); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()

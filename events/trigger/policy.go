@@ -64,6 +64,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 		return events.Policy{Unknown: true}
 	}
 	p.Serve, p.Accept, p.Lease, p.Ordered = !t.GetDisabled(), compiled.accept, 0, true
+	p.Serve = p.Serve && !view.Connection(key.App, t.GetReceiver()).GetPaused()
 	p.Batch, p.Window, p.MaxInFlight = int(t.GetBatch()), millis(t.GetWindowMs()), int(t.GetMaxConcurrency())
 	p.Attempts = int(t.GetRetry().GetAttempts()) + spareAttempts
 	if p.MaxInFlight == 0 {

@@ -706,6 +706,42 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Forgets the incidents of a connection's triggers and sources
       tags: [connections]
+  /v1/apps/{app}/connections/{connection}/pause:
+    post:
+      description: Its events wait, and publishing to it fails.
+      operationId: pauseConnection
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: connection, required: true, schema: {type: string}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Makes the cluster leave a connection's server alone
+      tags: [connections]
+  /v1/apps/{app}/connections/{connection}/resume:
+    post:
+      description: A restored cluster starts with all its connections paused.
+      operationId: resumeConnection
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: connection, required: true, schema: {type: string}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Ends a pause
+      tags: [connections]
   /v1/apps/{app}/connections/{connection}/test:
     post:
       operationId: testConnection
@@ -3228,7 +3264,9 @@ components:
           description: '`ca` replaces the CAs of the machine. It is PEM, like `certificate` and the value of `key_secret`.'
           type: string
         content_type: {type: string}
-        error: {type: string}
+        error:
+          description: '`state` is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which are contacted only to send an event, and "degraded" if the server answers, but a user has a problem. `error` says why it is "failed" or "paused".'
+          type: string
         header:
           additionalProperties: {type: string}
           description: '`header` is stored sealed, and no response contains it.'
@@ -3246,8 +3284,8 @@ components:
           description: '`password_secret` names the secret that holds the password, or a NATS token or credentials file.'
           type: string
         state:
-          description: '`state` is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which are contacted only to send an event, and "degraded" if the server answers, but a user has a problem.'
-          enum: [ok, degraded, failed, pending, unchecked]
+          description: '`state` is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which are contacted only to send an event, and "degraded" if the server answers, but a user has a problem. `error` says why it is "failed" or "paused".'
+          enum: [ok, degraded, failed, paused, pending, unchecked]
           type: string
         updated: {format: date-time, type: string}
         url:

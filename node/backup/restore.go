@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/keys"
 )
 
@@ -26,6 +28,16 @@ type Restored struct {
 	Lost []string
 	// Summary lists the blobs that the backup had skipped.
 	Summary Summary
+	// Paused names all connections, as APP/NAME.
+	Paused []string
+}
+
+// PausedConnections returns the warning about the connections that a restore has paused.
+func PausedConnections(names []string) wire.Alert {
+	return wire.Alert{
+		Severity: wire.Warning, Text: fmt.Sprintf("connections are paused, because this cluster was restored from a backup: %.500s", strings.Join(names, ", ")),
+		Remedy: "once the original cluster has stopped for good, run `covey connection resume --all`",
+	}
 }
 
 // RestoreOptions say what to do with a backup's sealing key. If it has one, one of them must be set.
@@ -73,7 +85,7 @@ func Restore(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config,
 	if err != nil {
 		return nil, err
 	}
-	return &Restored{AdminToken: result.AdminToken, Lost: result.Lost, Summary: contents.Summary}, nil
+	return &Restored{AdminToken: result.AdminToken, Lost: result.Lost, Summary: contents.Summary, Paused: contents.connections}, nil
 }
 
 func (o RestoreOptions) keyring(encrypted io.Reader) (pki.Keyring, error) {

@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/store"
@@ -34,6 +35,8 @@ type Contents struct {
 	HasKey bool `json:"has_key"`
 	// Sealed lists the secrets and other values that only the sealing key opens.
 	Sealed []string `json:"sealed,omitempty"`
+
+	connections []string
 }
 
 // Verify reads a whole backup and checks all that a restore would. With the content of an age
@@ -109,6 +112,9 @@ func read(from io.Reader, to sink) (*Contents, error) {
 				return nil, fmt.Errorf("%w: %w", ErrIncomplete, err)
 			}
 			r.contents.Functions, r.contents.Sealed = len(view.Functions("")), view.DescribeSealed()
+			for _, c := range state.List[*clusterpb.Connection](view, "") {
+				r.contents.connections = append(r.contents.connections, c.GetApp()+"/"+c.GetName())
+			}
 			return &r.contents, nil
 		}
 		if err := r.entry(head.Name, in); err != nil {

@@ -196,6 +196,16 @@ func (c *Client) TestConnection(ctx context.Context, app, connection string, in 
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection)+"/test", in, &out, false)
 }
 
+// PauseConnection makes the cluster leave a connection's server alone. Its events wait, and publishing to it fails.
+func (c *Client) PauseConnection(ctx context.Context, app, connection string) error {
+	return c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection)+"/pause", nil, nil, true)
+}
+
+// ResumeConnection ends a pause. A restored cluster starts with all its connections paused.
+func (c *Client) ResumeConnection(ctx context.Context, app, connection string) error {
+	return c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection)+"/resume", nil, nil, true)
+}
+
 // ClearIncidents forgets the incidents of a connection's triggers and sources.
 func (c *Client) ClearIncidents(ctx context.Context, app, connection string) error {
 	return c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/connections/"+url.PathEscape(connection)+"/clear", nil, nil, true)

@@ -157,10 +157,23 @@ func nodeProblems(nodes []query.Result[nodeStatus]) (all []wire.Alert) {
 	return all
 }
 
-// connectionProblems describes the connections that do not work, and what cannot use them.
+// connectionProblems describes the connections that are paused or do not work, and what cannot use them.
 func (in *Inspector) connectionProblems(ctx context.Context) (all []wire.Alert) {
 	for _, s := range in.cfg.Connections.Statuses(ctx, "") {
 		all = append(all, alerts(wire.Critical, "see `covey connection list`", s.Problems()...)...)
+	}
+	paused := map[bool][]string{} // by whether a restore did it
+	for _, c := range state.List[*clusterpb.Connection](in.cluster.View(), "") {
+		if c.GetPaused() {
+			paused[c.GetRestored()] = append(paused[c.GetRestored()], c.GetApp()+"/"+c.GetName())
+		}
+	}
+	if names := paused[true]; names != nil {
+		all = append(all, backup.PausedConnections(names))
+	}
+	if names := paused[false]; names != nil {
+		text := fmt.Sprintf("connections are paused, so their events wait: %.500s", strings.Join(names, ", "))
+		all = append(all, wire.Alert{Severity: wire.Warning, Text: text, Remedy: "run `covey connection resume NAME`"})
 	}
 	return all
 }

@@ -215,7 +215,8 @@ Code and objects go to this node's disk or, with --blob-store, to a new prefix i
 
 The node and the cluster get new IDs. Secrets, variables and access keys need the --identity
 of one of the backup's recipients; otherwise the command lists what is lost.
-Afterwards, run "covey start" and join the other machines.`,
+Afterwards, run "covey start" and join the other machines. All connections start paused, so that a
+trial takes no events from the original cluster; see "covey connection resume".`,
 		Example: "  covey restore covey.backup --identity backup.key && covey start",
 		Args:    exactly(1, "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -238,6 +239,9 @@ Afterwards, run "covey start" and join the other machines.`,
 			}
 			for _, lost := range restored.Lost {
 				fmt.Fprintf(sess.env.Stderr, "warning: %s was not restored, for lack of the sealing key\n", lost)
+			}
+			if len(restored.Paused) > 0 {
+				fmt.Fprintf(sess.env.Stderr, "warning: %s\n", backup.PausedConnections(restored.Paused))
 			}
 			sess.say("restored into %s; run covey start", cfg.DataDir)
 			return nil

@@ -25,6 +25,7 @@ func connectionCommand(sess *session) *cobra.Command {
 	}
 	cmd := group("connection", "Manage connections to Kafka, NATS, PostgreSQL, HTTP and SMTP servers",
 		createConnectionCommand(sess), testConnectionCommand(g), clearConnectionCommand(g),
+		pauseConnectionCommand(g, true), pauseConnectionCommand(g, false),
 		g.listCommand("List connections, with the lag and errors of what uses them", []string{"CONNECTION", "URL", "USED BY", "LAG", "STATE"}, connectionRows),
 		g.showCommand("Show a connection's settings, without its credentials", (*client.Client).Connection),
 		g.deleteCommand("Delete a connection that nothing uses", "", (*client.Client).DeleteConnection))
@@ -140,6 +141,71 @@ func userStates(c wire.Connection, user wire.ConnectionUser) (lines []string) {
 		lines = append(lines, "incident "+connector.Problem(p).String())
 	}
 	return lines
+}
+
+// pauseConnectionCommand is `covey connection pause`, or else `resume`.
+func pauseConnectionCommand(g resourceCommands[wire.Connection], pause bool) *cobra.Command {
+	verb, change, short := "resume", (*client.Client).ResumeConnection, "Let events flow through a paused connection again"
+	if pause {
+		verb, change, short = "pause", (*client.Client).PauseConnection, "Leave a connection's server alone until you resume it"
+	}
+	var all bool
+	cmd := &cobra.Command{
+		Use: verb + " [APP/]NAME | --all [APP]", Short: short, Args: between(0, 1, "NAME, or --all and at most one APP"), ValidArgsFunction: g.names(),
+		Long: `While a connection is paused, its events wait, publishing to it fails, and deleting a trigger or a source
+leaves its position on the server. A PostgreSQL server keeps its log meanwhile, so watch its disk.
+
+A restored cluster starts with all connections paused. Resume them only once the original cluster has
+stopped for good: otherwise the two take events from each other.`,
+		Example: "  covey connection " + verb + " shop/db\n  covey connection " + verb + " --all",
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "include all apps")
+	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if all && len(args) == 0 && (cmd.Flags().Changed("app") || g.appName != "default") {
+			args = []string{g.appName}
+		}
+		chosen, err := chooseConnections(cmd.Context(), g.session, c, args, all)
+		if err != nil {
+			return err
+		}
+		t, done := newTable("CONNECTION", "PAUSED"), []map[string]any{}
+		for _, one := range chosen {
+			if err := change(c, cmd.Context(), one.App, one.Name); err != nil {
+				return fmt.Errorf("%s connection %s/%s: %w", verb, one.App, one.Name, err)
+			}
+			t.row(one.App+"/"+one.Name, map[bool]string{true: "yes", false: "no"}[pause])
+			done = append(done, map[string]any{"app": one.App, "name": one.Name, "paused": pause})
+		}
+		return g.printTable(t, done)
+	})
+	return cmd
+}
+
+// chooseConnections returns the connection that args names. With all, it returns those of the apps in args, or of all apps.
+func chooseConnections(ctx context.Context, sess *session, c *client.Client, args []string, all bool) (chosen []wire.Connection, _ error) {
+	switch {
+	case !all && len(args) == 0:
+		return nil, usagef("name a connection, or pass --all")
+	case !all:
+		app, name, err := sess.parseName(args[0])
+		return []wire.Connection{{App: app, Name: name}}, err
+	case len(args) == 0:
+		apps, err := c.Apps(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("list apps: %w", err)
+		}
+		for _, app := range apps {
+			args = append(args, app.Name)
+		}
+	}
+	for _, app := range args {
+		some, err := c.Connections(ctx, app)
+		if err != nil {
+			return nil, fmt.Errorf("list connections: %w", err)
+		}
+		chosen = append(chosen, some...)
+	}
+	return chosen, nil
 }
 
 func clearConnectionCommand(g resourceCommands[wire.Connection]) *cobra.Command {

@@ -76,7 +76,8 @@ type Connection struct {
 	HeaderNames []string `json:"header_names,omitempty"`
 	// State is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which
 	// are contacted only to send an event, and "degraded" if the server answers, but a user has a problem.
-	State   string           `json:"state" enum:"ok,degraded,failed,pending,unchecked"`
+	// Error says why it is "failed" or "paused".
+	State   string           `json:"state" enum:"ok,degraded,failed,paused,pending,unchecked"`
 	Error   string           `json:"error,omitempty"`
 	UsedBy  []ConnectionUser `json:"used_by,omitempty"`
 	Updated time.Time        `json:"updated"`
@@ -138,6 +139,10 @@ func (s Connections) Routes() []rest.Route {
 		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: deleteResource[*clusterpb.Connection]},
 		// TestConnection sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer.
 		{Method: "POST", Path: one + "/test", Action: auth.Deploy, Handle: s.test, In: ConnectionTest{}, Out: ConnectionTestResult{}, Once: true},
+		// PauseConnection makes the cluster leave a connection's server alone. Its events wait, and publishing to it fails.
+		{Method: "POST", Path: one + "/pause", Action: auth.Deploy, Handle: pauseConnection(true)},
+		// ResumeConnection ends a pause. A restored cluster starts with all its connections paused.
+		{Method: "POST", Path: one + "/resume", Action: auth.Deploy, Handle: pauseConnection(false)},
 		// ClearIncidents forgets the incidents of a connection's triggers and sources.
 		{Method: "POST", Path: one + "/clear", Action: auth.Deploy, Handle: s.clear},
 	}
@@ -175,6 +180,9 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 		case status.Failure != nil:
 			out.State, out.Error = "failed", status.Failure.String()
 		}
+		if err := state.CheckNotPaused(p); err != nil {
+			out.State, out.Error = "paused", err.Error()
+		}
 		for _, f := range status.Feeds {
 			user := ConnectionUser{Name: f.Name, Group: f.Group, Lag: f.Lag, Disabled: f.Trigger.GetDisabled()}
 			for _, p := range f.Problems {
@@ -208,6 +216,9 @@ func (s Connections) put(c *rest.Request) error {
 	return putResource(c, func(p *clusterpb.Connection, in *ConnectionSpec) error {
 		p.PasswordSecret, p.Ca, p.Certificate, p.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
 		secret, err := notify.Parse(p, setting.StructOf(in))
+		if view, err := c.View(); err == nil {
+			_ = warnIfPaused(c, state.CheckNotPaused(view.Connection(state.AppName(p.GetApp()), p.GetName())))
+		}
 		switch {
 		case err != nil:
 			return rest.BadRequest(err.Error())
@@ -240,6 +251,25 @@ func (s Connections) test(c *rest.Request) error {
 	return c.Reply(http.StatusOK, ConnectionTestResult{Error: errorText(s.Notifier.Send(c.R.Context(), p.GetApp(), p.GetName(), event))})
 }
 
+func pauseConnection(paused bool) func(*rest.Request) error {
+	return func(c *rest.Request) error {
+		op := &clusterpb.PauseConnection{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("connection"), Paused: paused}
+		if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PauseConnection{PauseConnection: op}}); err != nil {
+			return err
+		}
+		return c.NoContent()
+	}
+}
+
+// warnIfPaused turns [state.ErrPaused] into the response's warning, and returns any other error.
+func warnIfPaused(c *rest.Request, err error) error {
+	if !errors.Is(err, state.ErrPaused) {
+		return err
+	}
+	c.W.Header().Set(wire.HeaderWarning, err.Error())
+	return nil
+}
+
 func (s Connections) clear(c *rest.Request) error {
 	_, p, err := findResource[*clusterpb.Connection](c)
 	if err != nil {
@@ -256,7 +286,7 @@ func (s Connections) clear(c *rest.Request) error {
 func (s *Triggers) checkFeed(c *rest.Request, t *clusterpb.Trigger, source *clusterpb.Source) error {
 	if s.Connector == nil {
 		return nil
-	} else if err := s.Connector.CheckFeed(c.R.Context(), t, source); err != nil {
+	} else if err := warnIfPaused(c, s.Connector.CheckFeed(c.R.Context(), t, source)); err != nil {
 		return rest.BadRequest(err.Error())
 	}
 	return nil
@@ -272,5 +302,5 @@ func deleteAndRelease(c *rest.Request, engines Connector, view *state.View, name
 	if errors.Is(err, connector.ErrNotReleased) {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, err.Error())
 	}
-	return err
+	return warnIfPaused(c, err)
 }

@@ -88,7 +88,7 @@ func (s *Triggers) putSource(c *rest.Request) error {
 		return err
 	}
 	if key.Kind == state.PostgresSource {
-		if err := s.Connector.AwaitSource(c.R.Context(), key, result.GetRevision()); err != nil {
+		if err := warnIfPaused(c, s.Connector.AwaitSource(c.R.Context(), key, result.GetRevision())); err != nil {
 			return rest.Error(http.StatusConflict, wire.CodeConflict, "the source is stored, but does not capture changes yet: "+err.Error())
 		}
 	}

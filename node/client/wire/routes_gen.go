@@ -12,7 +12,8 @@ type Connection struct {
 	HeaderNames []string `json:"header_names,omitempty"`
 	// State is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which
 	// are contacted only to send an event, and "degraded" if the server answers, but a user has a problem.
-	State   string           `json:"state" enum:"ok,degraded,failed,pending,unchecked"`
+	// Error says why it is "failed" or "paused".
+	State   string           `json:"state" enum:"ok,degraded,failed,paused,pending,unchecked"`
 	Error   string           `json:"error,omitempty"`
 	UsedBy  []ConnectionUser `json:"used_by,omitempty"`
 	Updated time.Time        `json:"updated"`
