@@ -86,7 +86,7 @@ func (l *leaseManager) settled(s *eventspb.Settle) {
 		l.drop(c)
 	default:
 		q.forget(seq)
-		if q.keyed {
+		if q.keyed || q.barrier != 0 {
 			l.restart(q) // the key is unknown, so any message may now be unblocked
 		}
 	}

@@ -246,6 +246,10 @@ func (l *leaseManager) followers(q *queueState, limit int) (found []follower) {
 			found = append(found, follower{key, seq})
 		}
 	}
+	if len(found) > 0 { // the scan may not have reached the barrier yet
+		barrier := l.firstBarrier(q.name)
+		found = slices.DeleteFunc(found, func(f follower) bool { return barrier != 0 && f.seq >= barrier })
+	}
 	slices.SortFunc(found, func(a, b follower) int { return cmp.Compare(a.seq, b.seq) })
 	return found[:min(len(found), limit)]
 }

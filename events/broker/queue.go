@@ -29,6 +29,8 @@ type queueState struct {
 	// after it.
 	cursor uint64
 	more   bool
+	// barrier is the first live barrier, or 0. The cursor does not pass it.
+	barrier uint64
 	// revisit holds messages before the cursor that may have become deliverable: they
 	// became due, an attempt failed, or their key was unblocked.
 	revisit seqHeap
@@ -53,7 +55,7 @@ func (l *leaseManager) queue(name string) *queueState {
 	q := l.queues[name]
 	if q == nil {
 		q = &queueState{name: name, policy: l.policy(name), more: true, leases: map[uint64]*messageLease{}, busyKeys: map[string]int{}}
-		l.queues[name] = q
+		l.queues[name], q.barrier = q, l.firstBarrier(name)
 	}
 	return q
 }
@@ -61,6 +63,7 @@ func (l *leaseManager) queue(name string) *queueState {
 // restart rescans the queue from the first message that may be delivered.
 func (l *leaseManager) restart(q *queueState) {
 	q.cursor, q.more, q.revisit, q.ready, q.bytes = 0, true, nil, nil, 0
+	q.barrier = l.firstBarrier(q.name)
 	if !l.recovered {
 		q.cursor = q.inherited
 	}
@@ -106,6 +109,7 @@ func (q *queueState) full(n int) bool { return len(q.ready) >= n || q.bytes >= g
 // fill scans until n messages are ready or the queue is exhausted. It reports whether
 // it used up scanBudget first.
 func (l *leaseManager) fill(q *queueState, n int, now time.Time) (early bool) {
+	l.checkBarrier(q)
 	for scanned := 0; !q.full(n); {
 		if scanned >= scanBudget {
 			return true
@@ -135,7 +139,7 @@ func (l *leaseManager) scan(q *queueState) []*eventspb.Stored {
 		}
 		return []*eventspb.Stored{s}
 	}
-	if !q.more {
+	if q.more = q.more && (q.barrier == 0 || q.cursor < q.barrier); !q.more {
 		return nil
 	}
 	found, err := l.store.Waiting(q.name, q.cursor, scanBatch)
@@ -144,12 +148,15 @@ func (l *leaseManager) scan(q *queueState) []*eventspb.Stored {
 		q.more = false
 		return nil
 	}
+	if i := slices.IndexFunc(found, func(s *eventspb.Stored) bool { return s.GetMessage().GetBarrier() }); i >= 0 {
+		found, q.barrier = found[:i+1], found[i].GetSeq()
+	}
 	q.cursor = found[len(found)-1].GetSeq()
 	return found
 }
 
 // deliverable reports whether a message can be delivered now. Skipped messages are
-// rescanned by releaseDelayed, unblock and onApplied.
+// rescanned by releaseDelayed, unblock, checkBarrier and onApplied.
 func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.Time) bool {
 	if q.leases[s.GetSeq()] != nil || s.GetDueMs() > now.UnixMilli() {
 		return false
@@ -159,6 +166,9 @@ func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.T
 		return false
 	}
 	if slices.ContainsFunc(q.ready, func(r *eventspb.Stored) bool { return r.GetSeq() == s.GetSeq() }) {
+		return false
+	}
+	if q.barrier != 0 && !l.clearsBarrier(q, s.GetSeq()) {
 		return false
 	}
 	key := s.GetMessage().GetKey()

@@ -294,6 +294,7 @@ func TestEveryFieldOfADeliveryCrossesOrIsWithheld(t *testing.T) {
 	encodeTasks(e, work(t.Context(), want).Tasks)
 	got, err := decodeTasks(e, &Feed{Name: "own"})
 	want.Lease.Queue, want.Lease.Job, want.Lease.Fence, want.Position, want.Message.Blob, want.Message.BlobBytes = "own", false, 0, 0, "", 0
+	want.Message.Barrier = false // only a built-in queue can honor it
 	if err != nil || !proto.Equal(got.Tasks[0].Delivery, want) {
 		t.Errorf("got %v, %v\nwant %v", got.Tasks[0].Delivery, err, want)
 	}

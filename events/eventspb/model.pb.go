@@ -161,6 +161,9 @@ type Message struct {
 	Blob       string `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
 	BlobBytes  int64  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
 	TimeUnixMs int64  `protobuf:"varint,8,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
+	// A queue delivers a barrier alone: after all earlier messages are done or dead, and
+	// before any later one, whatever their keys.
+	Barrier bool `protobuf:"varint,9,opt,name=barrier,proto3" json:"barrier,omitempty"`
 	// Set if a kafka trigger consumed the message.
 	Kafka *KafkaRecord `protobuf:"bytes,210,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	// The value is null, which deletes the key.
@@ -253,6 +256,13 @@ func (x *Message) GetTimeUnixMs() int64 {
 		return x.TimeUnixMs
 	}
 	return 0
+}
+
+func (x *Message) GetBarrier() bool {
+	if x != nil {
+		return x.Barrier
+	}
+	return false
 }
 
 func (x *Message) GetKafka() *KafkaRecord {
@@ -2748,7 +2758,7 @@ var File_events_eventspb_model_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\"\x94\x03\n" +
+	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\"\xae\x03\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12!\n" +
@@ -2761,7 +2771,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
 	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12 \n" +
 	"\ftime_unix_ms\x18\b \x01(\x03R\n" +
-	"timeUnixMs\x123\n" +
+	"timeUnixMs\x12\x18\n" +
+	"\abarrier\x18\t \x01(\bR\abarrier\x123\n" +
 	"\x05kafka\x18\xd2\x01 \x01(\v2\x1c.covey.events.v1.KafkaRecordR\x05kafka\x12\x1d\n" +
 	"\ttombstone\x18\xd3\x01 \x01(\bR\ttombstone\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +

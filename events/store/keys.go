@@ -16,7 +16,7 @@ const (
 	records                 // stream, position → Header, Message
 	refCounts               // stream, position → RefCount, for records that queues reference
 	ids                     // message ID, list, seq → empty
-	order                   // list, message key, seq → empty, for messages with a key
+	order                   // list, message key, seq → empty, for messages with a key, and with the empty key for barriers
 	due                     // time, list, seq → empty, for delayed messages
 	cursors                 // stream name, queue name → position
 	items                   // keyspace, key → Item

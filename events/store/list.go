@@ -63,6 +63,9 @@ func (w *writeTxn) addMessage(s *storepb.MessageList, seq uint64, h *storepb.Hea
 	if h.GetKey() != "" {
 		w.put(order, orderKey(s.GetId(), h.GetKey(), seq), emptyValue)
 	}
+	if h.GetBarrier() {
+		w.put(order, orderKey(s.GetId(), "", seq), emptyValue)
+	}
 	w.addDue(s, seq, h.GetDueMs())
 	s.Count++
 	s.Bytes += h.GetBytes()
@@ -74,6 +77,9 @@ func (w *writeTxn) removeMessage(s *storepb.MessageList, seq uint64, h *storepb.
 	w.remove(ids, idKey(h.GetId(), s.GetId(), seq))
 	if h.GetKey() != "" {
 		w.remove(order, orderKey(s.GetId(), h.GetKey(), seq))
+	}
+	if h.GetBarrier() {
+		w.remove(order, orderKey(s.GetId(), "", seq))
 	}
 	w.removeDue(s, seq, h.GetDueMs())
 	s.Count--

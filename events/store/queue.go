@@ -20,7 +20,7 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	}
 	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
-		Attempt: 1, DueMs: w.after(a.GetDelayMs()),
+		Barrier: l.GetBarrier(), Attempt: 1, DueMs: w.after(a.GetDelayMs()),
 	}
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	list := q.GetWaiting()

@@ -109,7 +109,7 @@ func (st *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 }
 
 // Head returns the sequence number of the first live message with the given key. A
-// delivery of that key must start with it.
+// delivery of that key must start with it. The empty key yields the first barrier.
 func (st *Store) Head(queue, key string) (seq uint64, ok bool, err error) {
 	err = st.read(func(v *view) {
 		prefix := text(number(nil, v.queue(queue).GetWaiting().GetId()), key)

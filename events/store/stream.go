@@ -20,6 +20,7 @@ func (w *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup st
 	s.LatestUnixMs = max(s.GetLatestUnixMs(), w.wallMs)
 	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: s.GetLatestUnixMs(), AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
+		Barrier: l.GetBarrier(),
 	}
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	value := w.pack(h, msg)

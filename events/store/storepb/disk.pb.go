@@ -514,6 +514,7 @@ type Envelope struct {
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Blob          string                 `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
 	BlobBytes     int64                  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
+	Barrier       bool                   `protobuf:"varint,9,opt,name=barrier,proto3" json:"barrier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -576,6 +577,13 @@ func (x *Envelope) GetBlobBytes() int64 {
 	return 0
 }
 
+func (x *Envelope) GetBarrier() bool {
+	if x != nil {
+		return x.Barrier
+	}
+	return false
+}
+
 // Header precedes each stored message, so that most operations need not decode it.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -588,7 +596,8 @@ type Header struct {
 	// The size of the encoded message and its blob.
 	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The blob that the message references, unless a stream record holds the message.
-	Blob string `protobuf:"bytes,5,opt,name=blob,proto3" json:"blob,omitempty"`
+	Blob    string `protobuf:"bytes,5,opt,name=blob,proto3" json:"blob,omitempty"`
+	Barrier bool   `protobuf:"varint,14,opt,name=barrier,proto3" json:"barrier,omitempty"`
 	// The remaining fields apply only to queued messages.
 	Attempt uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// When the delay ends, on the replicated clock.
@@ -675,6 +684,13 @@ func (x *Header) GetBlob() string {
 		return x.Blob
 	}
 	return ""
+}
+
+func (x *Header) GetBarrier() bool {
+	if x != nil {
+		return x.Barrier
+	}
+	return false
 }
 
 func (x *Header) GetAttempt() uint32 {
@@ -993,13 +1009,14 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05Owner\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x1a\n" +
-	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"_\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"y\n" +
 	"\bEnvelope\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
 	"\x04blob\x18\x06 \x01(\tR\x04blob\x12\x1d\n" +
 	"\n" +
-	"blob_bytes\x18\a \x01(\x03R\tblobBytes\"\xcd\x02\n" +
+	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12\x18\n" +
+	"\abarrier\x18\t \x01(\bR\abarrier\"\xe7\x02\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1008,6 +1025,7 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"acceptedMs\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x12\n" +
 	"\x04blob\x18\x05 \x01(\tR\x04blob\x12\x18\n" +
+	"\abarrier\x18\x0e \x01(\bR\abarrier\x12\x18\n" +
 	"\aattempt\x18\x06 \x01(\rR\aattempt\x12\x15\n" +
 	"\x06due_ms\x18\a \x01(\x03R\x05dueMs\x12\x16\n" +
 	"\x06reason\x18\t \x01(\tR\x06reason\x12\x16\n" +
