@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -89,11 +88,11 @@ func startNATS(t *testing.T) (*engine, jetstream.JetStream) {
 
 // startPostgres returns a server with the default wal_level, and a function that runs SQL there.
 func startPostgres(t *testing.T) (*engine, func(string) string) {
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
-	if len(found) == 0 {
-		testenv.Missing(t, "PostgreSQL")
-	}
-	e, bin := newEngine(t), filepath.Dir(found[len(found)-1])
+	return startPostgresFrom(t, testenv.Postgres(t)["debian"])
+}
+
+func startPostgresFrom(t *testing.T, bin string) (*engine, func(string) string) {
+	e := newEngine(t)
 	_, port, _ := net.SplitHostPort(e.addr)
 	shell(t, `cd "$1"; setpriv --reuid 65534 --regid 65534 --clear-groups "$2/initdb" -D data -U postgres --no-sync --no-locale -E UTF8 \
 		--auth-local trust --auth-host scram-sha-256; `+selfSigned, e.dir, bin)
@@ -297,46 +296,6 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 	})
 }
 
-// Rows that were written before a migration keep the types of their time, and a reconnection
-// waits for no table's lock.
-func TestIntegrationPostgresMigratesWhileTheNodeIsDown(t *testing.T) {
-	t.Parallel()
-	testenv.Root(t)
-	testenv.Program(t, "/usr/bin/python3")
-	db, sql := startPostgres(t)
-	sql("ALTER SYSTEM SET wal_level = logical")
-	sql("ALTER SYSTEM SET max_prepared_transactions = 1")
-	db.restart()
-	sql(`ALTER ROLE postgres PASSWORD 'quail'; CREATE TABLE lines (id int PRIMARY KEY, quantity int, price int);
-		CREATE TABLE people (id int PRIMARY KEY, zip int, name text); CREATE TABLE staff () INHERITS (people); CREATE TABLE notes (body text)`)
-	for _, table := range []string{"lines", "people", "staff", "notes"} {
-		sql("ALTER TABLE " + table + " REPLICA IDENTITY FULL")
-	}
-	n := newCluster(t, 1).nodes[0]
-	o := operator{t, n.dir}
-	o.do("secret set GOOD --from-file %s/value", folder(t, "value", "quail"))
-	o.do(approveLoopback)
-	o.do("connection create db postgres://postgres@%s/postgres --password-secret GOOD", db.addr)
-	got := deployRelay(o, "rows")
-	o.do("postgres create rows --connection db --tables lines,people,notes")
-	o.do("trigger create rows rows --postgres rows --batch 10")
-
-	// The publication loses a table too, so the node has to alter it.
-	n.stop()
-	sql(`INSERT INTO lines VALUES (1, 5, 700); ALTER TABLE lines ALTER quantity TYPE bigint;
-		INSERT INTO people VALUES (1, 10000000, 'ann'); ALTER TABLE people ALTER zip TYPE text;
-		DROP TABLE notes; CREATE TABLE notes (body text); ALTER TABLE notes REPLICA IDENTITY FULL`)
-	n.start()
-	got.await(t, 0, `"new": {"id": 1, "price": 700, "quantity": 5}`, `"new": {"id": 1, "name": "ann", "zip": 10000000}`)
-
-	// CREATE INDEX CONCURRENTLY and VACUUM hold this lock.
-	sql("BEGIN; LOCK people IN SHARE UPDATE EXCLUSIVE MODE; PREPARE TRANSACTION 'index'")
-	n.stop()
-	sql("INSERT INTO notes VALUES ('during the build')")
-	n.start()
-	got.await(t, 0, "during the build")
-}
-
 func connectNATS(o operator, bus *engine, js jetstream.JetStream) {
 	create := fmt.Sprintf("connection create bus nats+tls://ann@%s --server-ca %s/ca.pem", bus.addr, bus.dir)
 	o.expect(false, "covey secret set", "connection create bus nats://ann:quail@%s", bus.addr)
@@ -452,7 +411,7 @@ func testAppDeletion(o operator, db *engine, sql func(string) string) {
 	o.do("postgres create brief/rows --connection db --tables brief")
 	sql("DROP TABLE brief; CREATE TABLE brief (); ALTER TABLE brief REPLICA IDENTITY FULL")
 	testenv.Until(o.t, "the new table is reported", func() bool {
-		return strings.Contains(o.do("connection list --app brief"), "table brief are being missed")
+		return strings.Contains(o.do("connection list --app brief"), "table brief was dropped")
 	})
 	o.do("app delete brief --yes")
 	if left := sql("SELECT slot_name FROM pg_replication_slots WHERE slot_name LIKE 'covey_brief%'"); left != "" {

@@ -59,6 +59,22 @@ func Dependency(t testing.TB, name string) string {
 	return dir
 }
 
+// Postgres declares that the test needs PostgreSQL, and returns the directories of the programs of
+// Debian's version and of version 18, by name. COVEY_POSTGRES adds another directory.
+func Postgres(t testing.TB) map[string]string {
+	t.Helper()
+	all := map[string]string{"18": Dependency(t, "postgres18") + "/bin"}
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
+	if len(found) == 0 {
+		Missing(t, "PostgreSQL")
+	}
+	all["debian"] = filepath.Dir(found[len(found)-1])
+	if other := os.Getenv("COVEY_POSTGRES"); other != "" {
+		all["other"] = other
+	}
+	return all
+}
+
 // Integration fails a test that `make test` would run. Call it before looking for a
 // requirement, so that a misnamed test also fails on machines that meet it.
 func Integration(t testing.TB) {

@@ -25,6 +25,8 @@ type triggerPlan struct {
 	app, function string
 	sources       []change
 	triggers      []change
+	// capturing holds the unchanged postgres sources. Saving one again fails unless it captures changes.
+	capturing []change
 	// extra lists the function's triggers that are not in the file.
 	extra []string
 }
@@ -116,6 +118,9 @@ func (p *triggerPlan) planSources(ctx context.Context, c *client.Client, m *mani
 			return nil, err
 		}}
 		if exists && len(changes) == 0 {
+			if kind == string(state.PostgresSource) {
+				p.capturing = append(p.capturing, ch)
+			}
 			continue
 		} else if exists {
 			ch.status, ch.text = "changed", strings.Join(changes, ", ")
@@ -233,6 +238,11 @@ func (p *triggerPlan) apply(ctx context.Context, sess *session, c *client.Client
 	}
 	if done > 0 {
 		sess.say("%s/%s: applied the triggers", p.app, p.function)
+	}
+	for _, ch := range p.capturing { // last, so that a database that is down does not hold up a fix
+		if _, err := ch.put(ctx, c); err != nil {
+			return fmt.Errorf("the function was deployed, but %s does not work: %w", ch.name, err)
+		}
 	}
 	return nil
 }

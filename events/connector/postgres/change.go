@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/covey-dev/covey/events"
@@ -22,29 +20,33 @@ const (
 	maxRow = 2 << 20
 	// maxKey is the length above which a message's key is a hash.
 	maxKey = 200
+	// maxExact is the largest integer that every JSON parser reads exactly.
+	maxExact = 1<<53 - 1
 )
 
-// table is a table's columns at some point of the log. The server sends them again after a change.
-type table struct {
-	*pglogrepl.RelationMessage
-	key []string // the primary key's columns
+// relation is a table at some point of the log. The server describes it again after a change.
+type relation struct {
+	schema, name string
+	columns      []column
+	// repeated means that the server has just sent the same description again, so something has
+	// changed that it does not show.
+	repeated bool
+
+	// The log lacks the rest; see [table.complete].
+	key, generated []string
 }
 
-// describe adds the primary key. With full replica identity, the log marks every column as one.
-func (c client) describe(ctx context.Context, m *pglogrepl.RelationMessage) (*table, error) {
-	ctx, cancel := context.WithTimeout(ctx, silence)
-	defer cancel()
-	t := &table{RelationMessage: m}
-	return t, c.with(ctx, false, func(s session) error {
-		rows, err := s.query(ctx, `SELECT attname FROM pg_constraint JOIN pg_attribute ON attrelid = conrelid AND attnum = ANY (conkey)
-			WHERE contype = 'p' AND conrelid = %s`, strconv.FormatUint(uint64(m.RelationID), 10))
-		t.key = slices.Concat(rows...)
-		return err
-	})
+type column struct {
+	name          string
+	oid, modifier uint32 // of its type
+}
+
+func (r *relation) index(name string) int {
+	return slices.IndexFunc(r.columns, func(c column) bool { return c.name == name })
 }
 
 // row maps column names to values.
-type row map[string]any
+type row map[string]json.RawMessage
 
 // change is the payload of an event.
 type change struct {
@@ -60,12 +62,31 @@ type change struct {
 	Time    time.Time `json:"time"`
 }
 
-// changes returns the events for an operation. Either tuple may be nil. An update of the primary
-// key is a delete and an insert, so that each key has its own order.
-func (t *table) changes(op string, before, after *pglogrepl.TupleData) []*change {
-	c := &change{Op: op, Schema: t.Namespace, Table: t.RelationName}
-	c.Old, c.New = t.row(c, before, nil), t.row(c, after, before)
-	oldKey, newKey := t.keyOf(c.Old), t.keyOf(c.New)
+// changes returns the events for an operation. An update of the primary key is a delete and an
+// insert, so that each key has its own order.
+func (r *relation) changes(m *record) []*change {
+	c := &change{Schema: r.schema, Table: r.name}
+	switch m.kind {
+	case inserted:
+		c.Op = "insert"
+	case updated:
+		c.Op = "update"
+	case deleted:
+		c.Op = "delete"
+	default:
+		c.Op = "truncate"
+		return []*change{c}
+	}
+	for i, old := range m.before {
+		if m.keyOnly && old.kind == null { // the log has no value, which is not the same as NULL
+			m.before[i].kind = 0
+		} else if m.after != nil && m.after[i].kind == unchanged {
+			m.after[i] = old
+		}
+	}
+	c.Omitted = slices.Clone(r.generated)
+	c.Old, c.New = r.row(c, m.before), r.row(c, m.after)
+	oldKey, newKey := r.keyOf(c.Old), r.keyOf(c.New)
 	if oldKey != nil && newKey != nil && text(oldKey) != text(newKey) {
 		insert := *c
 		c.Op, c.Key, c.New, insert.Op, insert.Key, insert.Old = "delete", oldKey, nil, "insert", newKey, nil
@@ -77,63 +98,60 @@ func (t *table) changes(op string, before, after *pglogrepl.TupleData) []*change
 	return []*change{c}
 }
 
-// row decodes a tuple. The log leaves out large values that an update has not changed, so those come from old.
-func (t *table) row(c *change, tuple, old *pglogrepl.TupleData) row {
+// row converts a tuple, which may be nil. A key of ordinary size always fits.
+func (r *relation) row(c *change, tuple []cell) row {
 	if tuple == nil {
 		return nil
 	}
-	r, room := row{}, maxRow
-	for i, column := range tuple.Columns {
-		name := t.Columns[i].Name
-		if column.DataType == pglogrepl.TupleDataTypeToast && old != nil && old.Columns[i].DataType == pglogrepl.TupleDataTypeText {
-			column = old.Columns[i]
+	values, room := row{}, maxRow
+	for i, cell := range tuple {
+		name := r.columns[i].name
+		var encoded json.RawMessage
+		if cell.kind == present {
+			encoded = value(r.columns[i].oid, cell.data)
 		}
-		switch {
-		case column.DataType == pglogrepl.TupleDataTypeNull:
-			r[name] = nil
-		case column.DataType == pglogrepl.TupleDataTypeText && len(column.Data) <= room:
-			if encoded := value(t.Columns[i].DataType, column.Data); len(encoded) <= room {
-				r[name], room = encoded, room-len(encoded)
-				continue
-			}
-			fallthrough
-		default:
-			if !slices.Contains(c.Omitted, name) {
-				c.Omitted = append(c.Omitted, name)
-			}
+		if cell.kind == null || cell.kind == present && (len(encoded) <= room || len(cell.data) <= maxShort && slices.Contains(r.key, name)) {
+			values[name], room = encoded, room-len(encoded)
+		} else if !slices.Contains(c.Omitted, name) {
+			c.Omitted = append(c.Omitted, name)
 		}
 	}
-	return r
+	return values
 }
 
 // value converts PostgreSQL's text to JSON. Only booleans, integers, floats and JSON are not
-// strings; numeric is one, so that no digit is lost.
+// strings. Numeric and an integer beyond maxExact are strings, so that no digit is lost.
 func value(oid uint32, data []byte) json.RawMessage {
 	switch oid {
 	case pgtype.BoolOID:
 		return strconv.AppendBool(nil, string(data) == "t")
-	case pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID, pgtype.Float4OID, pgtype.Float8OID, pgtype.JSONOID, pgtype.JSONBOID:
+	case pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID:
+		if n, err := strconv.ParseInt(string(data), 10, 64); err == nil && -maxExact <= n && n <= maxExact {
+			return strconv.AppendInt(nil, n, 10)
+		}
+	case pgtype.Float4OID, pgtype.Float8OID, pgtype.JSONOID, pgtype.JSONBOID:
 		if json.Valid(data) { // NaN is not
-			return slices.Clone(data)
+			return data
 		}
 	}
 	return json.RawMessage(text(string(data)))
 }
 
-// keyOf returns the primary key of a row, or nil.
-func (t *table) keyOf(r row) (key row) {
-	for _, name := range t.key {
-		if v, ok := r[name]; ok {
-			if key == nil {
-				key = row{}
-			}
-			key[name] = v
+// keyOf returns the primary key of a row, or nil if any part of it is unknown.
+func (r *relation) keyOf(values row) (key row) {
+	for _, name := range r.key {
+		v, ok := values[name]
+		if !ok {
+			return nil
+		} else if key == nil {
+			key = row{}
 		}
+		key[name] = v
 	}
 	return key
 }
 
-// text encodes strings, rows and changes, which cannot fail.
+// text encodes values of this package, which cannot fail.
 func text(v any) string {
 	var b strings.Builder
 	e := json.NewEncoder(&b)
@@ -142,16 +160,19 @@ func text(v any) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// message returns the event for a change. All changes of a table without a primary key are in one order.
-func (c *change) message(id string, commit pglogrepl.LSN, at time.Time) *eventspb.Message {
-	c.LSN, c.Time = commit.String(), at.UTC()
+// message returns the event for a change, which is part n of what happened at a position. All changes
+// of a table without a primary key are in one order. The ID includes the time, because a restored
+// database uses the same positions again.
+func (c *change) message(at position, n int) *eventspb.Message {
+	c.LSN, c.Time = at.Commit.String(), time.UnixMicro(at.Micros).UTC()
 	name := c.Schema + "." + c.Table
 	key := name + "/" + text(c.Key)
 	if len(key) > maxKey {
 		key = fmt.Sprintf("%x", sha256.Sum256([]byte(key)))
 	}
 	return &eventspb.Message{
-		Id: id, Key: key, ContentType: "application/json", Body: []byte(text(c)), TimeUnixMs: time.Now().UnixMilli(),
+		Id: fmt.Sprintf("%016X-%X-%d-%d", uint64(at.Commit), at.Micros, at.Event, n), Key: key,
+		ContentType: "application/json", Body: []byte(text(c)), TimeUnixMs: time.Now().UnixMilli(),
 		Attributes: map[string]string{events.AttrType: "postgres." + c.Op, events.AttrSubject: name},
 	}
 }

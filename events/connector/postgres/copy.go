@@ -3,256 +3,258 @@ package postgres
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
+	"slices"
 	"time"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
-	// reportInterval is how often the copier confirms its position and asks for an answer. It
-	// gives up on a server that has sent nothing for silence.
-	reportInterval, silence = 2 * time.Second, time.Minute
 	// linger is how long events wait for more, so that they share a commit.
 	linger = 2 * time.Millisecond
+	// watchInterval is how often the copier looks at the catalog. A look that is slow, because there are
+	// many tables, is followed by a pause that is watchPause times as long, up to maxWatchInterval.
+	watchInterval, maxWatchInterval, watchPause = time.Second, 10 * time.Second, 10
+	// sessionAge is how long the copier keeps an ordinary session, which the server's smart shutdown waits for.
+	sessionAge = 10 * time.Second
 )
 
-// position orders events: by the commit record of their transaction, and then by their number in it.
-type position struct {
-	commit pglogrepl.LSN
-	event  uint64
-}
-
-func (p position) after(other position) bool {
-	return cmp.Or(cmp.Compare(p.commit, other.commit), cmp.Compare(p.event, other.event)) > 0
-}
+// errRestart ends a replication that has to start at another position.
+var errRestart = errors.New("restart")
 
 // copier reads one slot.
 type copier struct {
 	client client
 	feed   *connector.Feed
 	sink   connector.Sink
-	tables map[uint32]*table
 
-	stored   position // of the last durable event
-	revision uint64   // of the checkpoint; it fences earlier leaders
-	at       position // of the last event read
-	began    time.Time
-	open     bool // within a transaction
+	checkpoint        // with the pending events
+	revision   uint64 // of the stored checkpoint; it fences earlier leaders
+	pending    []*eventspb.Message
+	size       int  // of pending
+	repack     bool // a pending event has changed the checkpoint's tables
 
-	pending   []*eventspb.Message
-	last      position      // of the last pending event
-	size      int           // of pending
-	read      pglogrepl.LSN // all transactions before it are durable or pending
-	confirmed pglogrepl.LSN // all transactions before it are durable
+	stream    *stream
+	relations map[uint32]*relation
+	tx        *record  // begins the open transaction, or is nil
+	at        position // of the last event read
+	read      lsn      // all transactions before it are durable or pending
+	// replaying means that the server has yet to send the transaction of Last again. Until then the
+	// copier cannot tell a replay from the log of a restored database, so it confirms nothing.
+	replaying bool
+
+	session   session // for the catalog
+	connected time.Time
+	looked    lsn                  // the last look at the catalog has seen all before it
+	harmed    map[uint32]time.Time // since when; see family.harmed
 }
 
 // Consume implements connector.Client.
 func (c client) Consume(ctx context.Context, f *connector.Feed, sink connector.Sink) error {
-	checkpoint, err := sink.Checkpoint(ctx)
+	for {
+		r := &copier{client: c, feed: f, sink: sink, relations: map[uint32]*relation{}}
+		if err := r.run(ctx); !errors.Is(err, errRestart) || !backoff.Sleep(ctx, 100*time.Millisecond) {
+			return explain(err)
+		}
+	}
+}
+
+func (r *copier) run(ctx context.Context) error {
+	stored, err := r.sink.Checkpoint(ctx)
 	if err != nil {
 		return err
 	}
-	r := &copier{client: c, feed: f, sink: sink, tables: map[uint32]*table{}, revision: checkpoint.Revision}
-	if r.revision != 0 {
-		if _, err := fmt.Sscanf(string(checkpoint.Value), "%d %d", &r.stored.commit, &r.stored.event); err != nil {
-			return fmt.Errorf("read the position: %w", err)
-		}
-	}
-	r.last = r.stored
-	// DDL would load today's table definitions into the replication session's cache. The server
-	// would then decode older rows with them, and send wrong values or crash.
-	if err := c.with(ctx, false, func(s session) error { return r.publish(ctx, s) }); err != nil {
+	if r.checkpoint, err = decodeCheckpoint(stored.Value); err != nil {
 		return err
 	}
-	return c.with(ctx, true, func(s session) error {
+	// Only the latest leader may touch the server.
+	r.revision = stored.Revision
+	if err := r.commit(ctx); err != nil {
+		return err
+	}
+	if err := r.reconnect(ctx); err != nil {
+		return err
+	}
+	defer func() { r.session.close() }()
+	if _, err := r.session.look(ctx, nil); err != nil { // the server would log a refused replication as an error
+		return err
+	}
+	text, err := r.session.charset(ctx)
+	if err != nil {
+		return err
+	}
+	return r.client.with(ctx, true, func(s session) error {
 		if err := r.prepare(ctx, s); err != nil {
 			return err
 		}
-		options := pglogrepl.StartReplicationOptions{PluginArgs: []string{"proto_version '1'", "publication_names '" + f.Group + "'"}}
-		if err := pglogrepl.StartReplication(ctx, s.PgConn, f.Group, 0, options); err != nil {
-			return err
-		}
-		sink.Report("", nil)
-		return r.copy(ctx, s)
+		return s.replicate(ctx, r.feed.Group, r.Skip, text, func(st *stream) error {
+			r.stream = st
+			st.confirmed.Store(uint64(r.read))
+			return r.copy(ctx)
+		})
 	})
 }
 
-// publish creates the publication, or updates it if its tables differ from the source's. A needless
-// update would wait for the lock of an index build or a vacuum, and hold up the changes of all tables.
-func (r *copier) publish(ctx context.Context, s session) error {
-	name := r.feed.Group
-	names, _ := json.Marshal(r.feed.Source.GetTables()) // strings always encode
-	// A publication lists the tables that inherit from a table, but not its partitions.
-	same, err := s.first(ctx, 1, `WITH RECURSIVE wanted(id) AS (SELECT to_regclass(name)::oid FROM json_array_elements_text(%s) name
-			UNION SELECT inhrelid FROM pg_inherits JOIN wanted ON inhparent = id JOIN pg_class ON oid = inhrelid WHERE NOT relispartition)
-		SELECT array(SELECT id FROM wanted ORDER BY 1) = array(SELECT prrelid FROM pg_publication_rel WHERE prpubid = p.oid ORDER BY 1)
-		FROM pg_publication p WHERE pubname = %s`, string(names), name)
-	if err != nil || same != nil && same[0] == "t" {
-		return err
-	}
-	tables, err := s.tables(ctx, r.feed)
-	if same == nil {
-		if err == nil {
-			_, err = s.query(ctx, "CREATE PUBLICATION "+name+" FOR TABLE "+tables+" WITH (publish_via_partition_root)")
+// copy reads the slot until ctx is done or something fails.
+func (r *copier) copy(ctx context.Context) (err error) {
+	var flush <-chan time.Time
+	watch := time.After(watchInterval)
+	for err == nil {
+		if len(r.pending) == 0 {
+			flush = nil
+		} else if flush == nil {
+			flush = time.After(linger)
 		}
+		select {
+		case <-ctx.Done():
+			err = ctx.Err()
+		case <-flush:
+			err = r.commit(ctx)
+		case <-watch:
+			began := time.Now()
+			err = r.tend(ctx)
+			watch = time.After(min(max(watchInterval, watchPause*time.Since(began)), maxWatchInterval))
+		case m, ok := <-r.stream.records:
+			if !ok {
+				return r.stopped(ctx, r.stream.err)
+			}
+			err = r.receive(ctx, m)
+		}
+	}
+	return err
+}
+
+// tend does the periodic work. Changes keep flowing while the server has no connection to spare.
+func (r *copier) tend(ctx context.Context) error {
+	if uint64(r.read) > r.stream.confirmed.Load() { // changes to other tables must not pile up behind the slot
+		if err := r.commit(ctx); err != nil {
+			return err
+		}
+	}
+	refused := r.reconnect(ctx)
+	if refused == nil {
+		if err := r.watch(ctx); err != nil {
+			return err
+		}
+	}
+	r.sink.Report("", refused)
+	return nil
+}
+
+// reconnect makes sure that the copier has a young session.
+func (r *copier) reconnect(ctx context.Context) (err error) {
+	if time.Since(r.connected) > sessionAge {
+		r.session.close()
+		if r.session, err = r.client.connect(ctx, false); err == nil {
+			r.connected = time.Now()
+		}
+	}
+	return err
+}
+
+// stopped handles the end of a replication. If the server can never send the next transaction, it skips that.
+func (r *copier) stopped(ctx context.Context, cause error) error {
+	server, ok := errors.AsType[*pgconn.PgError](cause)
+	switch {
+	case !ok:
+		return cause
+	case server.Code == "42704" && server.Where != "": // the publication did not exist at the time
+		if err := r.watch(ctx); err != nil {
+			return err
+		}
+		if r.Published > max(r.Skip, r.read) {
+			r.Skip = r.Published
+		} else {
+			r.Skip = r.looked
+		}
+	case r.tx != nil && (server.Code == "54000" || server.Code == "XX000" && server.File == "mcxt.c"): // a row or a value of over 1 GiB
+		r.Skip = r.tx.lsn + 1
+	default:
+		return cause
+	}
+	if err := r.incident(ctx, fmt.Sprintf("the server cannot send its log before %v (%s)", r.Skip, server.Message)); err != nil {
 		return err
 	}
-	if err == nil {
-		_, err = s.query(ctx, "ALTER PUBLICATION "+name+" SET TABLE "+tables)
+	return cmp.Or(r.commit(ctx), errRestart)
+}
+
+func (r *copier) receive(ctx context.Context, m *record) error {
+	if r.replaying && (m.kind == begin && m.lsn >= r.Last.Commit || m.kind == keepalive && m.lsn > r.Last.Commit) {
+		if r.replaying = false; m.lsn != r.Last.Commit || m.micros != r.Last.Micros {
+			return cmp.Or(r.rewind(ctx), errRestart)
+		}
 	}
-	if err != nil { // a dropped or renamed table must not stop the others
-		r.sink.Logger.Warn().Err(explain(err)).Msg("cannot update the source's tables")
+	switch {
+	case m.kind == begin:
+		r.tx, r.at = m, position{Commit: m.lsn, Micros: m.micros}
+	case m.kind == commit || m.kind == keepalive && r.tx == nil:
+		if r.tx = nil; !r.replaying {
+			r.read = max(r.read, m.lsn)
+		}
+	case m.kind == keepalive:
+	case r.tx == nil:
+		return errMalformed
+	case m.kind == described:
+		old := r.relations[m.tables[0]]
+		r.relations[m.tables[0]], m.relation.repeated = m.relation, old != nil && slices.Equal(old.columns, m.relation.columns)
+		if r.tx.lsn >= r.looked {
+			return r.watch(ctx)
+		}
+	default:
+		for _, id := range m.tables {
+			if err := r.add(ctx, id, m); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }
 
-// prepare creates the slot. It never replaces one that has been in use, which would hide the loss
-// of changes.
-func (r *copier) prepare(ctx context.Context, s session) error {
-	slot, err := s.first(ctx, 1, "SELECT 1 FROM pg_replication_slots WHERE slot_name = %s", r.feed.Group)
-	switch {
-	case err != nil:
-		return err
-	case slot == nil && r.revision != 0:
-		return errLost(r.feed)
-	case slot == nil:
-		if _, err := s.query(ctx, "CREATE_REPLICATION_SLOT "+r.feed.Group+" LOGICAL pgoutput NOEXPORT_SNAPSHOT"); err != nil {
-			return err
-		}
+// add makes the events for an operation on a table pending, unless they are already stored. They share
+// a position, so that it does not depend on the table's key.
+func (r *copier) add(ctx context.Context, id uint32, m *record) error {
+	rel, t := r.relations[id], cmp.Or(r.tables[id], &table{})
+	if rel == nil || m.before != nil && len(m.before) != len(rel.columns) || m.after != nil && len(m.after) != len(rel.columns) {
+		return errMalformed
 	}
-	if r.revision == 0 {
+	defer func() { rel.repeated = false }()
+	if r.at.Event++; !r.at.after(r.Last) {
+		return nil
+	}
+	form, eras := t.KeyForm, len(t.Keys)+len(t.Generated)
+	barrier := t.complete(rel, r.tx) || m.kind == emptied
+	if t.Files != nil { // the server has looked at the parent's replica identity, but the partition's counts
+		m.keyOnly, t.Emptied = t.Partial, t.Emptied || m.kind == emptied
+	}
+	r.repack = r.repack || barrier || form != t.KeyForm || eras != len(t.Keys)+len(t.Generated)
+	for i, c := range rel.changes(m) {
+		event := c.message(r.at, i)
+		event.Barrier = barrier
+		r.pending, r.size = append(r.pending, event), r.size+max(connector.CommitSize(r.feed, event), len(event.GetBody()))
+	}
+	if r.Last = r.at; r.size >= connector.MaxCommit/2 { // the next operation may be two events
 		return r.commit(ctx)
 	}
 	return nil
 }
 
-// copy reads the slot until ctx is done or something fails.
-func (r *copier) copy(ctx context.Context, s session) error {
-	defer context.AfterFunc(ctx, func() { _ = s.Conn().Close() })()
-	heard, report := time.Now(), time.Now()
-	var flush time.Time // when pending is due
-	for {
-		now, due := time.Now(), report
-		if len(r.pending) == 0 {
-			r.confirmed, flush = r.read, now.Add(linger)
-		} else if due = flush; r.size >= connector.MaxCommit || now.After(flush) {
-			if err := r.commit(ctx); err != nil {
-				return err
-			}
-			continue
-		}
-		if now.Sub(heard) > silence {
-			return fmt.Errorf("the server has sent nothing for %v", silence)
-		}
-		if now.After(report) {
-			_ = s.Conn().SetWriteDeadline(now.Add(silence))
-			status := pglogrepl.StandbyStatusUpdate{WALWritePosition: r.confirmed, ReplyRequested: true}
-			if err := pglogrepl.SendStandbyStatusUpdate(ctx, s.PgConn, status); err != nil {
-				return err
-			}
-			report = now.Add(reportInterval)
-			continue
-		}
-		_ = s.Conn().SetReadDeadline(due) // a context for each message would cost more than decoding it
-		message, err := s.ReceiveMessage(context.Background())
-		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-			continue
-		} else if err != nil {
-			return cmp.Or(ctx.Err(), err)
-		}
-		heard = time.Now()
-		switch m := message.(type) {
-		case *pgproto3.ErrorResponse:
-			return pgconn.ErrorResponseToPgError(m)
-		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
-			return errors.New("the server has ended the replication")
-		case *pgproto3.CopyData:
-			urgent, err := r.receive(ctx, m.Data)
-			if err != nil {
-				return err
-			} else if urgent {
-				report = heard
-			}
-		}
+// commit makes the checkpoint and the pending events durable, and then confirms them. After an unknown
+// outcome, the next copier finds out from the checkpoint.
+func (r *copier) commit(ctx context.Context) (err error) {
+	if r.Read = max(r.Read, r.read); r.repack {
+		r.pack()
 	}
-}
-
-// receive handles one message of the replication protocol, and reports whether the server wants an answer now.
-func (r *copier) receive(ctx context.Context, data []byte) (urgent bool, err error) {
-	defer func() { // the library indexes its input without checking its length
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("the server sent a malformed message: %s", fmt.Sprint(cause))
-		}
-	}()
-	if data[0] == pglogrepl.PrimaryKeepaliveMessageByteID {
-		alive, err := pglogrepl.ParsePrimaryKeepaliveMessage(data[1:])
-		if err == nil && !r.open { // changes to other tables must not pile up behind the slot
-			r.read = max(r.read, alive.ServerWALEnd)
-		}
-		return alive.ReplyRequested, err
-	}
-	record, err := pglogrepl.ParseXLogData(data[1:])
-	if err != nil {
-		return false, err
-	}
-	message, err := pglogrepl.Parse(record.WALData)
-	if err != nil {
-		return false, err
-	}
-	var changes []*change
-	switch m := message.(type) {
-	case *pglogrepl.BeginMessage:
-		r.at, r.began, r.open = position{commit: m.FinalLSN}, m.CommitTime, true
-	case *pglogrepl.CommitMessage:
-		r.read, r.open = max(r.read, m.TransactionEndLSN), false
-	case *pglogrepl.RelationMessage:
-		r.tables[m.RelationID], err = r.client.describe(ctx, m)
-	case *pglogrepl.InsertMessage:
-		changes = r.tables[m.RelationID].changes("insert", nil, m.Tuple)
-	case *pglogrepl.UpdateMessage:
-		changes = r.tables[m.RelationID].changes("update", m.OldTuple, m.NewTuple)
-	case *pglogrepl.DeleteMessage:
-		changes = r.tables[m.RelationID].changes("delete", m.OldTuple, nil)
-	case *pglogrepl.TruncateMessage:
-		for _, id := range m.RelationIDs {
-			changes = append(changes, r.tables[id].changes("truncate", nil, nil)...)
-		}
-	}
-	if len(changes) > 0 {
-		// The changes of one message share a position, so that it does not depend on the table's key.
-		if r.at.event++; r.at.after(r.stored) {
-			r.add(changes)
-		}
-	}
-	return false, err
-}
-
-// add makes changes pending.
-func (r *copier) add(changes []*change) {
-	for i, c := range changes {
-		m := c.message(fmt.Sprintf("%016X-%d-%d", uint64(r.at.commit), r.at.event, i), r.at.commit, r.began)
-		r.pending, r.size = append(r.pending, m), r.size+max(connector.CommitSize(r.feed, m), len(m.GetBody())/16) // bounds the memory too
-	}
-	r.last = r.at
-}
-
-// commit makes the pending events durable. After an unknown outcome, the next copier finds
-// out from the position.
-func (r *copier) commit(ctx context.Context) error {
-	value := fmt.Appendf(nil, "%d %d", uint64(r.last.commit), r.last.event)
-	revision, err := r.sink.Commit(ctx, connector.Checkpoint{Value: value, Revision: r.revision}, r.pending...)
-	if err != nil {
+	if r.revision, err = r.sink.Commit(ctx, connector.Checkpoint{Value: r.encode(), Revision: r.revision}, r.pending...); err != nil {
 		return fmt.Errorf("store changes: %w", err)
 	}
-	r.stored, r.revision, r.pending, r.size = r.last, revision, nil, 0
+	if r.pending, r.size, r.repack = nil, 0, false; r.stream != nil {
+		r.stream.confirmed.Store(uint64(r.read))
+	}
 	return nil
 }

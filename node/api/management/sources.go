@@ -2,6 +2,7 @@ package management
 
 import (
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -77,30 +78,43 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	if err != nil {
 		return rest.BadRequest(err.Error())
 	}
+	source.CreatedUnixMs = s.Control.View().Source(key).GetCreatedUnixMs() // its slot or consumer is named after that
 	if err := s.checkFeed(c, nil, source); err != nil {
 		return err
 	}
-	if old := s.Control.View().Source(key); old != nil { // only AWS's APIs set these
-		source.Tags, source.SqsAttributes, source.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml()
-	}
-	result, err := c.Propose(state.PutAt(source, expected))
+	revision, err := s.storeSource(c, source, expected)
 	if err != nil {
 		return err
 	}
 	if key.Kind == state.PostgresSource {
-		if err := warnIfPaused(c, s.Connector.AwaitSource(c.R.Context(), key, result.GetRevision())); err != nil {
-			return rest.Error(http.StatusConflict, wire.CodeConflict, "the source is stored, but does not capture changes yet: "+err.Error())
+		if err := warnIfPaused(c, s.Connector.AwaitSource(c.R.Context(), key, revision)); err != nil {
+			return rest.Error(http.StatusConflict, wire.CodeConflict, "the source is stored, but does not capture changes yet: "+err.Error()+"; see `covey status`")
 		}
 	}
 	// Respond from the proposal, because the local state may lag.
 	view, now := s.Control.View(), s.Clock.Now().UTC()
 	out := sourceView(view, source)
-	out.Revision, out.Created, out.Updated = result.GetRevision(), now, now
+	out.Revision, out.Created, out.Updated = revision, now, now
 	if old := view.Source(key); old != nil {
 		out.Created = sourceView(view, old).Created
 	}
 	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
 	return c.Reply(http.StatusOK, out)
+}
+
+// storeSource returns the source's revision. Every deploy sends its postgres sources, to learn whether they
+// capture. A new revision would restart the copier, and with it the wait for a slot.
+func (s *Triggers) storeSource(c *rest.Request, source *clusterpb.Source, expected uint64) (uint64, error) {
+	key, view := rest.SourceKey(c), s.Control.View()
+	if old := view.Source(key); old != nil {
+		if key.Kind == state.PostgresSource && expected == old.GetRevision() &&
+			reflect.DeepEqual(sourceView(view, old).SourceSpec, sourceView(view, source).SourceSpec) {
+			return expected, nil
+		}
+		source.Tags, source.SqsAttributes, source.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml() // only AWS's APIs set these
+	}
+	result, err := c.Propose(state.PutAt(source, expected))
+	return result.GetRevision(), err
 }
 
 // deleteSource serves DELETE on a source, which also deletes its data. If it has

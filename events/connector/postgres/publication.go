@@ -1,0 +1,182 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/internal/errdefs"
+)
+
+// reconcile is the remedy for every incident.
+const reconcile = "compare what the source's functions have stored with the tables"
+
+// watch brings the checkpoint and the publication in line with the catalog.
+//
+// It must not use the replication session. DDL there would load today's table definitions into
+// its cache. The server would then decode older rows with them, and send wrong values or crash.
+func (r *copier) watch(ctx context.Context) error {
+	if err := r.reconnect(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, silence)
+	defer cancel()
+	c, err := r.observe(ctx)
+	if err != nil {
+		return err
+	}
+	var failed error
+	repairs := r.repairs(c)
+	for i, statement := range repairs {
+		if err := r.session.try(ctx, statement); err != nil && !c.Intact && i == 0 {
+			return fmt.Errorf("%s: %w", statement, err)
+		} else if err != nil { // one table must not stop the others
+			failed = fmt.Errorf("%s: %w", statement, explain(err))
+		}
+	}
+	if r.sink.Report("publication", failed); len(repairs) > 0 {
+		_, err = r.observe(ctx)
+	}
+	return err
+}
+
+// repairs returns the statements that the publication needs, which is normally none. Each locks at
+// most one table, and not against reads or row writes.
+func (r *copier) repairs(c *catalog) (statements []string) {
+	name, options := r.feed.Group, "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
+	if c.Version >= 180000 { // otherwise updates fail
+		options += ", publish_generated_columns = stored"
+	}
+	if c.Publication == "" {
+		statements = append(statements, "CREATE PUBLICATION "+name+" WITH ("+options+")")
+	} else if !c.Intact {
+		statements = append(statements, "ALTER PUBLICATION "+name+" SET ("+options+")")
+	}
+	harmed := map[uint32]time.Time{}
+	for _, f := range c.families {
+		m := f[0]
+		// A renamed table stays until another takes its name.
+		wanted := m.Source != "" || slices.Contains(c.missing, r.tables[m.ID].Source)
+		if f.harmed() { // a migration may be about to set the replica identity of its new partition
+			if harmed[m.ID] = r.harmed[m.ID]; harmed[m.ID].IsZero() {
+				harmed[m.ID] = time.Now()
+			}
+			wanted = wanted && m.Entry != 0 && time.Since(harmed[m.ID]) < watchInterval
+		}
+		if m.Entry != 0 && (!wanted || m.Filtered) {
+			statements = append(statements, "ALTER PUBLICATION "+name+" DROP TABLE ONLY "+m.Name)
+		} else if m.Entry == 0 && wanted && m.isTable() && m.Logged {
+			statements = append(statements, "ALTER PUBLICATION "+name+" ADD TABLE ONLY "+m.Name)
+		}
+	}
+	r.harmed = harmed
+	return statements
+}
+
+// observe compares the catalog with the checkpoint. It reports the changes that have not reached the
+// log, and then updates the checkpoint.
+func (r *copier) observe(ctx context.Context) (*catalog, error) {
+	c, err := r.session.look(ctx, r.feed)
+	if err != nil {
+		return nil, err
+	}
+	var missed []string
+	before := text(&r.checkpoint)
+	if r.Publication != c.Publication {
+		if r.Publication != "" {
+			missed = append(missed, "publication "+r.feed.Group+" was altered or dropped")
+		}
+		if r.Publication = ""; c.Intact {
+			r.Publication, r.Published = c.Publication, c.At
+		}
+	}
+	altered, found := len(missed) > 0, map[uint32]family{}
+	for _, f := range c.families {
+		if found[f[0].ID] = f; r.tables[f[0].ID] == nil {
+			r.tables[f[0].ID] = &table{Late: slices.Contains(r.Sources, f[0].Source)}
+		}
+	}
+	for id, t := range r.tables {
+		if what := r.compare(ctx, t, found[id], c.At); what != "" && !altered && slices.Contains(r.feed.Source.GetTables(), t.Source) {
+			missed = append(missed, fmt.Sprintf(what, t.Name))
+		}
+		if t.Gone != 0 && r.read >= t.Gone {
+			delete(r.tables, id)
+		}
+	}
+	if slices.Sort(missed); len(missed) > 0 && r.Read != 0 {
+		err = r.incident(ctx, strings.Join(missed[:min(len(missed), 5)], ", and "))
+	}
+	if r.Sources, r.looked = r.feed.Source.GetTables(), c.At; err == nil && (r.pack() || before != text(&r.checkpoint)) {
+		err = r.commit(ctx)
+	}
+	return c, err
+}
+
+// compare updates what the copier knows about a table. f is nil if the table is no longer of interest. If
+// changes were missed, it returns the reason as a format for the table's name.
+func (r *copier) compare(ctx context.Context, t *table, f family, now lsn) (missed string) {
+	if f == nil {
+		if t.Entry != 0 {
+			missed = "table %s was dropped or has left the publication"
+		}
+		if t.Entry = 0; t.Gone == 0 {
+			t.Gone = now
+		}
+		return missed
+	}
+	m := f[0]
+	if t.Name, t.Gone = m.Name, 0; m.Source != "" {
+		t.Source = m.Source
+	}
+	if n := len(t.Generated); n > 0 && len(m.Generated.Names) < len(t.Generated[n-1].Names) {
+		m.Generated.Xid = 0 // a dropped column has left no trace
+	}
+	t.Keys.note(m.Key, r.looked, m.Seen)
+	t.Generated.note(m.Generated, r.looked, m.Seen)
+	if m.Kind == "p" && t.refiled(f, r.read) {
+		missed = "a partition of table %s was truncated, rewritten, detached or dropped, which PostgreSQL does not publish"
+	}
+	if t.Entry != 0 && t.Entry != m.Entry {
+		missed = "table %s has left the publication"
+	} else if t.Late && m.Entry != 0 && !r.session.untouched(ctx, f) {
+		missed = "table %s was written before Covey could publish it"
+	}
+	t.Entry, t.Late = m.Entry, t.Late && m.Entry == 0
+	return missed
+}
+
+// refiled reports whether a partition has lost its data file, and no truncate of the whole table is in the
+// log. The answer has to wait until the copier has read that far.
+func (t *table) refiled(f family, read lsn) (unexplained bool) {
+	files := map[uint32]uint32{}
+	t.Partial = false
+	for _, m := range f {
+		files[m.ID], t.Partial = m.File, t.Partial || m.Kind == "r" && !m.Full
+	}
+	for id, file := range t.Files {
+		if files[id] != file {
+			t.Refiled = f[0].Seen
+		}
+	}
+	if t.Files = files; t.Refiled != 0 && read >= t.Refiled {
+		unexplained, t.Refiled, t.Emptied = !t.Emptied, 0, false
+	}
+	return unexplained
+}
+
+// untouched reports whether a table has certainly never had a row.
+func (s session) untouched(ctx context.Context, f family) bool {
+	size := "0"
+	for _, m := range f {
+		size += fmt.Sprintf(" + pg_relation_size(%d::oid)", m.ID)
+	}
+	return s.try(ctx, "DO 'BEGIN IF "+size+" > 0 THEN RAISE data_exception; END IF; END'") == nil
+}
+
+// incident reports that changes have no events. The position tells repeated incidents apart.
+func (r *copier) incident(ctx context.Context, cause string) error {
+	return r.sink.Incident(ctx, errdefs.WithRemedy(fmt.Errorf("%s; some changes after position %s may have no events", cause, r.Read), reconcile))
+}
