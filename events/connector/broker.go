@@ -175,7 +175,9 @@ func (b Broker) publish(ctx context.Context, f *Feed, txn *eventspb.Txn) (receip
 		receipts, err = p.Append(ctx, f, txn, messages)
 		return err
 	})
-	if err != nil && !errors.Is(err, events.ErrInvalid) && !errors.Is(err, state.ErrPaused) {
+	if errors.Is(err, errdefs.ErrConflict) { // it is paused, or see Declined
+		err = fmt.Errorf("connection %s stored nothing: %w", f.Connection, err)
+	} else if err != nil && !errors.Is(err, events.ErrInvalid) {
 		err = fmt.Errorf("publish to connection %s: %w: %w", f.Connection, errdefs.ErrOutcomeUnknown, err)
 	}
 	return receipts, err

@@ -219,10 +219,10 @@ func (m *Manager) Check(ctx context.Context, c *clusterpb.Connection) error {
 // [state.ErrPaused] it may still be stored, because it asks nothing new of its server.
 func (m *Manager) CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *clusterpb.Source) error {
 	view := m.cfg.View()
-	if ref := t.GetSource(); ref != nil {
-		s = view.Source(state.SourceKey{Kind: state.SourceKind(ref.GetKind()), App: state.AppName(t.GetApp()), Name: ref.GetName()})
+	f, err := proposed(view, t, s)
+	if err != nil {
+		return err
 	}
-	f := FeedOf(t, s)
 	if f == nil || state.IsReceiver(view.Connection(state.AppName(f.App), f.Connection)) {
 		return nil // the state machine refuses a receiver
 	}
@@ -492,7 +492,7 @@ func (m *Manager) consume(ctx, taking context.Context, f *Feed) {
 		if time.Since(began) > maxRestart {
 			failures = 0
 		}
-		if err != nil && taking.Err() == nil {
+		if m.clearParts(f); err != nil && taking.Err() == nil {
 			sink.Report("", err)
 		}
 		backoff.Sleep(taking, backoff.Jitter(backoff.Exponential(minRestart, maxRestart, failures)))

@@ -104,6 +104,13 @@ func (m *Manager) track(f *Feed) (forget func()) {
 	}
 }
 
+// clearParts forgets the problems of an ended consumer's parts, which the next one would never clear.
+func (m *Manager) clearParts(f *Feed) {
+	m.reports.mu.Lock()
+	defer m.reports.mu.Unlock()
+	maps.DeleteFunc(m.reports.byFeed[f].parts, func(part string, _ Problem) bool { return part != "" })
+}
+
 // report implements [Sink.Report]. It ignores a poll of a queue, whose caller gets the error.
 func (m *Manager) report(f *Feed, part string, err error) {
 	var p Problem

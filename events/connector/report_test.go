@@ -141,6 +141,9 @@ func TestStatusHasTheProblemsOfAllNodes(t *testing.T) {
 		p.expect(prefix + "on a: partition 3: no leader; see `covey connection list shop`")
 		a.sink.Report("partition 3", nil)
 		p.expect("")
+		a.sink.Report("group", denied)
+		a.clearParts(a.feed) // its process was killed
+		p.expect("")
 	})
 }
 

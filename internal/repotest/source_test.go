@@ -156,12 +156,13 @@ func TestErrorsKeepTheirCause(t *testing.T) {
 
 // readsForeignErrors lists the files that may look into an error's text, and whose text it is.
 var readsForeignErrors = map[string]string{
-	"cmd/covey/cli/manifest/parse.go": "the YAML library's",
-	"executor/errors.go":              "a function's, to avoid printing it twice",
-	"internal/errdefs/remedy.go":      "any, to leave out a remedy that it has as data",
-	"plugins/logline.go":              "a function's log line",
-	"plugins/plugintest/suite.go":     "the tested runtime's",
-	"plugins/runtime/wasm/call.go":    "wazero's",
+	"cmd/covey/cli/manifest/parse.go":      "the YAML library's",
+	"events/connector/jetstream/errors.go": "nats-server's, which alone names a denied subject",
+	"executor/errors.go":                   "a function's, to avoid printing it twice",
+	"internal/errdefs/remedy.go":           "any, to leave out a remedy that it has as data",
+	"plugins/logline.go":                   "a function's log line",
+	"plugins/plugintest/suite.go":          "the tested runtime's",
+	"plugins/runtime/wasm/call.go":         "wazero's",
 }
 
 func TestErrorTextIsNotParsed(t *testing.T) {

@@ -5,7 +5,6 @@
 package jetstream
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,13 +25,16 @@ const (
 	// dialTimeout bounds a connection attempt, and pingInterval is how often a connection is
 	// tested. Two missed answers end it.
 	dialTimeout, pingInterval = 5 * time.Second, 5 * time.Second
+	// requestTimeout bounds the requests of a check. It ends before the caller gives up, so that the
+	// error can name a missing permission.
+	requestTimeout = 10 * time.Second
+	// maxQueueBytes is the size of a queue's stream if the account demands one.
+	maxQueueBytes = 1 << 30
 	// ackWait is how long a silent node keeps its messages.
 	ackWait = 15 * time.Second
 	// maxPending bounds the messages that are in process or wait for a retry.
 	maxPending = 100_000
 )
-
-var errLost = errors.New("the connection is lost; check that nats-server runs")
 
 // Engine describes NATS JetStream.
 func Engine() connector.Engine {
@@ -46,13 +48,25 @@ type client struct {
 	js     jetstream.JetStream // may be nil
 	// subjects and consumers save requests for each message. They are keyed by Feed.Group.
 	subjects, consumers sync.Map
+	// consuming counts the feeds that share maxHeld.
+	consuming atomic.Int64
+	denied    atomic.Pointer[denial] // the latest
 }
 
 func open(s *connector.Server) (connector.Client, error) {
-	if len(s.Query) > 0 || s.Path != "" {
-		return nil, errors.New("a NATS URL has no path or options")
+	domain := s.Query.Get("domain")
+	if s.Path != "" || len(s.Query) > min(len(domain), 1) || strings.ContainsAny(domain, ".*> \t\r\n") {
+		return nil, errors.New("a NATS URL has no path, and only the option ?domain=NAME")
 	}
 	return &client{server: s, turn: make(chan struct{}, 1)}, nil
+}
+
+// api returns the prefix of JetStream's subjects.
+func (c *client) api() string {
+	if domain := c.server.Query.Get("domain"); domain != "" {
+		return "$JS." + domain + ".API."
+	}
+	return jetstream.DefaultAPIPrefix
 }
 
 // dialer implements nats.CustomDialer. It keeps the latest error, which the library hides.
@@ -83,7 +97,7 @@ func (c *client) connect(ctx context.Context) (jetstream.JetStream, error) {
 	s, d := c.server, &dialer{server: c.server}
 	options := []nats.Option{
 		nats.Name("covey"), nats.SetCustomDialer(d), nats.SkipHostLookup(), nats.Timeout(dialTimeout), nats.PingInterval(pingInterval),
-		nats.MaxReconnects(-1), nats.ReconnectWait(250 * time.Millisecond), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}),
+		nats.MaxReconnects(-1), nats.ReconnectWait(250 * time.Millisecond), nats.ErrorHandler(c.observe),
 		nats.FlusherTimeout(dialTimeout), nats.ReconnectOnFlusherError(), // a blocked write holds up every other use
 	}
 	switch {
@@ -101,36 +115,12 @@ func (c *client) connect(ctx context.Context) (jetstream.JetStream, error) {
 	if failed := d.failed.Load(); err != nil && failed != nil && *failed != nil {
 		return nil, connector.Explain(*failed, "check the address, and that nats-server runs")
 	} else if errors.Is(err, nats.ErrSecureConnWanted) {
-		return nil, explain(err)
+		return nil, c.explain(err)
 	} else if err != nil {
 		return nil, connector.Explain(err, "check the port, the user in the URL, --password-secret and --client-cert")
 	}
-	c.js, err = jetstream.New(conn, jetstream.WithPublishAsyncTimeout(2*dialTimeout))
+	c.js, err = jetstream.NewWithAPIPrefix(conn, c.api(), jetstream.WithPublishAsyncTimeout(2*dialTimeout))
 	return c.js, err
-}
-
-// explain adds the likely fix to an error.
-func explain(err error) error {
-	const noJetStream = "start nats-server with --jetstream, and enable it for the account"
-	const noAnswer = "check that this is the client port of a running server, and that the user may publish to $JS.API.>"
-	for _, known := range []struct {
-		cause  error
-		remedy string
-	}{
-		{nats.ErrSecureConnWanted, "the server has no TLS; use nats://"},
-		{nats.ErrNoResponders, noJetStream},
-		{jetstream.ErrJetStreamNotEnabled, noJetStream},
-		{jetstream.ErrJetStreamNotEnabledForAccount, noJetStream},
-		{jetstream.ErrStreamNotFound, "create it, or see `nats stream ls`"},
-		{jetstream.ErrInvalidStreamName, "set remote to a name without dots"},
-		{nats.ErrTimeout, noAnswer},
-		{context.DeadlineExceeded, noAnswer},
-	} {
-		if errors.Is(err, known.cause) {
-			return connector.Explain(err, known.remedy)
-		}
-	}
-	return err
 }
 
 // Check implements connector.Client. It creates the stream of a backed queue.
@@ -143,48 +133,75 @@ func (c *client) Check(ctx context.Context, f *connector.Feed) error {
 		return errLost
 	case f == nil:
 		_, err := js.AccountInfo(ctx)
-		return explain(err)
+		return c.explain(err)
 	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	stream, err := js.Stream(ctx, f.Remote)
 	if errors.Is(err, jetstream.ErrStreamNotFound) && f.Source != nil {
-		config := jetstream.StreamConfig{
-			Name: f.Remote, Subjects: []string{"covey." + f.Remote}, Retention: jetstream.WorkQueuePolicy, Duplicates: events.DedupWindow, Replicas: 3,
-		}
-		if js.Conn().ConnectedClusterName() == "" {
-			config.Replicas = 1
-		}
-		stream, err = js.CreateStream(ctx, config)
+		stream, err = createQueue(ctx, js, f.Remote)
 	}
-	if err != nil {
-		return fmt.Errorf("stream %s: %w", f.Remote, explain(err))
+	if err == nil && f.Trigger != nil {
+		err = c.checkConsumer(ctx, js, stream, f)
 	}
-	if stream.CachedInfo().Config.Retention == jetstream.WorkQueuePolicy && f.Source == nil && f.Trigger.GetStartUnixMs() != 1 {
-		return fmt.Errorf("stream %s is a work queue, which delivers all its messages; set start to all", f.Remote)
-	}
-	return nil
+	return c.explainStream(f, err)
 }
 
-// consumer creates or updates the feed's durable consumer.
-func (c *client) consumer(ctx context.Context, f *connector.Feed) (jetstream.Consumer, error) {
-	js, err := c.connect(ctx)
-	if err != nil {
-		return nil, err
+// createQueue creates the stream of a backed queue. It asks for less as long as the server names a limit.
+func createQueue(ctx context.Context, js jetstream.JetStream, name string) (jetstream.Stream, error) {
+	config := jetstream.StreamConfig{
+		Name: name, Subjects: []string{"covey." + name}, Retention: jetstream.WorkQueuePolicy, Discard: jetstream.DiscardNew, Duplicates: events.DedupWindow, Replicas: 3,
 	}
-	config := jetstream.ConsumerConfig{Durable: f.Group, AckPolicy: jetstream.AckExplicitPolicy}
-	if existing, err := js.Consumer(ctx, f.Remote, f.Group); err == nil {
-		config = existing.CachedInfo().Config // its start cannot change
-	} else if start := cmp.Or(f.Trigger.GetStartUnixMs(), f.Trigger.GetBoundUnixMs()); f.Source == nil && start > 1 {
-		config.DeliverPolicy, config.OptStartTime = jetstream.DeliverByStartTimePolicy, new(time.UnixMilli(start).UTC())
+	for {
+		stream, err := js.CreateStream(ctx, config)
+		switch code := codeOf(err); {
+		case (code == codeNotClustered || code == codeNoTier) && config.Replicas > 1:
+			config.Replicas = 1
+		case code == codeNoPeers && config.Replicas == 3:
+			config.Replicas = 2
+		case code == codeInvalidStream && config.Duplicates != 0:
+			config.Duplicates = 0
+		case code == codeMaxBytesRequired && config.MaxBytes == 0:
+			config.MaxBytes = maxQueueBytes
+		case code != 0 && config.MaxBytes > 1<<20: // the account or the server has less room
+			config.MaxBytes /= 4
+		case code != 0:
+			return nil, connector.Explain(err, "create a stream that fits the server's limits, and name it with remote")
+		default:
+			return stream, err
+		}
 	}
-	config.AckWait, config.MaxAckPending = ackWait, cmp.Or(int(f.Trigger.GetMaxConcurrency()), maxPending)
-	if f.Source.GetOrdered() {
-		config.MaxAckPending = 1
+}
+
+// checkConsumer verifies that a trigger can have its consumer. Until the trigger is stored, that
+// has no final name, so a brief one stands in.
+func (c *client) checkConsumer(ctx context.Context, js jetstream.JetStream, stream jetstream.Stream, f *connector.Feed) error {
+	if err := c.permitted(ctx, js, f); err != nil {
+		return err
 	}
-	consumer, err := js.CreateOrUpdateConsumer(ctx, f.Remote, config)
-	if err != nil {
-		return nil, fmt.Errorf("consume stream %s: %w", f.Remote, explain(err))
+	existing, err := stream.Consumer(ctx, f.ServerGroup())
+	if err == nil {
+		return usable(f, existing.CachedInfo().Config)
+	} else if !errors.Is(err, jetstream.ErrConsumerNotFound) {
+		return err
+	} else if stream.CachedInfo().Config.Retention == jetstream.WorkQueuePolicy && f.Source == nil && f.Trigger.GetStartUnixMs() != 1 {
+		return connector.Explain(errors.New("it is a work queue, which delivers all its messages"), "set start to all")
 	}
-	return consumer, nil
+	config := configOf(f)
+	if f.Begins() && f.Source == nil || f.Named() && f.Trigger.GetBoundUnixMs() == 0 {
+		_, err = put(ctx, stream.CreateConsumer, config)
+		return err
+	} else if f.Named() || f.Begins() {
+		return nil // only attach knows where it must continue
+	}
+	config.Durable, config.InactiveThreshold = config.Durable+"_check", requestTimeout
+	if limit := stream.CachedInfo().Config.ConsumerLimits.InactiveThreshold; limit > 0 {
+		config.InactiveThreshold = min(limit, requestTimeout)
+	}
+	if _, err = put(ctx, stream.CreateConsumer, config); err == nil {
+		_ = stream.DeleteConsumer(ctx, config.Durable) // otherwise it expires
+	}
+	return err
 }
 
 // Lag implements connector.Client.
@@ -193,24 +210,24 @@ func (c *client) Lag(ctx context.Context, f *connector.Feed) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	consumer, err := js.Consumer(ctx, f.Remote, f.Group)
+	consumer, err := js.Consumer(ctx, f.Remote, f.ServerGroup())
 	if err == nil {
 		return consumer.CachedInfo().NumPending + uint64(consumer.CachedInfo().NumAckPending), nil
 	} else if !errors.Is(err, jetstream.ErrConsumerNotFound) {
-		return 0, fmt.Errorf("stream %s: %w", f.Remote, explain(err))
-	}
-	if f.Trigger != nil && !f.Trigger.GetDisabled() && time.Since(time.UnixMilli(f.Trigger.GetUpdatedUnixMs())) > ackWait {
-		return 0, errors.New("no node could create its consumer; see the nodes' logs")
+		return 0, c.explainStream(f, err)
 	}
 	stream, err := js.Stream(ctx, f.Remote)
 	if err != nil || f.Source == nil && f.Trigger.GetStartUnixMs() != 1 {
-		return 0, explain(err)
+		return 0, c.explain(err)
 	}
 	return stream.CachedInfo().State.Msgs, nil
 }
 
 // Release implements connector.Client.
 func (c *client) Release(ctx context.Context, f *connector.Feed) error {
+	if f.Named() {
+		return nil
+	}
 	js, err := c.connect(ctx)
 	if err == nil {
 		err = js.DeleteConsumer(ctx, f.Remote, f.Group)

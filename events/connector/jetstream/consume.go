@@ -1,8 +1,9 @@
 package jetstream
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,8 +18,11 @@ import (
 )
 
 const (
-	// maxHeld is how many bytes a node may hold for one feed and still pull. It also bounds one pull.
-	maxHeld = 32 << 20
+	// maxHeld is how many bytes the feeds of a connection hold or ask for together, in equal shares.
+	// A single feed gets half.
+	maxHeld = 64 << 20
+	// maxPull bounds the messages of one request, and overhead is about the memory of an empty one.
+	maxPull, overhead = 256, 512
 	// pullWait is how long a pull stays open, which also delays the end of a consumer.
 	pullWait = time.Second
 	// minWindow lets the messages that are already on their way join a batch.
@@ -30,10 +34,13 @@ const (
 
 // consumption is one node's share of a feed.
 type consumption struct {
-	conn  *nats.Conn
-	feed  *connector.Feed
-	sink  connector.Sink
-	freed chan struct{} // capacity 1; signals that held has shrunk
+	client *client
+	js     jetstream.JetStream
+	// ackWait is the consumer's, which the user may have chosen.
+	ackWait time.Duration
+	feed    *connector.Feed
+	sink    connector.Sink
+	freed   chan struct{} // capacity 1; signals that held has shrunk
 
 	mu    sync.Mutex
 	held  map[jetstream.Msg]bool // received and not yet settled; guarded by mu
@@ -42,17 +49,21 @@ type consumption struct {
 
 // Consume implements connector.Client.
 func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.Sink) error {
-	consumer, err := c.consumer(ctx, f)
-	if err != nil {
-		return err
-	}
 	js, err := c.connect(ctx)
 	if err != nil {
 		return err
 	}
-	sink.Report("", nil)
-	defer func() { _ = js.Conn().FlushTimeout(dialTimeout) }() // a lost acknowledgment repeats its message
-	r := &consumption{conn: js.Conn(), feed: f, sink: sink, freed: make(chan struct{}, 1), held: map[jetstream.Msg]bool{}}
+	a, err := c.attach(ctx, js, f, sink, true)
+	if err == nil {
+		err = adjust(ctx, js, f, a.config)
+	}
+	if err != nil {
+		return c.explainStream(f, err)
+	}
+	c.consuming.Add(1)
+	defer c.consuming.Add(-1)
+	r := &consumption{client: c, js: js, feed: f, sink: sink, freed: make(chan struct{}, 1), held: map[jetstream.Msg]bool{}}
+	r.ackWait = max(slices.Min(append(slices.Clone(a.config.BackOff), a.config.AckWait)), 4*minWindow)
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var progress, work sync.WaitGroup
 	defer progress.Wait()
@@ -62,50 +73,76 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	ctx, cancel := context.WithCancel(ctx)
 	received := make(chan jetstream.Msg)
 	work.Go(func() { r.batch(ctx, received, &work) })
-	err = r.pull(ctx, consumer, received, int(max(maxHeld/max(js.Conn().MaxPayload(), 1), 1)))
+	err = r.pull(ctx, a, received)
 	cancel()
 	close(received)
 	work.Wait()
-	return err
+	_ = js.Conn().FlushTimeout(dialTimeout) // a lost acknowledgment repeats its message
+	last, cancel := context.WithTimeout(working, storeTimeout)
+	defer cancel()
+	_, _ = c.attach(last, js, f, sink, false) // for the checkpoint
+	return c.explainStream(f, err)
 }
 
-// pull asks for messages while this node has room, at most perPull at a time. It takes all that
-// arrive at once, because the server would repeat those whose progress is not reported.
-func (r *consumption) pull(ctx context.Context, consumer jetstream.Consumer, to chan<- jetstream.Msg, perPull int) error {
-	for ctx.Err() == nil {
-		room := r.room()
-		if room <= 0 {
-			select {
-			case <-r.freed:
-			case <-time.After(pullWait): // the policy may have changed
-			case <-ctx.Done():
+// pull asks for messages while this node has room. It takes all that arrive at once, because the
+// server would repeat those whose progress is not reported. It outlasts the server's failures,
+// since giving back the messages that it holds would use up their attempts.
+func (r *consumption) pull(ctx context.Context, a *attachment, to chan<- jetstream.Msg) error {
+	for failures := 0; ctx.Err() == nil; {
+		var err error
+		if failures > 0 || a.stale(r.js) {
+			a, err = r.client.attach(ctx, r.js, r.feed, r.sink, true)
+		}
+		if err == nil {
+			err = r.pullOnce(ctx, a, to)
+		}
+		switch {
+		case ctx.Err() != nil:
+		case r.js.Conn().IsClosed():
+			return nats.ErrConnectionClosed
+		case err != nil:
+			if failures++; failures > 1 { // one may be an election, or a deleted consumer
+				r.sink.Report("", r.client.explainStream(r.feed, err))
 			}
-			continue
-		}
-		pulled, err := consumer.Fetch(min(room, perPull), jetstream.FetchMaxWait(pullWait))
-		if err != nil {
-			return explain(err)
-		}
-		for m := range pulled.Messages() {
-			if ctx.Err() != nil && !r.sink.Policy().Serve {
-				_ = giveBack(m) // otherwise ackWait returns it
-				continue
-			}
-			r.mu.Lock()
-			r.held[m], r.bytes = true, r.bytes+weight(m)
-			r.mu.Unlock()
-			to <- m
-		}
-		// A pull times out while the library reconnects.
-		if err := pulled.Error(); err != nil && !errors.Is(err, nats.ErrTimeout) {
-			return explain(err)
+			backoff.Sleep(ctx, backoff.Jitter(backoff.Exponential(pullWait/10, watchInterval, failures)))
+		default:
+			failures = 0
+			r.sink.Report("", nil)
 		}
 	}
 	return nil
 }
 
-// room returns how many more messages this node may take.
-func (r *consumption) room() int {
+// pullOnce makes one request within the consumer's limits, or waits a moment for room.
+func (r *consumption) pullOnce(ctx context.Context, a *attachment, to chan<- jetstream.Msg) error {
+	room := min(r.room(a.maxMessage), cmp.Or(a.config.MaxRequestBatch, maxPull), maxPull)
+	if room <= 0 {
+		select {
+		case <-r.freed:
+		case <-time.After(pullWait): // the policy may have changed
+		case <-ctx.Done():
+		}
+		return nil
+	}
+	pulled, err := a.Fetch(room, jetstream.FetchMaxWait(min(cmp.Or(a.config.MaxRequestExpires, pullWait), pullWait)))
+	if err != nil {
+		return err
+	}
+	for m := range pulled.Messages() {
+		if ctx.Err() != nil && !r.sink.Policy().Serve {
+			_ = giveBack(m) // otherwise ackWait returns it
+			continue
+		}
+		r.mu.Lock()
+		r.held[m], r.bytes = true, r.bytes+weight(m)
+		r.mu.Unlock()
+		to <- m
+	}
+	return pulled.Error()
+}
+
+// room returns how many more messages this node may take, if each has the given size.
+func (r *consumption) room(size int) int {
 	policy := r.sink.Policy()
 	share := max(policy.MaxInFlight/policy.Nodes, policy.Batch, 1)
 	if policy.Slots >= 0 { // a job runs on the node that takes it
@@ -113,13 +150,13 @@ func (r *consumption) room() int {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.bytes >= maxHeld {
-		return 0
-	}
-	return share - len(r.held)
+	free := maxHeld/int(max(r.client.consuming.Load(), 2)) - r.bytes
+	return min(share-len(r.held), (free+size-1)/size)
 }
 
-func weight(m jetstream.Msg) int { return (&nats.Msg{Header: m.Headers(), Data: m.Data()}).Size() }
+func weight(m jetstream.Msg) int {
+	return overhead + (&nats.Msg{Header: m.Headers(), Data: m.Data()}).Size()
+}
 
 // giveBack returns a message once the pulls of the consumers that are ending have closed. It
 // would otherwise bounce between them, and each delivery counts as an attempt.
@@ -127,27 +164,42 @@ func giveBack(m jetstream.Msg) error { return m.NakWithDelay(2 * pullWait) }
 
 // batch groups messages by the trigger's size and window, and processes each group in work.
 func (r *consumption) batch(ctx context.Context, received <-chan jetstream.Msg, work *sync.WaitGroup) {
+	start := func(batch ...jetstream.Msg) { work.Go(func() { r.process(ctx, batch) }) }
 	for first := range received {
-		policy, batch := r.sink.Policy(), []jetstream.Msg{first}
+		policy, batch, bytes := r.sink.Policy(), []jetstream.Msg{first}, weight(first)
 		window := time.After(max(policy.Window, minWindow))
-		for filling := true; filling && len(batch) < policy.Batch; {
+		for filling := !repeated(first); filling && len(batch) < policy.Batch; {
 			select {
 			case m, ok := <-received:
-				if filling = ok; ok {
-					batch = append(batch, m)
+				switch filling = ok; {
+				case !ok:
+				case repeated(m):
+					start(m)
+				case bytes+weight(m) > connector.MaxBatchBytes:
+					start(batch...)
+					batch, bytes = []jetstream.Msg{m}, weight(m)
+				default:
+					batch, bytes = append(batch, m), bytes+weight(m)
 				}
 			case <-window:
 				filling = false
 			}
 		}
-		work.Go(func() { r.process(ctx, batch) })
+		start(batch...)
 	}
+}
+
+// repeated reports whether m was delivered before. It gets a call of its own, so it need not wait for others.
+func repeated(m jetstream.Msg) bool {
+	meta, err := m.Metadata()
+	return err == nil && meta.NumDelivered > 1
 }
 
 // process settles a batch. JetStream counts every delivery, so a message whose call did not
 // start waits here instead of going back.
 func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
-	for len(batch) > 0 {
+	reasons := map[jetstream.Msg]string{} // why a call did not start
+	for began := time.Now(); len(batch) > 0; {
 		w, exclusive := &events.Work{Queue: r.feed.Name}, r.sink.Policy().Exclusive
 		revoked, stop := context.Background(), func() {}
 		if exclusive {
@@ -158,13 +210,13 @@ func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 			if attempts := r.feed.Trigger.GetRetry().GetAttempts(); d.Lease.Attempt <= attempts+spareDeliveries {
 				d.Lease.Attempt = min(d.Lease.Attempt, attempts)
 			}
-			d.Lease.Exclusive = exclusive
+			d.Lease.Exclusive, d.LastReason = exclusive, reasons[m]
+			d.AgeMs += time.Since(began).Milliseconds()
 			w.Tasks = append(w.Tasks, &events.Task{Delivery: d, Revoked: revoked})
 		}
 		verdicts, err := r.sink.Process(w)
 		stop()
-		if err != nil {
-			r.sink.Logger.Warn().Err(err).Msg("events could not be settled")
+		if r.sink.Report("dead letters", err); err != nil {
 			verdicts = make([]*eventspb.Settle, len(batch))
 		}
 		var again []jetstream.Msg
@@ -176,7 +228,7 @@ func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 			case eventspb.Verdict_VERDICT_RETRY:
 				r.release(m, func() error { return m.NakWithDelay(delay) })
 			case eventspb.Verdict_VERDICT_RELEASE:
-				again, wait = append(again, m), max(wait, delay)
+				again, wait, reasons[m] = append(again, m), max(wait, delay), cmp.Or(verdicts[i].GetReason(), reasons[m])
 			default:
 				if revoked.Err() != nil { // another node may have it by now
 					r.release(m, func() error { return nil })
@@ -197,16 +249,16 @@ func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 // fence returns a context that ends if the server stops confirming the progress of m, before the
 // server would give m to another node. That keeps a job from running twice at once.
 func (r *consumption) fence(m jetstream.Msg) (revoked context.Context, stop func()) {
-	const grace = ackWait * 2 / 3
+	grace := r.ackWait * 2 / 3
 	revoked, revoke := context.WithCancelCause(context.Background())
 	timer := time.AfterFunc(grace, func() { revoke(events.ErrLeaseLost) })
 	ctx, cancel := context.WithCancel(revoked)
 	var renewing sync.WaitGroup
 	renewing.Go(func() {
-		for backoff.Sleep(ctx, ackWait/8) {
-			attempt, cancel := context.WithTimeout(ctx, ackWait/4)
+		for backoff.Sleep(ctx, r.ackWait/8) {
+			attempt, cancel := context.WithTimeout(ctx, r.ackWait/4)
 			sent := time.Now()
-			if _, err := r.conn.RequestWithContext(attempt, m.Reply(), []byte("+WPI")); err == nil {
+			if _, err := r.js.Conn().RequestWithContext(attempt, m.Reply(), []byte("+WPI")); err == nil {
 				timer.Reset(grace - time.Since(sent))
 			}
 			cancel()
@@ -231,7 +283,7 @@ func (r *consumption) release(m jetstream.Msg, answer func() error) {
 
 // reportProgress keeps the held messages from being delivered again.
 func (r *consumption) reportProgress(ctx context.Context) {
-	for backoff.Sleep(ctx, ackWait/4) {
+	for backoff.Sleep(ctx, r.ackWait/4) {
 		r.mu.Lock() // a report after the answer would replace a retry's delay
 		for m := range r.held {
 			_ = m.InProgress()

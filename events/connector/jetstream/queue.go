@@ -15,9 +15,11 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
@@ -37,16 +39,23 @@ func message(f *connector.Feed, subject string, header nats.Header, data []byte,
 		}
 	}
 	m = &eventspb.Message{
-		Id: fmt.Sprintf("%.64s-%d-%d", f.Remote, stored.Unix(), seq), TimeUnixMs: stored.UnixMilli(), Body: data,
-		Attributes: map[string]string{events.AttrSubject: text(subject), events.AttrCaller: "connection/" + f.Connection},
+		Id: connector.EventID(f.Remote, f.Connection+"/"+f.Remote, stored.UnixNano(), int64(seq)), TimeUnixMs: stored.UnixMilli(), Body: data,
+		Attributes: map[string]string{},
 	}
-	for name := range header {
-		if value := text(header.Get(name)); strings.EqualFold(name, "Content-Type") {
+	for name, values := range header {
+		if value := text(strings.Join(values, ", ")); strings.EqualFold(name, "Content-Type") {
 			m.ContentType = value
 		} else if !strings.HasPrefix(name, "Nats-") {
 			events.SetAttribute(m.Attributes, text(name), events.Attribute{Type: "String", Value: value})
 		}
 	}
+	name := events.AttrSubject
+	if found, _ := connector.Unwrap(m, connector.BindingNATS); found {
+		name = "nats-subject" // the event's own subject is another matter
+	} else if own, has := m.Attributes[name]; has {
+		events.SetAttribute(m.Attributes, name, events.Attribute{Type: "String", Value: own})
+	}
+	m.Attributes[name], m.Attributes[events.AttrCaller] = text(subject), "connection/"+f.Connection
 	return m
 }
 
@@ -63,18 +72,27 @@ func delivery(f *connector.Feed, m jetstream.Msg) *eventspb.Delivery {
 	return &eventspb.Delivery{
 		Lease:   &eventspb.Lease{Queue: f.Name, Seq: meta.Sequence.Stream, Attempt: uint32(meta.NumDelivered), Token: m.Reply()},
 		Message: message(f, m.Subject(), m.Headers(), m.Data(), meta.Sequence.Stream, meta.Timestamp),
-		AgeMs:   max(time.Since(meta.Timestamp).Milliseconds(), 0),
+		AgeMs:   min(max(time.Since(meta.Timestamp).Milliseconds(), 0), retryingMs(f.Trigger.GetRetry(), meta.NumDelivered)),
 	}
+}
+
+// retryingMs estimates the time since a message's first delivery, which the server does not tell, by the
+// mean delays of its retries.
+func retryingMs(r *clusterpb.Retry, deliveries uint64) (ms int64) {
+	least, most := time.Duration(r.GetMinBackoffMs())*time.Millisecond, time.Duration(r.GetMaxBackoffMs())*time.Millisecond
+	for n := 1; n < int(min(deliveries, uint64(r.GetAttempts()))); n++ {
+		ms += (least + backoff.Exponential(least, most, n)).Milliseconds() / 2
+	}
+	return ms
 }
 
 // Append implements connector.Producer.
 func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Txn, messages []*eventspb.Message) ([]*eventspb.Receipt, error) {
 	js, err := c.connect(ctx)
 	if err != nil {
-		return nil, err
-	}
-	if !js.Conn().IsConnected() {
-		return nil, errLost
+		return nil, connector.Declined(err)
+	} else if !js.Conn().IsConnected() {
+		return nil, connector.Declined(errLost)
 	}
 	subject, err := c.subject(ctx, js, f)
 	if err != nil {
@@ -97,25 +115,37 @@ func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Tx
 			return nil, fmt.Errorf("a message of over %d bytes is %w by the server; raise its max_payload", limit, connector.ErrRefused)
 		}
 	}
-	futures := make([]jetstream.PubAckFuture, len(all))
+	futures, sent := make([]jetstream.PubAckFuture, len(all)), time.Now()
 	for i, m := range all {
 		if futures[i], err = js.PublishMsgAsync(m); err != nil {
-			return nil, explain(err)
+			return nil, c.explain(err)
 		}
 	}
-	receipts := make([]*eventspb.Receipt, len(all))
-	for i, future := range futures {
+	receipts, refused := make([]*eventspb.Receipt, len(all)), 0
+	for i := 0; i < len(futures); {
 		select {
-		case ack := <-future.Ok():
+		case ack := <-futures[i].Ok():
 			receipts[i] = &eventspb.Receipt{Seq: ack.Sequence, Id: messages[i].GetId(), Duplicate: ack.Duplicate}
-		case err := <-future.Err():
-			c.subjects.Delete(f.Group)
-			return nil, explain(err)
+			i++
+		case err = <-futures[i].Err():
+			if c.subjects.Delete(f.Group); codeOf(err) == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse) {
+				return nil, c.explain(err)
+			}
+			i, refused = i+1, refused+1
+		case <-time.After(pullWait / 10):
+			if d := c.denied.Load(); i == 0 && d != nil && d.at.After(sent) && d.subject == subject {
+				return nil, connector.Declined(d.error)
+			}
 		case <-ctx.Done():
-			return nil, explain(ctx.Err())
+			return nil, c.explain(ctx.Err())
 		}
 	}
-	return receipts, nil
+	if refused == 0 {
+		return receipts, nil
+	} else if err = connector.Explain(fmt.Errorf("stream %s: %w", f.Remote, err), "check the stream and its limits with `nats stream info`"); refused == len(all) {
+		err = connector.Declined(err)
+	}
+	return nil, err
 }
 
 // subject returns a subject that the feed's stream stores.
@@ -123,9 +153,11 @@ func (c *client) subject(ctx context.Context, js jetstream.JetStream, f *connect
 	if known, ok := c.subjects.Load(f.Group); ok {
 		return known.(string), nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	stream, err := js.Stream(ctx, f.Remote)
 	if err != nil {
-		return "", explain(err)
+		return "", connector.Declined(c.explainStream(f, err))
 	}
 	subjects := stream.CachedInfo().Config.Subjects
 	if len(subjects) == 0 {
@@ -139,13 +171,17 @@ func (c *client) subject(ctx context.Context, js jetstream.JetStream, f *connect
 // Lease implements connector.Receiver. A lease is a delayed negative acknowledgment, which an
 // acknowledgment can still overtake.
 func (c *client) Lease(ctx context.Context, f *connector.Feed, req *eventspb.LeaseRequest, sink connector.Sink) ([]*events.Work, error) {
-	consumer, ok := c.consumers.Load(f.Group)
-	if !ok {
-		created, err := c.consumer(ctx, f)
-		if err != nil {
-			return nil, err
+	js, err := c.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	known, _ := c.consumers.Load(f.Group)
+	from, _ := known.(*attachment)
+	if from.stale(js) {
+		if from, err = c.attach(ctx, js, f, sink, true); err != nil {
+			return nil, fmt.Errorf("%w: %w", errdefs.ErrOverloaded, c.explainStream(f, err))
 		}
-		consumer, _ = c.consumers.LoadOrStore(f.Group, created)
+		c.consumers.Store(f.Group, from)
 	}
 	policy, w := sink.Policy(), &events.Work{Queue: f.Name}
 	lease := cmp.Or(time.Duration(req.GetLeaseMs())*time.Millisecond, policy.Lease, ackWait)
@@ -164,10 +200,10 @@ func (c *client) Lease(ctx context.Context, f *connector.Feed, req *eventspb.Lea
 		}
 		return errors.Join(err, pulled.Error())
 	}
-	from := consumer.(jetstream.Consumer)
-	err := take(from.FetchNoWait(min(int(req.GetMax()), maxLeased)))
+	most := min(int(req.GetMax()), maxLeased, cmp.Or(from.config.MaxRequestBatch, maxLeased), max(maxHeld/2/from.maxMessage, 1))
+	err = take(from.FetchNoWait(most))
 	for until := time.Now().Add(time.Duration(req.GetWaitMs()) * time.Millisecond); err == nil && len(w.Tasks) == 0 && ctx.Err() == nil; {
-		wait := min(time.Until(until), pullWait)
+		wait := min(time.Until(until), pullWait, cmp.Or(from.config.MaxRequestExpires, pullWait))
 		if wait < minWindow {
 			break
 		}
@@ -177,7 +213,7 @@ func (c *client) Lease(ctx context.Context, f *connector.Feed, req *eventspb.Lea
 		return []*events.Work{w}, nil
 	} else if err != nil {
 		c.consumers.Delete(f.Group)
-		return nil, fmt.Errorf("%w: %w", errdefs.ErrOverloaded, explain(err))
+		return nil, fmt.Errorf("%w: %w", errdefs.ErrOverloaded, c.explain(err))
 	}
 	return nil, nil
 }
@@ -213,13 +249,13 @@ func (c *client) bury(ctx context.Context, f *connector.Feed, s *eventspb.Settle
 	}
 	stream, err := js.Stream(ctx, f.Remote)
 	if err != nil {
-		return explain(err)
+		return c.explain(err)
 	}
 	m, err := stream.GetMsg(ctx, s.GetLease().GetSeq())
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		return events.ErrLeaseLost
 	} else if err != nil {
-		return explain(err)
+		return c.explain(err)
 	}
 	return sink.Bury(ctx, message(f, m.Subject, m.Header, m.Data, m.Sequence, m.Time), s)
 }
@@ -229,7 +265,7 @@ func (c *client) bury(ctx context.Context, f *connector.Feed, s *eventspb.Settle
 func granted(f *connector.Feed, lease *eventspb.Lease) bool {
 	subject := lease.GetToken()
 	meta, err := (&nats.Msg{Reply: subject, Sub: new(nats.Subscription)}).Metadata()
-	return err == nil && meta.Stream == f.Remote && meta.Consumer == f.Group && meta.Sequence.Stream == lease.GetSeq() &&
+	return err == nil && meta.Stream == f.Remote && meta.Consumer == f.ServerGroup() && meta.Sequence.Stream == lease.GetSeq() &&
 		len(subject) <= maxToken && !strings.ContainsAny(subject, " \t\r\n")
 }
 
@@ -248,7 +284,7 @@ func (c *client) answer(ctx context.Context, f *connector.Feed, lease *eventspb.
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	if _, err := js.Conn().RequestWithContext(ctx, lease.GetToken(), []byte(reply)); err != nil {
-		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, explain(err))
+		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, c.explain(err))
 	}
 	return nil
 }

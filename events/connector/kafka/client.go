@@ -49,6 +49,12 @@ type client struct {
 	// logins holds the SASL mechanisms to try, in order. Without a user, it has one empty entry.
 	logins  [][]sasl.Mechanism
 	session atomic.Pointer[session]
+	// producer is apart from the session, because some refusals end it for good.
+	producer atomic.Pointer[kgo.Client]
+	// consumers counts those that share maxHeld.
+	consumers atomic.Int64
+	// patient means that the broker has refused sessionTimeout.
+	patient atomic.Bool
 }
 
 // session is a client that has logged in, with the options that worked.
@@ -98,8 +104,7 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 			kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(time.Minute),
 		}
 		cl, err := kgo.NewClient(append([]kgo.Opt{
-			kgo.RetryTimeout(retryTimeout), kgo.ProducerLinger(0), kgo.MaxBufferedBytes(maxUnsent), kgo.AllowIdempotentProduceCancellation(),
-			kgo.MaxDecompressBatchBytes(maxInflated), // consumers borrow the decompressor
+			kgo.RetryTimeout(retryTimeout), kgo.MaxDecompressBatchBytes(maxInflated), // consumers borrow the decompressor
 		}, options...)...)
 		if err != nil {
 			return nil, fmt.Errorf("configure the Kafka client: %w", err)
@@ -150,9 +155,7 @@ func (c *client) Check(ctx context.Context, f *connector.Feed) error {
 		return err
 	}
 	req := kmsg.NewPtrMetadataRequest()
-	if req.Topics = []kmsg.MetadataRequestTopic{}; f != nil {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &f.Remote})
-	}
+	req.Topics = []kmsg.MetadataRequestTopic{}
 	var found kmsg.Response
 	for _, seed := range s.SeedBrokers() { // the advertised addresses may be the problem
 		if found, err = seed.RetriableRequest(ctx, req); err == nil {
@@ -169,54 +172,42 @@ func (c *client) Check(ctx context.Context, f *connector.Feed) error {
 				b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), err)
 		}
 	}
-	for _, t := range metadata.Topics {
-		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
-			return c.explainTopic(f, err)
-		}
+	if f == nil {
+		return nil
+	} else if f.Trigger == nil {
+		_, err = s.describe(ctx, f)
+	} else if _, err = s.authorize(ctx, f); err == nil && f.Begins() {
+		err = s.begin(ctx, f)
 	}
-	return nil
+	return c.explainTopic(f, err)
 }
 
-// Lag implements [connector.Client]. It counts offsets, so compacted and aborted records too.
+// Lag implements [connector.Client]. It counts offsets, so compacted and aborted records too. It
+// leaves out broken partitions, which the consumers report.
 func (c *client) Lag(ctx context.Context, f *connector.Feed) (lag uint64, err error) {
 	s, err := c.connect(ctx)
 	if err != nil {
 		return 0, err
 	}
-	next, ends, _, err := s.positions(ctx, f)
-	next.Each(func(o kadm.Offset) { lag += uint64(max(ends[o.Topic][o.Partition].Offset-o.At, 0)) })
-	return lag, c.explainTopic(f, err)
-}
-
-// positions returns the next offset and the end of each partition. If the group is fresh, which
-// means that it has committed nothing, the next offsets are those of the trigger's start.
-func (s *session) positions(ctx context.Context, f *connector.Feed) (next kadm.Offsets, ends kadm.ListedOffsets, fresh bool, err error) {
-	admin := kadm.NewClient(s.Client)
-	committed, err := admin.FetchOffsets(ctx, f.Group)
-	if err = cmp.Or(err, committed.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return nil, nil, false, err
+	t, err := s.survey(ctx, f)
+	if err != nil {
+		return 0, c.explainTopic(f, err)
 	}
-	// The ends come first, so that a start at the end cannot skip a record that arrives meanwhile.
-	ends, err = admin.ListCommittedOffsets(ctx, f.Remote)
-	if err = cmp.Or(err, ends.Error()); err != nil {
-		return nil, nil, false, err
+	next := t.committed
+	if len(next) == 0 {
+		next = s.after(ctx, t, startOf(f))
 	}
-	var starts kadm.ListedOffsets
-	if fresh = len(committed[f.Remote]) == 0; fresh && f.Trigger.GetStartUnixMs() != 1 {
-		starts, err = admin.ListOffsetsAfterMilli(ctx, cmp.Or(f.Trigger.GetStartUnixMs(), f.Trigger.GetBoundUnixMs()), f.Remote)
-	} else {
-		starts, err = admin.ListStartOffsets(ctx, f.Remote)
+	for id, end := range t.end {
+		if t.broken[id] == nil {
+			lag += uint64(max(end-max(next[id], t.first[id]), 0))
+		}
 	}
-	starts.Each(func(start kadm.ListedOffset) {
-		at := min(start.Offset, ends[start.Topic][start.Partition].Offset)
-		next.AddOffset(start.Topic, start.Partition, max(at, committed[start.Topic][start.Partition].At), -1)
-	})
-	return next, ends, fresh, cmp.Or(err, starts.Error())
+	return lag, nil
 }
 
 // Release implements [connector.Client].
 func (c *client) Release(ctx context.Context, f *connector.Feed) error {
-	if f.Trigger == nil {
+	if f.Trigger == nil || f.Named() {
 		return nil
 	}
 	s, err := c.connect(ctx)
@@ -234,5 +225,8 @@ func (c *client) Release(ctx context.Context, f *connector.Feed) error {
 func (c *client) Close() {
 	if s := c.session.Load(); s != nil {
 		s.Close()
+	}
+	if p := c.producer.Load(); p != nil {
+		p.Close()
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -23,8 +22,9 @@ import (
 )
 
 const (
-	// sessionTimeout is how long a dead node keeps its partitions.
-	sessionTimeout = 10 * time.Second
+	// sessionTimeout is how long a dead node keeps its partitions. patientTimeout is Kafka's
+	// default, for brokers that demand more.
+	sessionTimeout, patientTimeout = 10 * time.Second, 45 * time.Second
 	// revokeGrace is how long a call may delay a rebalance before it is cancelled.
 	revokeGrace = 10 * time.Second
 	// commitInterval bounds the finished work that a dead node's successor repeats.
@@ -36,9 +36,11 @@ const (
 	// These bound a fetch before decompression. A broker exceeds them for a single large batch.
 	maxFetch, maxPartitionFetch = 1 << 20, 128 << 10
 	// maxInflated bounds one batch of records after decompression.
-	maxInflated = 64 << 20
+	maxInflated = 32 << 20
 	// pollBudget is how much one poll decompresses before it leaves the rest for the next.
-	pollBudget = 16 << 20
+	pollBudget = 4 << 20
+	// maxHeld is about how much the consumers of a connection hold together, in equal shares.
+	maxHeld = 48 << 20
 	// pauseAfter is how long a full partition may delay the next poll. Pausing it at once would
 	// discard the fetch that is under way. It is also how long a resumed partition may wait for a fetch.
 	pauseAfter = 250 * time.Millisecond
@@ -49,10 +51,16 @@ const (
 
 // consumer is this node's member of a feed's group. One goroutine polls, and one per partition calls the function.
 type consumer struct {
-	feed  *connector.Feed
-	sink  connector.Sink
-	kafka *kgo.Client
-	calls *semaphore.Weighted
+	feed    *connector.Feed
+	sink    connector.Sink
+	session *session
+	// identity is that of the topic, and share returns the consumer's part of maxHeld.
+	identity string
+	share    func() int
+	explain  func(error) error
+	problems problems
+	kafka    *kgo.Client
+	calls    *semaphore.Weighted
 	// room signals that a partition is no longer full.
 	room chan struct{}
 
@@ -67,47 +75,64 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	if err != nil {
 		return err
 	}
-	if err := s.commitStart(ctx, f); err != nil {
+	t, err := s.authorize(ctx, f)
+	if err != nil {
 		return c.explainTopic(f, err)
 	}
-	g := &consumer{feed: f, sink: sink, calls: semaphore.NewWeighted(allCalls), room: make(chan struct{}, 1), partitions: map[int32]*partition{}}
-	inflater := &inflater{Decompressor: s.OptValue(kgo.WithDecompressor).(kgo.Decompressor)}
-	alive, abort := context.WithCancel(context.WithoutCancel(ctx))
+	sink.Report("", nil)
+	c.consumers.Add(1)
+	defer c.consumers.Add(-1)
+	g := &consumer{
+		feed: f, sink: sink, session: s, identity: t.identity, problems: problems{report: sink.Report, until: map[string]time.Time{}},
+		share: func() int { return maxHeld / int(c.consumers.Load()) }, explain: func(err error) error { return c.explainTopic(f, err) },
+		calls: semaphore.NewWeighted(allCalls), room: make(chan struct{}, 1), partitions: map[int32]*partition{},
+	}
+	inflater, timeout := &inflater{Decompressor: s.OptValue(kgo.WithDecompressor).(kgo.Decompressor)}, sessionTimeout
+	if c.patient.Load() {
+		timeout = patientTimeout
+	}
+	alive, abort := context.WithCancel(kgo.PreCommitFnContext(context.WithoutCancel(ctx), stamp(t.identity)))
 	defer abort()
 	ctx, restart := context.WithCancelCause(ctx)
 	defer restart(nil)
+	g.mu.Lock()
 	g.kafka, err = kgo.NewClient(append([]kgo.Opt{
 		kgo.WithContext(alive), kgo.AutoCommitCallback(g.afterCommit),
-		kgo.ConsumerGroup(f.Group), kgo.ConsumeTopics(f.Remote), kgo.Balancers(limitedBalancer{kgo.CooperativeStickyBalancer(), g.maxMembers()}),
-		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(time.Second), kgo.BlockRebalanceOnPoll(),
+		kgo.ConsumerGroup(t.group), kgo.ConsumeTopics(f.Remote), kgo.Balancers(limitedBalancer{kgo.CooperativeStickyBalancer(), g.maxMembers()}),
+		kgo.SessionTimeout(timeout), kgo.HeartbeatInterval(time.Second), kgo.BlockRebalanceOnPoll(),
 		kgo.AutoCommitMarks(), kgo.AutoCommitInterval(commitInterval), kgo.OnPartitionsRevoked(g.revoked),
-		kgo.OnPartitionsLost(func(_ context.Context, cl *kgo.Client, ids map[string][]int32) { g.lost(ctx, cl, ids) }),
+		kgo.OnPartitionsLost(func(_ context.Context, cl *kgo.Client, ids map[string][]int32) {
+			g.lost(kgo.PreCommitFnContext(ctx, stamp(t.identity)), cl, ids)
+		}),
+		// The client would skip to another offset without a word, so resume decides instead.
+		kgo.AdjustFetchOffsetsFn(g.resume), kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		// The offset must also pass the markers of transactions, or the lag would never reach 0.
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
 		kgo.FetchMaxBytes(maxFetch), kgo.FetchMaxPartitionBytes(maxPartitionFetch), kgo.WithDecompressor(inflater), kgo.FetchMaxWait(pauseAfter),
 	}, s.options...)...)
+	g.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("configure the Kafka consumer: %w", err)
 	}
 	sink.Report("", nil)
-	var logged time.Time
+	var watching sync.WaitGroup
+	watching.Go(func() { g.watch(ctx, restart) })
 	for ctx.Err() == nil {
 		fetches := g.kafka.PollFetches(ctx)
-		inflater.used.Store(0)
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) { g.add(ctx, p.Partition, p.Records) })
+		inflater.left.Store(int64(min(g.share()-g.held(), pollBudget)))
+		inflater.used.Store(0)
 		g.kafka.AllowRebalance()
-		fetches.EachError(func(_ string, _ int32, err error) {
-			switch {
-			case ctx.Err() != nil, errors.Is(err, errNextPoll):
-			case errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.TopicAuthorizationFailed):
-				restart(c.explainTopic(f, err)) // the client would not notice a new topic or permission
-			case errors.Is(err, kgo.ErrMaxDecompress), time.Since(logged) > time.Minute: // the client repeats the others
-				logged = time.Now()
-				sink.Logger.Warn().Err(c.explainTopic(f, err)).Msg("cannot consume from Kafka")
+		fetches.EachError(func(_ string, id int32, err error) {
+			if errors.Is(err, kerr.InvalidSessionTimeout) && !c.patient.Swap(true) {
+				restart(nil)
+			} else if ctx.Err() == nil {
+				g.failed(ctx, id, err, restart)
 			}
 		})
 		g.awaitRoom(ctx)
 	}
+	watching.Wait()
 	g.mu.Lock()
 	running := slices.Collect(maps.Values(g.partitions))
 	g.mu.Unlock()
@@ -119,7 +144,42 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	err = g.kafka.LeaveGroupContext(leaving) // commits, through revoked
 	abort()                                  // or Close would wait for a rebalance or a silent broker
 	g.kafka.Close()
-	return cmp.Or(err, context.Cause(ctx))
+	_, _, _ = g.compare(leaving) // a disabled trigger's group may expire
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
+		err = cause
+	}
+	return c.explainTopic(f, err)
+}
+
+// failed handles the error of a partition or of the group. The client repeats most requests.
+func (c *consumer) failed(ctx context.Context, id int32, err error, restart func(error)) {
+	_, ofGroup := errors.AsType[*kgo.ErrGroupSession](err)
+	loss, lost := errors.AsType[*kgo.ErrDataLoss](err)
+	switch {
+	case errors.Is(err, errNextPoll):
+	case errors.Is(err, kerr.OffsetOutOfRange), errors.Is(err, errReplaced):
+		restart(nil) // resume records what has happened
+	case errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.GroupAuthorizationFailed):
+		restart(err) // the client would not notice a new topic or permission
+	case lost:
+		if err := c.incident(ctx, lostEnd(loss.Topic, id, loss.ConsumedTo)); err != nil {
+			restart(err)
+		}
+	case ofGroup:
+		c.problems.set(partGroup, c.explain(err), false)
+	default:
+		c.problems.set(partName(id), c.explain(err), errors.Is(err, kgo.ErrMaxDecompress))
+	}
+}
+
+// held returns the bytes that wait in all partitions.
+func (c *consumer) held() (bytes int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.partitions {
+		bytes += p.bytes
+	}
+	return bytes
 }
 
 var errNextPoll = errors.New("left for the next poll")
@@ -128,12 +188,13 @@ var errNextPoll = errors.New("left for the next poll")
 // keeps the records before a refused batch, and fetches that batch again.
 type inflater struct {
 	kgo.Decompressor
-	used atomic.Int64
+	// left is what this poll may use. It always gets one batch.
+	used, left atomic.Int64
 }
 
 // Decompress implements [kgo.Decompressor].
 func (i *inflater) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
-	if i.used.Load() >= pollBudget {
+	if i.used.Load() > max(i.left.Load(), 0) {
 		return nil, errNextPoll
 	}
 	out, err := i.Decompressor.Decompress(src, codec)
@@ -147,20 +208,6 @@ func (c *consumer) afterCommit(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *km
 	if err == nil {
 		c.committed = time.Now()
 	}
-}
-
-// commitStart gives a fresh group its offsets before it has members. A partition without an
-// offset was therefore added later, and the client reads it from its beginning.
-func (s *session) commitStart(ctx context.Context, f *connector.Feed) error {
-	next, _, fresh, err := s.positions(ctx, f)
-	if err != nil || !fresh {
-		return err
-	}
-	committed, err := kadm.NewClient(s.Client).CommitOffsets(ctx, f.Group, next)
-	if err = cmp.Or(err, committed.Error()); errors.Is(err, kerr.UnknownMemberID) {
-		return nil // another node has done so, and has joined
-	}
-	return err
 }
 
 // add hands records to their partition, which runs until ctx is done or it is revoked.
@@ -215,7 +262,7 @@ func (c *consumer) revoked(ctx context.Context, cl *kgo.Client, ids map[string][
 	ctx, cancel := context.WithTimeout(ctx, sessionTimeout/2)
 	defer cancel()
 	if err := cl.CommitMarkedOffsets(ctx); err != nil {
-		c.sink.Logger.Warn().Err(err).Msg("cannot commit offsets; some events will run again")
+		c.problems.set(partGroup, fmt.Errorf("some events run again, because their offsets were not committed: %w", c.explain(err)), false)
 	}
 }
 
@@ -240,6 +287,7 @@ func (c *consumer) stop(ids []int32, grace time.Duration) {
 		if p := c.partitions[id]; p != nil {
 			delete(c.partitions, id)
 			p.stop()
+			c.problems.set(partName(id), nil, false)
 			p.pauseLocked(false) // the client would remember it
 			defer time.AfterFunc(grace, p.revoke).Stop()
 			stopping = append(stopping, p)

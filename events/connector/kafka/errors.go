@@ -5,12 +5,20 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
+)
+
+var (
+	errReplaced = errors.New("the topic was replaced")
+	// errStore marks a failure of the cluster, for which no remedy of Kafka's fits.
+	errStore = errors.New("keep the position in the cluster")
 )
 
 // dialError is a failure to open a connection to a broker.
@@ -47,9 +55,9 @@ func (c *client) explain(err error) error {
 	case errors.Is(err, kerr.IllegalSaslState):
 		fix = "the listener has no SASL, so remove the user and the password"
 	case inflated:
-		return fmt.Errorf("partition %d waits at a batch that decompresses to over %d MiB; disable the trigger, "+
-			"move its group to offset %d with kafka-consumer-groups.sh --reset-offsets, and enable it", batch.Partition, maxInflated>>20, batch.NextOffset)
-	case err == nil, answered, lost, errors.Is(err, context.Canceled):
+		return connector.Explain(fmt.Errorf("partition %d waits at a batch that decompresses to over %d MiB", batch.Partition, maxInflated>>20),
+			fmt.Sprintf("disable the trigger, move its group to offset %d with kafka-consumer-groups.sh --reset-offsets, and enable it", batch.NextOffset))
+	case err == nil, answered, lost, errors.Is(err, errStore), errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, context.DeadlineExceeded):
 		fix = "check that the brokers are running, and that the address is a Kafka listener"
@@ -58,20 +66,63 @@ func (c *client) explain(err error) error {
 	default:
 		fix = "the listener may want TLS (kafka+tls://) or a user (kafka://USER@HOST, --password-secret), or it is not Kafka"
 	}
-	return fmt.Errorf("%w; %s", err, fix)
+	return connector.Explain(err, fix)
 }
 
 // explainTopic is explain for a request about a feed's topic or group.
 func (c *client) explainTopic(f *connector.Feed, err error) error {
 	switch {
 	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException):
-		return fmt.Errorf("connection %s has no topic %q; create it with kafka-topics.sh --create, or correct the name", f.Connection, f.Remote)
+		return connector.Explain(fmt.Errorf("connection %s has no topic %q", f.Connection, f.Remote), "create it with kafka-topics.sh --create, or correct the name")
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return fmt.Errorf("%w; allow the user to read topic %s, and to write it if it backs a stream", err, f.Remote)
+		return connector.Explain(err, "allow the user to read topic "+f.Remote)
+	case errors.Is(err, kerr.GroupAuthorizationFailed) && f.Named():
+		return connector.Explain(err, "allow the user to read group "+f.ServerGroup())
 	case errors.Is(err, kerr.GroupAuthorizationFailed):
-		return fmt.Errorf("%w; allow the user to read and delete groups with the prefix covey_", err)
+		return connector.Explain(err, "allow the user to read and delete groups with the prefix covey_")
+	case errors.Is(err, kerr.InconsistentGroupProtocol):
+		return connector.Explain(err, "stop the other consumers of group "+f.ServerGroup())
+	case errors.Is(err, kerr.GroupMaxSizeReached):
+		return connector.Explain(err, "raise the broker's group.max.size to the number of nodes")
+	case errors.Is(err, kerr.InvalidSessionTimeout):
+		return connector.Explain(err, "lower the broker's group.min.session.timeout.ms to 45000")
 	case errors.Is(err, kerr.MessageTooLarge), errors.Is(err, kerr.InvalidRecord):
 		return fmt.Errorf("%w: topic %s: %w; an event must fit in 1 MB and in max.message.bytes, and needs a key if the topic is compacted", events.ErrInvalid, f.Remote, err)
 	}
 	return c.explain(err)
+}
+
+// partGroup and partName name the parts of a feed in its problems.
+const partGroup = "group"
+
+func partName(id int32) string { return fmt.Sprint("partition ", id) }
+
+// problems reports errors while they recur, since the client does not say when one is over.
+type problems struct {
+	report func(part string, err error)
+
+	mu    sync.Mutex
+	until map[string]time.Time // guarded by mu; zero for a lasting problem
+}
+
+// set reports a problem for a few rounds of [consumer.watch], or until it is cleared if it lasts.
+func (p *problems) set(part string, err error, lasts bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.until[part] = time.Now().Add(2 * watchInterval); lasts {
+		p.until[part] = time.Time{}
+	}
+	p.report(part, err) // it does not block
+}
+
+// expire clears the problems that have stopped recurring.
+func (p *problems) expire() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for part, until := range p.until {
+		if !until.IsZero() && time.Now().After(until) {
+			delete(p.until, part)
+			p.report(part, nil)
+		}
+	}
 }

@@ -2,12 +2,14 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/wake"
@@ -16,8 +18,6 @@ import (
 const (
 	// readAhead is how many bytes a partition holds before it is full, unless a batch needs more.
 	readAhead = 256 << 10
-	// maxBatchBytes ends a batch early.
-	maxBatchBytes = 4 << 20
 	// These are about the memory of an empty record, and of an empty header with its copies in a message.
 	recordOverhead, headerOverhead = 200, 160
 	// These bound the delay after a dead letter could not be stored.
@@ -86,11 +86,18 @@ func sizeOf(r *kgo.Record) int {
 	return n
 }
 
-func (p *partition) hasBatchLocked() bool {
-	return len(p.waiting) >= int(p.batch) || p.bytes >= maxBatchBytes
+// limitLocked returns the bytes that end a batch early. A partition holds one in process, and one that waits.
+func (p *partition) limitLocked() int {
+	return min(p.share()/max(len(p.partitions), 1)/2, connector.MaxBatchBytes)
 }
 
-func (p *partition) fullLocked() bool { return p.bytes >= readAhead && p.hasBatchLocked() }
+func (p *partition) hasBatchLocked() bool {
+	return len(p.waiting) >= int(p.batch) || p.bytes >= p.limitLocked()
+}
+
+func (p *partition) fullLocked() bool {
+	return p.bytes >= min(readAhead, p.limitLocked()) && p.hasBatchLocked()
+}
 
 // pauseLocked stops or resumes fetching. The client's methods do not block.
 func (p *partition) pauseLocked(pause bool) {
@@ -127,13 +134,13 @@ func (p *partition) take(ctx context.Context) []*kgo.Record {
 }
 
 func (p *partition) takeLocked() []*kgo.Record {
-	n, bytes, wasFull := 0, 0, p.fullLocked()
-	for ; n < min(len(p.waiting), int(p.batch)) && bytes < maxBatchBytes; n++ {
+	n, bytes, limit := 0, 0, p.limitLocked()
+	for ; n < min(len(p.waiting), int(p.batch)) && (n == 0 || bytes+sizeOf(p.waiting[n]) <= limit); n++ {
 		bytes += sizeOf(p.waiting[n])
 	}
 	records := slices.Clone(p.waiting[:n])
 	clear(p.waiting[:n])
-	if p.waiting, p.bytes = p.waiting[n:], p.bytes-bytes; wasFull && !p.fullLocked() {
+	if p.waiting, p.bytes = p.waiting[n:], p.bytes-bytes; !p.fullLocked() {
 		if p.paused {
 			p.pauseLocked(false)
 		}
@@ -150,11 +157,11 @@ func (p *partition) process(ctx context.Context, records []*kgo.Record) bool {
 		verdicts, err := p.call(ctx, tasks, time.Since(began))
 		var delay time.Duration
 		if err == nil {
-			tasks, delay = unfinished(tasks, verdicts)
-		} else if ctx.Err() == nil {
-			if failures == 0 {
-				p.sink.Logger.Warn().Err(err).Int32("partition", p.id).Msg("cannot finish a batch; its partition waits")
+			if tasks, delay = unfinished(tasks, verdicts); failures > 0 {
+				p.problems.set(partName(p.id), nil, false)
 			}
+		} else if ctx.Err() == nil {
+			p.problems.set(partName(p.id), fmt.Errorf("it waits for a batch: %w", err), true)
 			for _, t := range tasks { // so that the function is not called forever
 				t.Lease.Attempt++
 			}
@@ -176,7 +183,7 @@ func (p *partition) tasksOf(records []*kgo.Record) []*events.Task {
 	for i, r := range records {
 		if one := &all[i]; !r.Attrs.IsControl() {
 			one.lease.Queue, one.lease.Seq, one.lease.Attempt = p.feed.Name, uint64(r.Offset)+1, 1
-			one.delivery.Lease, one.delivery.Message = &one.lease, one.messageOf(p.feed, r)
+			one.delivery.Lease, one.delivery.Message = &one.lease, one.messageOf(p.feed, p.identity, r)
 			one.task = events.Task{Delivery: &one.delivery, Revoked: p.revocation}
 			tasks = append(tasks, &one.task)
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/semaphore"
@@ -17,7 +18,7 @@ func TestABatchWhoseResultsAreNotStoredUsesUpItsAttempts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var attempts []uint32
-		p := &partition{batch: 1, consumer: &consumer{feed: new(connector.Feed), kafka: new(kgo.Client), calls: semaphore.NewWeighted(allCalls), sink: connector.Sink{
+		p := &partition{batch: 1, consumer: &consumer{feed: new(connector.Feed), kafka: new(kgo.Client), calls: semaphore.NewWeighted(allCalls), problems: problems{report: func(string, error) {}, until: map[string]time.Time{}}, sink: connector.Sink{
 			Policy: func() connector.Policy { return connector.Policy{Nodes: 1} },
 			Process: func(w *events.Work) ([]*eventspb.Settle, error) {
 				if attempts = append(attempts, w.Tasks[0].GetLease().GetAttempt()); len(attempts) > 10 {

@@ -3,14 +3,15 @@ package kafka
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/covey-dev/covey/events"
@@ -24,8 +25,8 @@ const (
 	headerContentType = "covey-content-type"
 )
 
-// maxIDTopic is how much of a topic's name goes into the IDs of its records.
-const maxIDTopic = 32
+// attrKeyEncoding tells a key that is not UTF-8 from the text that it becomes.
+const attrKeyEncoding = "key-encoding"
 
 var _ connector.Producer = (*client)(nil)
 
@@ -38,18 +39,54 @@ func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Tx
 		}
 		records[i] = recordOf(f.Remote, m)
 	}
-	s, err := c.connect(ctx)
-	if err != nil {
+	if err := c.produce(ctx, f, records); err != nil {
 		return nil, err
-	}
-	if err := s.ProduceSync(ctx, records...).FirstErr(); err != nil {
-		return nil, c.explainTopic(f, err)
 	}
 	receipts := make([]*eventspb.Receipt, len(records))
 	for i, r := range records {
 		receipts[i] = &eventspb.Receipt{Id: messages[i].GetId(), Seq: uint64(r.Offset) + 1}
 	}
 	return receipts, nil
+}
+
+// produce stores records. If the broker has refused them all, the error says so.
+func (c *client) produce(ctx context.Context, f *connector.Feed, records []*kgo.Record) error {
+	s, err := c.connect(ctx)
+	if err != nil {
+		return connector.Declined(err)
+	}
+	p := c.producer.Load()
+	for ; p == nil; p = c.producer.Load() {
+		fresh, err := kgo.NewClient(append([]kgo.Opt{
+			kgo.RetryTimeout(retryTimeout), kgo.ProducerLinger(0), kgo.MaxBufferedBytes(maxUnsent), kgo.AllowIdempotentProduceCancellation(),
+		}, s.options...)...)
+		if err != nil {
+			return fmt.Errorf("configure the Kafka producer: %w", err)
+		} else if !c.producer.CompareAndSwap(nil, fresh) {
+			fresh.Close()
+		}
+	}
+	results := p.ProduceSync(ctx, records...)
+	err = results.FirstErr()
+	refused := err != nil && !slices.ContainsFunc(results, func(r kgo.ProduceResult) bool { return !errors.Is(r.Err, err) })
+	// A user who may write no topic gets no producer ID, and the client would not ask again. Neither
+	// would it adopt a topic that was replaced.
+	if (errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.UnknownTopicID)) && c.producer.CompareAndSwap(p, nil) {
+		_ = p.Flush(ctx) // for the requests of other streams
+		p.Close()
+	}
+	switch {
+	case errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.TopicAuthorizationFailed):
+		err = connector.Explain(err, "allow the user to write topic "+f.Remote)
+	case errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.UnknownTopicOrPartition):
+		err = c.explainTopic(f, err)
+	default:
+		return c.explainTopic(f, err)
+	}
+	if refused {
+		return connector.Declined(err)
+	}
+	return err
 }
 
 func recordOf(topic string, m *eventspb.Message) *kgo.Record {
@@ -78,20 +115,20 @@ type parts struct {
 }
 
 // messageOf is the inverse of recordOf, and also takes the records of other producers.
-func (p *parts) messageOf(f *connector.Feed, r *kgo.Record) *eventspb.Message {
+func (p *parts) messageOf(f *connector.Feed, identity string, r *kgo.Record) *eventspb.Message {
 	m, k := &p.message, &p.kafka
-	m.Key, m.Body, m.TimeUnixMs = attribute(r.Key).Value, r.Value, r.Timestamp.UnixMilli()
+	m.Key, m.Body, m.TimeUnixMs, m.Tombstone = attribute(r.Key).Value, r.Value, r.Timestamp.UnixMilli(), r.Value == nil
 	headers := r.Headers
 	ours := len(headers) >= 2 && headers[0].Key == headerID && headers[1].Key == headerContentType
 	if ours {
 		m.Id, m.ContentType, headers = attribute(headers[0].Value).Value, attribute(headers[1].Value).Value, headers[2:]
 	}
 	if m.Id == "" {
-		id := append(make([]byte, 0, 2*maxIDTopic), r.Topic[:min(len(r.Topic), maxIDTopic)]...)
-		id = strconv.AppendInt(append(id, '-'), int64(r.Partition), 10)
-		m.Id = string(strconv.AppendInt(append(id, '-'), r.Offset, 10))
+		m.Id = connector.EventID(r.Topic, identity, m.TimeUnixMs, int64(r.Partition), r.Offset)
 	}
-	if len(headers) > 0 {
+	if !utf8.Valid(r.Key) {
+		m.Attributes = map[string]string{attrKeyEncoding: "base64"}
+	} else if len(headers) > 0 {
 		m.Attributes = make(map[string]string, len(headers))
 	}
 	for _, h := range headers {
@@ -105,8 +142,13 @@ func (p *parts) messageOf(f *connector.Feed, r *kgo.Record) *eventspb.Message {
 			events.SetAttribute(m.Attributes, name, a)
 		}
 	}
+	if !ours && len(headers) > 0 {
+		if _, structured := connector.Unwrap(m, connector.BindingKafka); structured {
+			k.Envelope = r.Value
+		}
+	}
 	if f.Source == nil { // a stream's events do not show where it lives
-		k.Partition, k.Offset, k.Key, k.LogAppendTime, m.Tombstone = r.Partition, r.Offset, r.Key, r.Attrs.TimestampType() == 1, r.Value == nil
+		k.Partition, k.Offset, k.Key, k.LogAppendTime = r.Partition, r.Offset, r.Key, r.Attrs.TimestampType() == 1
 		m.Kafka = k
 		for _, h := range r.Headers {
 			k.Headers = append(k.Headers, &eventspb.KafkaHeader{Name: strings.ToValidUTF8(h.Key, "?"), Value: h.Value})

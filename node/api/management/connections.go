@@ -23,6 +23,7 @@ import (
 type Connector interface {
 	Check(ctx context.Context, c *clusterpb.Connection) error
 	CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *clusterpb.Source) error
+	BeginTrigger(ctx context.Context, t *clusterpb.Trigger, revision uint64) error
 	AwaitSource(ctx context.Context, key state.SourceKey, revision uint64) error
 	Deleting(ctx context.Context, view *state.View, app, name string, remove func() error) error
 	Statuses(ctx context.Context, app string) []connector.Status
@@ -184,7 +185,7 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 			out.State, out.Error = "paused", err.Error()
 		}
 		for _, f := range status.Feeds {
-			user := ConnectionUser{Name: f.Name, Group: f.Group, Lag: f.Lag, Disabled: f.Trigger.GetDisabled()}
+			user := ConnectionUser{Name: f.Name, Group: f.ServerGroup(), Lag: f.Lag, Disabled: f.Trigger.GetDisabled()}
 			for _, p := range f.Problems {
 				user.Error, user.Problems = cmp.Or(user.Error, p.String()), append(user.Problems, ConnectionProblem(p))
 			}

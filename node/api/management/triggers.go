@@ -187,6 +187,11 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 		out.Created = triggerView(old, s.Clock.Now()).Created
 	}
 	out.Warnings = trigger.Warnings(view, t)
+	if s.Connector != nil {
+		if err := s.Connector.BeginTrigger(c.R.Context(), t, out.Revision); err != nil {
+			out.Warnings = append(out.Warnings, "start: until the trigger runs, it may miss events with earlier timestamps: "+err.Error())
+		}
+	}
 	updateSubscriptions(c, s.Events, s.Logger, trigger.ChangeTxn(view.Trigger(state.AppName(out.App), out.Name), t))
 	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
 	return c.Reply(http.StatusOK, out)

@@ -1,0 +1,76 @@
+package connector
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
+)
+
+// Named reports whether the user has named the feed's group or consumer, which is then not Covey's to delete.
+func (f *Feed) Named() bool { return f.ServerGroup() != f.Group }
+
+// ServerGroup returns the name of the feed's consumer group, consumer or slot.
+func (f *Feed) ServerGroup() string {
+	_, from := state.RemoteOf(f.Trigger)
+	return cmp.Or(from.GetGroup(), f.Group)
+}
+
+// Begins reports whether the feed's trigger has just been stored for the first time. [Client.Check]
+// must then fix its start on the server.
+func (f *Feed) Begins() bool {
+	return f.Trigger.GetRevision() != 0 && f.Trigger.GetBoundUnixMs() == f.Trigger.GetUpdatedUnixMs()
+}
+
+// BeginTrigger fixes the start of a trigger that was stored with that revision, if it is new and
+// consumes from a server. Until then, the start goes by timestamps, which others choose.
+func (m *Manager) BeginTrigger(ctx context.Context, t *clusterpb.Trigger, revision uint64) error {
+	if f := feedOfTrigger(m.cfg.View(), t); f == nil || f.Kind == string(state.PostgresSource) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	for n := 0; ; n++ {
+		view := m.cfg.View()
+		if stored := view.Trigger(state.AppName(t.GetApp()), t.GetName()); stored.GetRevision() >= revision {
+			if f := feedOfTrigger(view, stored); f != nil && f.Begins() {
+				return m.use(ctx, f.App, f.Connection, func(c Client) error { return c.Check(ctx, f) })
+			}
+			return nil
+		} else if !backoff.Sleep(ctx, backoff.Exponential(10*time.Millisecond, time.Second, n)) {
+			return fmt.Errorf("wait for this node to see the trigger: %w", ctx.Err())
+		}
+	}
+}
+
+func feedOfTrigger(view *state.View, t *clusterpb.Trigger) *Feed {
+	ref := t.GetSource()
+	return FeedOf(t, view.Source(state.SourceKey{Kind: state.SourceKind(ref.GetKind()), App: state.AppName(t.GetApp()), Name: ref.GetName()}))
+}
+
+// proposed returns the feed of a trigger or source that is about to be stored, with the group
+// that it already has. It refuses a named group that another trigger has.
+func proposed(view *state.View, t *clusterpb.Trigger, s *clusterpb.Source) (*Feed, error) {
+	if t == nil {
+		return FeedOf(nil, s), nil
+	}
+	t = proto.CloneOf(t)
+	_, from := state.RemoteOf(t)
+	for _, other := range view.Triggers(state.AppName(t.GetApp())) {
+		switch kind, was := state.RemoteOf(other); {
+		case other.GetName() == t.GetName():
+			if proto.Equal(was, from) && proto.Equal(other.GetSource(), t.GetSource()) {
+				t.BoundUnixMs = other.GetBoundUnixMs()
+			}
+		case from.GetGroup() != "" && was.GetGroup() == from.GetGroup() && was.GetConnection() == from.GetConnection() && (kind == "kafka" || was.GetName() == from.GetName()):
+			return nil, fmt.Errorf("trigger %s already has the group %s; choose another name", other.GetName(), from.GetGroup())
+		}
+	}
+	return feedOfTrigger(view, t), nil
+}
