@@ -210,7 +210,6 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 	db, sql := startPostgres(t)
 	c := newClusterWith(t, 3, func(int) []string { return flags })
 	c.awaitHealthy(3, formTime)
-	leader := c.leader()
 	o := operator{t, c.nodes[0].dir}
 	for name, value := range map[string]string{"GOOD": "quail", "BAD": "grouse"} {
 		o.do("secret set %s --from-file %s/value", name, folder(t, "value", value))
@@ -223,6 +222,9 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 	testRepeatedPublish(o, c, js)
 	testJobFromJetStream(o, js)
 	testAppDeletion(o, db, sql)
+	t.Run("conformance", func(t *testing.T) {
+		conform(t, c, builtinSource(c, "queue"), builtinSource(c, "stream"), jetStreamSource(js), postgresSource(c, sql))
+	})
 
 	// Events flow from both servers while the connectors and the leader die, a node joins and the servers restart.
 	messages, changes := deployRelay(o, "messages"), deployRelay(o, "changes")
@@ -230,6 +232,7 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 	o.do("trigger create messages messages --jetstream bus/ORDERS" + delivery)
 	o.do("postgres create counters --connection db --tables counters")
 	o.do("trigger create changes changes --postgres counters" + delivery)
+	leader := c.leader()
 	join, total, sent := c.joinToken(), testenv.Size(2000, 100_000), 0
 	send := func() {
 		from := sent + 1

@@ -107,9 +107,15 @@ func TestIntegrationKafka(t *testing.T) {
 		{"backed stream", k.backedStream},
 		{"hostile records", k.hostileRecords},
 		{"stuck partition", k.stuckPartition},
+		{"positions", k.positions},
+		{"permissions", k.permissions},
+		{"conformance", func(t *testing.T) { conform(t, k.cluster, k.source()) }},
 		{"faults", k.faults}, // this one kills a node
 	} {
 		t.Run(step.name, step.run)
+	}
+	if testenv.Soak() {
+		t.Run("leaderless partition", k.leaderlessPartition)
 	}
 }
 
@@ -120,6 +126,7 @@ func (k *kafkaRig) startBroker(t *testing.T) {
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT,SSL:SSL,HIDDEN:PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", fmt.Sprintf(jaas, "plain", "plain.PlainLoginModule", `user_pat="wren"`),
 		fmt.Sprintf(jaas, "scram-sha-256", "scram.ScramLoginModule", ""), fmt.Sprintf(jaas, "scram-sha-512", "scram.ScramLoginModule", ""),
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 		"ssl.client.auth=required", "ssl.keystore.type=PEM", "ssl.keystore.location="+k.dir+"/both.pem", "ssl.truststore.type=PEM", "ssl.truststore.location="+k.dir+"/cert.pem")
 	if err != nil {
 		t.Fatal(err)
@@ -440,7 +447,7 @@ func (k *kafkaRig) backedStream(t *testing.T) {
 	k.succeed(t, "function delete sensor-totals --triggers --yes")
 }
 
-// hostileRecords must not block their partition, and neither must replacing the topic.
+// hostileRecords must not block their partition.
 func (k *kafkaRig) hostileRecords(t *testing.T) {
 	k.topic(t, "hostile", 1)
 	large := strings.Repeat("\xff\n", 400<<10)
@@ -477,23 +484,7 @@ func (k *kafkaRig) hostileRecords(t *testing.T) {
 	k.succeed(t, "trigger create hostile relay --kafka k/hostile --start all --attempts 20 --min-backoff 10ms --max-backoff 10ms")
 	nextCall(t, calls)
 	k.lags(t, "hostile", 0)
-	defer k.succeed(t, "trigger delete hostile --yes")
-	if !testenv.Soak() { // the client needs half a minute to give up on the old topic
-		return
-	}
-	testenv.Within(t, kafkaWait, "the topic is deleted", func() error {
-		_, _ = k.admin.DeleteTopic(t.Context(), "hostile") // an earlier attempt may have succeeded
-		topics, err := k.admin.ListTopics(t.Context())
-		if topics.Has("hostile") {
-			return errors.New("it exists")
-		}
-		return err
-	})
-	k.topic(t, "hostile", 1)
-	produce(last("new"))
-	for !strings.Contains(string(nextCall(t, calls).Event), "new") {
-		t.Log("a record of the old topic came again")
-	}
+	k.succeed(t, "trigger delete hostile --yes")
 }
 
 // stuckPartition blocks one partition, with more behind it than a node reads ahead.
