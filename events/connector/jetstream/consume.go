@@ -20,7 +20,7 @@ import (
 const (
 	// maxHeld is how many bytes the feeds of a connection hold or ask for together, in equal shares.
 	// A single feed gets half.
-	maxHeld = 64 << 20
+	maxHeld = 48 << 20
 	// maxPull bounds the messages of one request, and overhead is about the memory of an empty one.
 	maxPull, overhead = 256, 512
 	// pullWait is how long a pull stays open, which also delays the end of a consumer.

@@ -326,3 +326,14 @@ func TestIntegrationARefusedPublishIsDefinite(t *testing.T) {
 		})
 	}
 }
+
+func TestIntegrationAGapBeforeTheFirstRunIsReported(t *testing.T) {
+	r := newRig(t, "", "", "")
+	r.stream(jetstream.StreamConfig{MaxMsgs: 1})
+	r.publish("a b")
+	r.feed.Trigger.Revision = 1
+	r.must(nil, r.Check(t.Context(), r.feed))
+	r.publish("c")
+	r.consume()
+	r.await("c", "between sequences 2 and 2")
+}
