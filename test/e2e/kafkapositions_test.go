@@ -61,6 +61,19 @@ func (k *kafkaRig) numbers(t *testing.T, topic string) (send, await func(from, t
 	}
 }
 
+// replace deletes a topic and creates it again.
+func (k *kafkaRig) replace(t *testing.T, topic string) {
+	testenv.Within(t, kafkaWait, "the topic is deleted", func() error {
+		_, _ = k.admin.DeleteTopic(t.Context(), topic) // an earlier attempt may have succeeded
+		topics, err := k.admin.ListTopics(t.Context())
+		if topics.Has(topic) {
+			return errors.New("it exists")
+		}
+		return err
+	})
+	k.topic(t, topic, 1)
+}
+
 // positions changes the topic and a group that the user has named, behind Covey's back.
 func (k *kafkaRig) positions(t *testing.T) {
 	k.topic(t, "clicks", 1)
@@ -102,15 +115,7 @@ func (k *kafkaRig) positions(t *testing.T) {
 		await(9, 9)
 	}
 
-	testenv.Within(t, kafkaWait, "the topic is deleted", func() error {
-		_, _ = k.admin.DeleteTopic(t.Context(), "clicks") // an earlier attempt may have succeeded
-		topics, err := k.admin.ListTopics(t.Context())
-		if topics.Has("clicks") {
-			return errors.New("it exists")
-		}
-		return err
-	})
-	k.topic(t, "clicks", 1)
+	k.replace(t, "clicks")
 	send(20, 35) // beyond the old offset
 	await(20, 35)
 	k.shows(t, true, "topic clicks was replaced", "connection list")
@@ -152,6 +157,9 @@ func (k *kafkaRig) permissions(t *testing.T) {
 	allow(kadm.NewACLs().Topics("guarded"), kadm.OpRead)
 	await(2, 2)
 	k.lags(t, "guarded", 0)
+	k.replace(t, "guarded") // the producer must recover from that too
+	k.succeed(t, publish, 3)
+	await(3, 3)
 	k.succeed(t, "stream delete guarded --triggers --yes")
 	k.succeed(t, "connection delete pat --yes")
 }

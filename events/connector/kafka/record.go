@@ -39,7 +39,11 @@ func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Tx
 		}
 		records[i] = recordOf(f.Remote, m)
 	}
-	if err := c.produce(ctx, f, records); err != nil {
+	err := c.produce(ctx, f, records)
+	if errors.Is(err, errReplaced) {
+		err = c.produce(ctx, f, records)
+	}
+	if err != nil {
 		return nil, err
 	}
 	receipts := make([]*eventspb.Receipt, len(records))
@@ -78,7 +82,9 @@ func (c *client) produce(ctx context.Context, f *connector.Feed, records []*kgo.
 	switch {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.TopicAuthorizationFailed):
 		err = connector.Explain(err, "allow the user to write topic "+f.Remote)
-	case errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.UnknownTopicOrPartition):
+	case errors.Is(err, kerr.UnknownTopicID) && refused:
+		return errReplaced
+	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		err = c.explainTopic(f, err)
 	default:
 		return c.explainTopic(f, err)
