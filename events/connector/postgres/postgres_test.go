@@ -283,6 +283,7 @@ func restores(f *source) {
 	f.start()
 	f.sql(insert(9))
 	f.events(arrives(9))
+	f.stop()
 	ids := map[string]bool{}
 	for _, m := range f.messages {
 		ids[m.GetId()] = true
