@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -37,6 +38,9 @@ const (
 	copiesTried = 4
 	// remoteConcurrency limits the requests of a migration or a collection.
 	remoteConcurrency = 4
+	// A collection tracks one copy for each garbageCost bytes of the heap's limit, and at most maxGarbage,
+	// because a listing may never end. It finds the rest once those are deleted.
+	garbageCost, maxGarbage = 2 << 10, 20_000_000
 )
 
 // copyID names one upload of a blob, whose object is blobs/DIGEST.ID. No ID is used twice, so
@@ -191,7 +195,7 @@ func (s *Store) collector() string {
 
 // CollectRemote deletes the remote copies that every collection for the last grace period has
 // found unreferenced or superseded by a newer copy, and returns their number. It deletes nothing
-// without a complete listing and complete references. Run calls it on one node.
+// after a failed listing, or without complete references. Run calls it on one node.
 func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, error) {
 	s.collecting.Lock()
 	defer s.collecting.Unlock()
@@ -220,7 +224,7 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 	}
 	var due []object
 	var newest object
-	garbage := map[copyID]time.Time{}
+	garbage, room := map[copyID]time.Time{}, min(debug.SetMemoryLimit(-1)/garbageCost, maxGarbage)
 	err = remote.List(ctx, remoteDir, func(name string, size int64) bool {
 		d, id, ok := parseCopy(name)
 		if !ok {
@@ -236,9 +240,9 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 			} else if begun.Sub(since) >= grace {
 				due = append(due, o)
 			}
-			garbage[id] = since
+			garbage[id], room = since, room-1
 		}
-		return true
+		return room > 0
 	})
 	if err != nil {
 		return 0, s.remoteError(ctx, err)

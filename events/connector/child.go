@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/printable"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -173,7 +174,7 @@ func (c *child) call(ctx context.Context, op string, f *Feed, sink *Sink, in *en
 	} else if errors.Is(err, frame.ErrTooLarge) && errors.Is(err, plugins.ErrNotStarted) {
 		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
 	} else if err != nil {
-		return nil, fmt.Errorf("%w: its connector failed: %s", errdefs.ErrOverloaded, printable(err.Error(), maxText))
+		return nil, fmt.Errorf("%w: its connector failed: %s", errdefs.ErrOverloaded, printable.Text(err.Error(), maxText))
 	}
 	defer result.Release()
 	if result.Stream != nil {
@@ -264,13 +265,13 @@ func (c *child) serveSink(ctx context.Context, l *loan, op string, in, out *enve
 	case op == opBury && len(in.GetMessages()) == 1 && len(in.GetSettles()) == 1:
 		claim := in.GetSettles()[0]
 		lease := &eventspb.Lease{Queue: l.feed.Name, Seq: claim.GetLease().GetSeq(), Attempt: claim.GetLease().GetAttempt()}
-		err = l.sink.Bury(ctx, in.GetMessages()[0], &eventspb.Settle{Lease: lease, Verdict: claim.GetVerdict(), Reason: printable(claim.GetReason(), 4<<10)})
+		err = l.sink.Bury(ctx, in.GetMessages()[0], &eventspb.Settle{Lease: lease, Verdict: claim.GetVerdict(), Reason: printable.Text(claim.GetReason(), 4<<10)})
 	case op == opReport:
 		l.sink.Report(string(in.GetValue()), decodeError(in.GetError()))
 	case op == opIncident && in.GetError() != nil:
 		err = l.sink.Incident(ctx, decodeError(in.GetError()))
 	case op == opLog:
-		c.log.Warn().Str("feed", l.feed.Name).Str("line", printable(string(in.GetValue()), maxText)).Msg("connector logged")
+		c.log.Warn().Str("feed", l.feed.Name).Str("line", printable.Text(string(in.GetValue()), maxText)).Msg("connector logged")
 	default:
 		err = fmt.Errorf("%w: operation %.20q", ErrRefused, op)
 	}
@@ -325,7 +326,7 @@ func (c *child) dial(ctx context.Context, address string) (number uint64, err er
 	if err != nil {
 		return 0, err
 	}
-	server, err := c.remote.m.cfg.Dial(ctx, c.remote.connection, printable(address, maxText))
+	server, err := c.remote.m.cfg.Dial(ctx, c.remote.connection, printable.Text(address, maxText))
 	if err != nil {
 		release()
 		return 0, err

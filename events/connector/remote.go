@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/printable"
 )
 
 // crashMemory is how long the status shows a crash. It exceeds maxRestart, so that a process
@@ -73,7 +74,7 @@ func (r *remote) start(ctx context.Context) (*child, error) {
 
 // noteCrash records why the process has ended.
 func (r *remote) noteCrash(cause error) error {
-	err := errdefs.WithRemedy(errdefs.New(errdefs.ErrOverloaded, "its connector "+printable(cause.Error(), maxText)),
+	err := errdefs.WithRemedy(errdefs.New(errdefs.ErrOverloaded, "its connector "+printable.Text(cause.Error(), maxText)),
 		"if this repeats, check that the address is the right one and that the server is healthy, or delete the connection")
 	r.m.log.Warn().Err(cause).Str("connection", r.connection.GetApp()+"/"+r.connection.GetName()).Msg("connector failed")
 	r.m.restarts.WithLabelValues(r.connection.GetApp(), r.connection.GetName()).Inc()

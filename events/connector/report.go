@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
 
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/printable"
 )
 
 // A plugin and its server are not trusted, so all that they report is bounded.
@@ -42,20 +42,7 @@ type Problem struct {
 
 func problemOf(err error) Problem {
 	text, remedy := errdefs.Explain(err, "")
-	return Problem{Text: printable(text, maxText), Remedy: printable(remedy, maxRemedy)}
-}
-
-// printable keeps a server's text from controlling a terminal, or from posing as another line.
-func printable(text string, limit int) string {
-	if len(text) > limit {
-		text = strings.ToValidUTF8(text[:limit-len("…")], "") + "…"
-	}
-	return strings.Clone(strings.Map(func(r rune) rune { // a slice would keep all of a huge text
-		if !unicode.IsGraphic(r) || r == unicode.ReplacementChar {
-			return ' '
-		}
-		return r
-	}, text))
+	return Problem{Text: printable.Text(text, maxText), Remedy: printable.Text(remedy, maxRemedy)}
 }
 
 // String returns "NODES: TEXT; REMEDY", after the time of an incident.
@@ -114,7 +101,7 @@ func (m *Manager) clearParts(f *Feed) {
 // report implements [Sink.Report]. It ignores a poll of a queue, whose caller gets the error.
 func (m *Manager) report(f *Feed, part string, err error) {
 	var p Problem
-	if part = printable(part, maxPart); err != nil {
+	if part = printable.Text(part, maxPart); err != nil {
 		p = problemOf(err)
 	}
 	m.reports.mu.Lock()
@@ -174,7 +161,7 @@ func (f *FeedStatus) addReports(nodes []query.Result[map[string]Report]) {
 		r := node.Reply[f.Group]
 		absent = absent && !r.Consuming
 		for _, p := range r.Problems[:min(len(r.Problems), maxProblems)] {
-			p = Problem{Text: printable(p.Text, maxText), Remedy: printable(p.Remedy, maxRemedy)} // a non-voter is not trusted either
+			p = Problem{Text: printable.Text(p.Text, maxText), Remedy: printable.Text(p.Remedy, maxRemedy)} // a non-voter is not trusted either
 			if i := slices.IndexFunc(f.Problems, func(q Problem) bool { return q.Text == p.Text }); i >= 0 {
 				f.Problems[i].Nodes = append(f.Problems[i].Nodes, node.Member.Name)
 			} else if len(f.Problems) < 2*maxProblems {

@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events/connector/connectorpb"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/printable"
 )
 
 type envelope = connectorpb.Envelope
@@ -89,9 +90,9 @@ func decodeError(e *connectorpb.Error) error {
 			wrapped = append(wrapped, class)
 		}
 	}
-	err := errdefs.New(errors.Join(wrapped...), printable(e.GetProblem(), maxText))
+	err := errdefs.New(errors.Join(wrapped...), printable.Text(e.GetProblem(), maxText))
 	if e.GetRemedy() != "" {
-		return errdefs.WithRemedy(err, printable(e.GetRemedy(), maxRemedy))
+		return errdefs.WithRemedy(err, printable.Text(e.GetRemedy(), maxRemedy))
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/printable"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -152,7 +153,7 @@ func sendFailed(err error) outcome {
 	if errors.Is(err, egress.ErrForbidden) {
 		return outcome{kind: permanent, reason: err.Error()}
 	}
-	return outcome{kind: failed, reason: err.Error()}
+	return outcome{kind: failed, reason: printable.Text(err.Error(), maxReason)} // it may quote the server
 }
 
 func statusReason(status int) string {

@@ -125,11 +125,29 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 	return outcome{kind: succeeded, next: d.direct(app, to, next)}
 }
 
+// sendCost is about what a server can make a node hold for one request or email, until that times out.
+const sendCost = 256 << 10
+
+// reserveSend waits briefly until the app may open another connection to a server outside the cluster.
+func (d *Dispatcher) reserveSend(ctx context.Context, app string) (release func(), err error) {
+	for start, n := time.Now(), uint32(1); ; n++ {
+		release, err = d.cfg.Budget.Reserve(budget.Share{Kind: budget.Event, Name: app}, sendCost)
+		if err == nil || time.Since(start) > busyTimeout || !d.sleep(ctx, brokerBackoff(n)) {
+			return release, err
+		}
+	}
+}
+
 // notify makes one attempt to send an event to a receiver.
 func (d *Dispatcher) notify(ctx context.Context, app, receiver string, e notify.Event) outcome {
 	d.calls.Add(1)
 	defer d.calls.Add(-1)
-	err := d.cfg.Notify(ctx, app, receiver, e)
+	release, err := d.reserveSend(ctx, app)
+	if err != nil {
+		return outcome{kind: notStarted, reason: err.Error()}
+	}
+	defer release()
+	err = d.cfg.Notify(ctx, app, receiver, e)
 	status, answered := errors.AsType[*notify.StatusError](err)
 	switch {
 	case err == nil:
@@ -171,6 +189,11 @@ func (d *Dispatcher) post(ctx context.Context, app, url string, t *events.Task) 
 	req.Header.Set("User-Agent", "covey")
 	req.Header.Set("X-Retry", strconv.Itoa(int(t.GetLease().GetAttempt())-1))
 	req.Header.Set("X-Retry-Max", strconv.Itoa(SendAttempts-1))
+	release, err := d.reserveSend(ctx, app)
+	if err != nil {
+		return outcome{kind: notStarted, reason: err.Error()}
+	}
+	defer release()
 	start := time.Now()
 	resp, err := d.cfg.Sender.Send(ctx, app, req)
 	if err != nil {

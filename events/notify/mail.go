@@ -16,7 +16,7 @@ import (
 )
 
 // maxReplies limits what an SMTP server may send in one session, including its TLS handshake.
-const maxReplies = 256 << 10
+const maxReplies = 128 << 10
 
 // maxLine is the length at which a subject or an address is cut.
 const maxLine = 900

@@ -21,10 +21,15 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/printable"
 )
 
 // sendTimeout bounds one attempt, from unsealing the credentials to the server's answer.
 const sendTimeout = 30 * time.Second
+
+// maxMessage limits an error, which may quote the server.
+const maxMessage = 1 << 10
 
 // ErrUndeliverable means that another attempt would fail in the same way.
 var ErrUndeliverable = errors.New("undeliverable")
@@ -92,7 +97,7 @@ func (s *Sender) Send(ctx context.Context, app, name string, event Event) error 
 		err = a.request(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("send to %s: %w", e.GetUrl(), cmp.Or(ctx.Err(), err))
+		return fmt.Errorf("send to %s: %w", e.GetUrl(), printable.Error(cmp.Or(ctx.Err(), err), maxMessage))
 	}
 	return nil
 }
@@ -167,7 +172,7 @@ func (a *attempt) request(ctx context.Context) error {
 	// Unlike a Client, a Transport neither follows redirects nor quotes the URL in errors.
 	transport := http.Transport{
 		DialContext: a.dial, TLSClientConfig: &tls.Config{RootCAs: a.roots}, TLSHandshakeTimeout: sendTimeout,
-		DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10,
+		DisableKeepAlives: true, MaxResponseHeaderBytes: egress.MaxHeader,
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"net/mail"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -201,4 +202,42 @@ func TestMail(t *testing.T) {
 			}
 		})
 	}
+}
+
+// FuzzReplies checks that no server makes a send panic or last, and that its text stays short and harmless.
+// The server plays its script, and then repeats the rest for as long as the client reads.
+func FuzzReplies(f *testing.F) {
+	script := []string{"220 hi\r\n", "250-hi\r\n250-ENHANCEDSTATUSCODES\r\n250 8BITMIME\r\n", "250 ok\r\n", "250 ok\r\n", "250 ok\r\n", "354 go\r\n", "250 ok\r\n"}
+	for _, rest := range []string{
+		"250-x\r\n", "2", "\r\n", "5\r\n", "550\r\n", "550 \r\n", "550 5\r\n", "334 \r\n", "\x00\xff\n", "554-" + strings.Repeat("\x1b[2J", 5000) + "\r\n554 x\r\n",
+	} {
+		for n := range script {
+			f.Add(true, strings.Join(script[:n], ""), rest)
+		}
+		f.Add(false, "", rest)
+		f.Add(false, "HTTP/1.1 200 OK\r\n", rest)
+	}
+	f.Add(false, "", "HTTP/1.1 103 Early Hints\r\n\r\n")
+	f.Add(false, "HTTP/1.1 200 OK\r\nContent-Length: 9000000000000000000\r\nContent-Encoding: gzip\r\n\r\n", "x")
+	f.Add(false, "HTTP/1.1 101 Switching\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n", "x")
+	f.Fuzz(func(t *testing.T, isMail bool, start, rest string) {
+		synctest.Test(t, func(t *testing.T) {
+			ours, theirs := net.Pipe()
+			s := sender(t, map[bool]input{true: mailInput("smtp://host"), false: {"url": "http://host"}}[isMail])
+			s.Dial = func(context.Context, *clusterpb.Connection, string) (net.Conn, error) { return ours, nil }
+			var server sync.WaitGroup
+			var written int
+			server.Go(func() { _, _ = io.Copy(io.Discard, theirs) })
+			server.Go(func() {
+				n, err := io.WriteString(theirs, start)
+				for ; err == nil && rest != ""; written += n {
+					n, err = io.WriteString(theirs, strings.Repeat(rest, 1+1000/len(rest)))
+				}
+			})
+			text := fmt.Sprint(s.Send(t.Context(), "shop", "e", Event{ID: "e1", Body: []byte(`{"to":"ann@example.com"}`)}))
+			if server.Wait(); written > maxReplies || len(text) > 2*maxMessage || strings.ContainsAny(text, "\x1b\n") {
+				t.Errorf("after %d bytes: %.3000q", written, text)
+			}
+		})
+	})
 }

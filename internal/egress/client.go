@@ -22,6 +22,9 @@ import (
 // dialTimeout is divided among the addresses of a host.
 const dialTimeout = 10 * time.Second
 
+// MaxHeader limits a response's header. Parsed, one of many short lines takes over ten times as much.
+const MaxHeader = 32 << 10
+
 // Config configures a Client.
 type Config struct {
 	// Allowed lists non-public networks that may be reached. Default none.
@@ -74,7 +77,9 @@ func (c *Client) newHTTP(rules netpolicy.Policy) *http.Client {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
 			DialContext: dial, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
-			MaxIdleConns: 64, MaxIdleConnsPerHost: 4, IdleConnTimeout: 30 * time.Second, MaxResponseHeaderBytes: 64 << 10,
+			MaxIdleConns: 64, MaxIdleConnsPerHost: 4, IdleConnTimeout: 30 * time.Second, MaxResponseHeaderBytes: MaxHeader,
+			// By default, a server may send megabytes before they are read.
+			HTTP2: &http.HTTP2Config{MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: 64 << 10},
 		},
 	}
 }

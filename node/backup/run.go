@@ -1,8 +1,11 @@
 package backup
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -109,26 +113,43 @@ func (s *Scheduler) attempt(ctx context.Context, seen *clusterpb.Backups, now ti
 }
 
 // take writes a backup and reads it back, so that only one that restores replaces an older one.
+// It parses what it writes, and only compares what it reads, because the destination is not trusted.
 func (s *Scheduler) take(ctx context.Context, schedule *clusterpb.BackupSchedule, name string, progress func()) (size int64, _ *Contents, _ error) {
 	to, err := s.writer.openDestination(schedule.GetDestination())
 	if err != nil {
 		return 0, nil, err
 	}
 	defer to.close()
+	var contents *Contents
+	sent, stored := sha256.New(), sha256.New()
 	if err := to.put(ctx, name, func(w io.Writer) error {
+		r, copied := io.Pipe()
+		var verifying errgroup.Group
+		verifying.Go(func() (err error) { // ends when the pipe is closed
+			if contents, err = Verify(r, s.writer.Dir, nil); err != nil {
+				err = fmt.Errorf("verify the backup: %w", err)
+			} else {
+				_, err = io.Copy(io.Discard, r)
+			}
+			r.CloseWithError(err)
+			return err
+		})
 		written := &meter{add: func(n int) error { size += int64(n); progress(); return ctx.Err() }}
-		return s.writer.Backup(ctx, io.MultiWriter(w, written), schedule.GetRecipients())
+		err := s.writer.Backup(ctx, io.MultiWriter(w, written, sent, copied), schedule.GetRecipients())
+		_ = copied.Close()
+		return cmp.Or(err, verifying.Wait())
 	}); err != nil {
 		return 0, nil, err
 	}
 	body, err := to.get(ctx, name)
+	if err == nil {
+		defer body.Close()
+		_, err = io.Copy(io.MultiWriter(stored, &meter{add: func(int) error { progress(); return ctx.Err() }}), io.LimitReader(body, size+1))
+	}
 	if err != nil {
 		return 0, nil, fmt.Errorf("read the backup back: %w", err)
-	}
-	defer body.Close()
-	contents, err := Verify(io.TeeReader(body, &meter{add: func(int) error { progress(); return ctx.Err() }}), s.writer.Dir, nil)
-	if err != nil {
-		return 0, nil, fmt.Errorf("verify the backup: %w", err)
+	} else if !bytes.Equal(stored.Sum(nil), sent.Sum(nil)) {
+		return 0, nil, errors.New("verify the backup: the destination returns other data than it was sent")
 	}
 	return size, contents, nil
 }

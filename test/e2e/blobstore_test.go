@@ -47,8 +47,12 @@ func newFaultyStore(t *testing.T) *faultyStore {
 			<-r.Context().Done()
 			return
 		}
-		if f.down.Load() || r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/blobs/") && f.uploads.Add(-1) < 0 {
+		if f.down.Load() {
 			panic(http.ErrAbortHandler)
+		} else if r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/blobs/") && f.uploads.Add(-1) < 0 {
+			_, _ = io.Copy(io.Discard, r.Body)
+			w.WriteHeader(http.StatusInsufficientStorage)
+			return
 		}
 		proxy.ServeHTTP(w, r)
 	}))
@@ -217,7 +221,8 @@ func TestIntegrationBlobStore(t *testing.T) {
 	c.runs()
 	store.down.Store(true)
 	store.hung.Store(false)
-	c.restart(false, flagged, small)
+	impatient := append([]string{"--blob-store", strings.Replace(at("covey/prod"), "10m", "1s", 1)}, small...) // requests are retried for that long
+	c.restart(false, impatient, impatient)
 	testenv.Poll(t, func() error {
 		if err := c.put(t.Context(), c.objects); err == nil {
 			t.Fatal("a write succeeded without the store")

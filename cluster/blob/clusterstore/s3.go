@@ -22,6 +22,9 @@ import (
 // checkInterval is the interval between a node's checks of the S3 store.
 const checkInterval = 5 * time.Second
 
+// maxCollections limits the names of earlier collections that one reads. There is normally one.
+const maxCollections = 100
+
 // Test checks that the S3 store at url stores, lists and returns objects. An empty url passes.
 func Test(ctx context.Context, url string) error {
 	if url == "" {
@@ -142,7 +145,7 @@ func (s *Store) dial(ctx context.Context) (err error) {
 func (s *Store) announceCollection(ctx context.Context, remote blob.Remote) error {
 	const dir = "collections/"
 	var stored []string
-	if err := remote.List(ctx, dir, func(name string, _ int64) bool { stored = append(stored, name); return true }); err != nil {
+	if err := remote.List(ctx, dir, func(name string, _ int64) bool { stored = append(stored, name); return len(stored) < maxCollections }); err != nil {
 		return err
 	}
 	name := dir + rand.Text()

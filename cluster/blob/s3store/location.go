@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
+	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
@@ -17,6 +20,9 @@ const Scheme = "s3://"
 // defaultTimeout is how long a request may make no progress.
 const defaultTimeout = 15 * time.Second
 
+// endpointForm admits only paths that need no escaping.
+var endpointForm = regexp.MustCompile(`^https?://[^/?#]+(/[\w.~-]+)*$`)
+
 // Location is a place in a bucket, and the way to reach it. It holds no credentials.
 type Location struct {
 	// Path is a key or a prefix, without slashes at its ends. It may be empty.
@@ -25,10 +31,12 @@ type Location struct {
 	endpoint *url.URL // nil means AWS
 	region   string
 	timeout  time.Duration
+	// addressing says whether the bucket is part of the host name or of the path.
+	addressing minio.BucketLookupType
 }
 
-// Parse reads s3://BUCKET/PATH?endpoint=URL&region=NAME&timeout=DURATION. Only the bucket is
-// required. Errors do not repeat the text, because it may contain a password.
+// Parse reads s3://BUCKET/PATH?endpoint=URL&region=NAME&timeout=DURATION&addressing=virtual. Only
+// the bucket is required. Errors do not repeat the text, because it may contain a password.
 func Parse(text string) (Location, error) {
 	u, err := url.Parse(text)
 	if err != nil || !strings.HasPrefix(text, Scheme) || u.Fragment != "" {
@@ -51,16 +59,23 @@ func Parse(text string) (Location, error) {
 		case "endpoint":
 			value = strings.TrimSuffix(value, "/")
 			l.endpoint, err = url.Parse(value)
-			if err != nil || l.endpoint.Host == "" || value != "http://"+l.endpoint.Host && value != "https://"+l.endpoint.Host {
-				return l, errors.New("the endpoint must be https://HOST[:PORT] or http://HOST[:PORT]")
+			if !endpointForm.MatchString(value) || err != nil {
+				return l, errors.New("the endpoint must be https://HOST[:PORT][/PATH] or http://HOST[:PORT][/PATH]")
+			}
+		case "addressing":
+			if l.addressing = map[string]minio.BucketLookupType{"virtual": minio.BucketLookupDNS, "path": minio.BucketLookupPath}[value]; l.addressing == minio.BucketLookupAuto {
+				return l, fmt.Errorf("addressing %q must be virtual or path", value)
 			}
 		case "timeout":
 			if l.timeout, err = time.ParseDuration(value); err != nil || l.timeout <= 0 {
 				return l, fmt.Errorf("timeout %q must be a duration such as 30s", value)
 			}
 		default:
-			return l, fmt.Errorf("unknown option %q; the options are endpoint, region and timeout", name)
+			return l, fmt.Errorf("unknown option %q; the options are endpoint, region, addressing and timeout", name)
 		}
+	}
+	if l.addressing == minio.BucketLookupDNS && net.ParseIP(l.server().Hostname()) != nil {
+		return l, errors.New("addressing=virtual needs a host name in the endpoint, because it connects to BUCKET.HOST")
 	}
 	return l, nil
 }

@@ -1,5 +1,6 @@
 // Package s3store is a client for one prefix of a bucket in an S3-compatible store. Every
-// request fails once it stalls, and errors carry their remedy.
+// request is retried until it has stalled for the timeout, and errors carry their remedy. The store
+// is not trusted to keep its responses short.
 //
 // Credentials come from AWS's usual sources, in this order: the environment, the shared
 // credentials and config files, and the role of the pod, task or instance.
@@ -11,12 +12,10 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
-	"crypto/tls"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
 	"os"
 	"strings"
@@ -29,8 +28,13 @@ import (
 )
 
 const (
-	// attempts limits how often a request is sent, so that callers soon learn of an outage.
-	attempts = 3
+	// attempts is how often the library sends a request, which lets it correct the region. See also watchdog.retry.
+	attempts = 2
+	// A listing gets pages of so many keys, and may take so many timeouts in all. A folder may be huge.
+	lookupKeys, lookupTimeouts = 100, 4
+	folderKeys, folderTimeouts = 1000, 240
+	// uploadID is the metadata that tells which upload has created an object.
+	uploadID = "Covey-Upload"
 	// roleTimeout limits a request for a role's credentials. Outside AWS it gets no answer.
 	roleTimeout = 3 * time.Second
 	// An upload of unknown size starts with parts of partSize, and doubles that every
@@ -38,37 +42,37 @@ const (
 	partSize, partsPerSize = 16 << 20, 1250
 )
 
-// ErrStalled means that a request made no progress for the location's timeout.
-var ErrStalled = errors.New("the request stalled")
-
 // Store reads and writes the objects below a location. Names are relative to it, and the
 // empty name is the location itself. It is safe for concurrent use.
 type Store struct {
 	at        Location
 	core      *minio.Core
 	transport *http.Transport
+	// impatient means that a closed port is a mistake in the URL, rather than a restart.
+	impatient bool
 }
 
 // New returns a client, without contacting the server. Close it after use.
 func New(at Location) (*Store, error) {
 	secure := at.server().Scheme == "https"
-	transport, err := minio.DefaultTransport(secure)
+	inner, err := minio.DefaultTransport(secure)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", at, err)
 	}
-	transport.ResponseHeaderTimeout = 0 // watch covers it
+	inner.ResponseHeaderTimeout, inner.MaxResponseHeaderBytes = 0, maxHeader // watch covers the time
 	sources := []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}
 	if !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
 		sources = append(sources, &credentials.IAM{Client: &http.Client{Timeout: roleTimeout}})
 	}
+	creds := credentials.NewChainCredentials(sources)
 	core, err := minio.NewCore(at.server().Host, &minio.Options{
-		Creds: credentials.NewChainCredentials(sources), Secure: secure, Transport: transport, MaxRetries: attempts,
+		Creds: creds, Secure: secure, Transport: transport{inner, at.server().Path, creds}, MaxRetries: attempts, BucketLookup: at.addressing,
 		Region: cmp.Or(at.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", at, err)
 	}
-	return &Store{at: at, core: core, transport: transport}, nil
+	return &Store{at: at, core: core, transport: inner}, nil
 }
 
 // Close closes idle connections.
@@ -78,48 +82,64 @@ func (s *Store) Close() { s.transport.CloseIdleConnections() }
 func (s *Store) Put(ctx context.Context, name string, r io.ReaderAt, size int64, sum [sha256.Size]byte) error {
 	w := s.watch(ctx, "write", name)
 	defer w.end()
-	// The option turns off the signing of chunks, which would replace the sum.
-	_, err := s.core.PutObject(w.ctx, s.at.Bucket, w.key, w.body(r, size), size, "", hex.EncodeToString(sum[:]), minio.PutObjectOptions{DisableContentSha256: true})
-	return w.explain(err)
+	return w.retry(func() error {
+		// The option turns off the signing of chunks, which would replace the sum.
+		_, err := s.core.PutObject(w.ctx, s.at.Bucket, w.key, w.body(r, size), size, "", hex.EncodeToString(sum[:]), minio.PutObjectOptions{DisableContentSha256: true})
+		return err
+	})
 }
 
 // Get opens an object and returns its size. If there is none, the error wraps fs.ErrNotExist.
+// The reader continues where a broken connection has ended.
 func (s *Store) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
-	w := s.watch(ctx, "read", name)
-	body, info, _, err := s.core.GetObject(w.ctx, s.at.Bucket, w.key, minio.GetObjectOptions{})
-	if err != nil {
-		defer w.end()
-		return nil, 0, w.explain(err)
+	d := &download{watchdog: s.watch(ctx, "read", name), core: s.core}
+	if err := d.retry(d.open); err != nil {
+		d.end()
+		return nil, 0, err
 	}
-	w.timer.Stop()
-	return &download{w, body}, info.Size, nil
+	d.timer.Stop()
+	return d, d.info.Size, nil
 }
 
 // List calls visit for the objects whose names start with prefix, in order, until it returns false.
 func (s *Store) List(ctx context.Context, prefix string, visit func(name string, size int64) bool) error {
 	w := s.watch(ctx, "list", prefix)
 	defer w.end()
-	for o := range s.core.ListObjectsIter(w.ctx, s.at.Bucket, minio.ListObjectsOptions{Prefix: w.key, Recursive: true}) {
-		if o.Err != nil {
-			return w.explain(o.Err)
-		}
-		w.progress()
-		if rest, ok := strings.CutPrefix(o.Key, w.key); ok && !visit(prefix+rest, o.Size) {
-			return nil
-		}
+	options, timeouts := minio.ListObjectsOptions{Prefix: w.key, Recursive: true, MaxKeys: lookupKeys, FetchOwner: new(false)}, time.Duration(lookupTimeouts)
+	if strings.HasSuffix(prefix, "/") {
+		options.MaxKeys, timeouts = folderKeys, folderTimeouts
 	}
-	return w.explain(w.ctx.Err()) // a canceled listing just ends
+	began := time.Now()
+	return w.retry(func() error {
+		for o := range s.core.ListObjectsIter(w.ctx, s.at.Bucket, options) {
+			switch {
+			case o.Err != nil:
+				return o.Err
+			case o.Key <= options.StartAfter:
+				return errors.New("the listing repeats itself or is out of order")
+			case time.Since(began)/timeouts > s.at.timeout:
+				return fmt.Errorf("the listing has not ended after %v", timeouts*s.at.timeout)
+			}
+			w.progress()
+			options.StartAfter, w.failing = o.Key, time.Time{}
+			if rest, ok := strings.CutPrefix(o.Key, w.key); ok && !visit(prefix+rest, o.Size) {
+				return nil
+			}
+		}
+		return w.ctx.Err() // a canceled listing just ends
+	})
 }
 
 // Delete deletes an object, if it exists.
 func (s *Store) Delete(ctx context.Context, name string) error {
 	w := s.watch(ctx, "delete", name)
 	defer w.end()
-	return w.explain(s.core.RemoveObject(w.ctx, s.at.Bucket, w.key, minio.RemoveObjectOptions{}))
+	return w.retry(func() error { return s.core.RemoveObject(w.ctx, s.at.Bucket, w.key, minio.RemoveObjectOptions{}) })
 }
 
 // Test writes, lists, reads and deletes a small object.
 func (s *Store) Test(ctx context.Context) (err error) {
+	s = &Store{at: s.at, core: s.core, transport: s.transport, impatient: true}
 	name := "test-" + rand.Text()
 	if err := s.Put(ctx, name, strings.NewReader(name), int64(len(name)), sha256.Sum256([]byte(name))); err != nil {
 		return err
@@ -145,14 +165,14 @@ func (s *Store) Test(ctx context.Context) (err error) {
 // Upload stores all of r and returns its size. The object appears only if r ends with io.EOF.
 // It holds one part in memory: 16 MiB, or about a thousandth of a huge object.
 func (s *Store) Upload(ctx context.Context, name string, r io.Reader) (size int64, err error) {
-	var id string
+	id, mark := "", rand.Text()
 	request := func(ctx context.Context, do func(w *watchdog) error) error {
 		w := s.watch(ctx, "write", name)
 		defer w.end()
-		return w.explain(do(w))
+		return w.retry(func() error { return do(w) })
 	}
 	if err := request(ctx, func(w *watchdog) (err error) {
-		id, err = s.core.NewMultipartUpload(w.ctx, s.at.Bucket, w.key, minio.PutObjectOptions{})
+		id, err = s.core.NewMultipartUpload(w.ctx, s.at.Bucket, w.key, minio.PutObjectOptions{UserMetadata: map[string]string{uploadID: mark}})
 		return err
 	}); err != nil {
 		return 0, err
@@ -176,7 +196,9 @@ func (s *Store) Upload(ctx context.Context, name string, r io.Reader) (size int6
 			sum := sha256.Sum256(buf.Bytes())
 			part, err := s.core.PutObjectPart(w.ctx, s.at.Bucket, w.key, id, len(parts)+1, w.body(bytes.NewReader(buf.Bytes()), n), n,
 				minio.PutObjectPartOptions{Sha256Hex: hex.EncodeToString(sum[:]), DisableContentSha256: true})
-			parts, size = append(parts, minio.CompletePart{PartNumber: part.PartNumber, ETag: part.ETag}), size+n
+			if err == nil {
+				parts, size = append(parts, minio.CompletePart{PartNumber: part.PartNumber, ETag: part.ETag}), size+n
+			}
 			return err
 		}); err != nil {
 			return 0, err
@@ -185,101 +207,11 @@ func (s *Store) Upload(ctx context.Context, name string, r io.Reader) (size int6
 	return size, request(ctx, func(w *watchdog) error {
 		w.timer.Reset(s.at.timeout + time.Duration(len(parts))*time.Second) // joining the parts can take minutes
 		_, err := s.core.CompleteMultipartUpload(w.ctx, s.at.Bucket, w.key, id, parts, minio.PutObjectOptions{})
+		if minio.ToErrorResponse(err).Code == "NoSuchUpload" { // the response to an earlier attempt may have been lost
+			if info, failed := s.core.StatObject(w.ctx, s.at.Bucket, w.key, minio.StatObjectOptions{}); info.UserMetadata[uploadID] == mark || w.isPassing(failed) {
+				return failed
+			}
+		}
 		return err
 	})
-}
-
-// watchdog cancels one request when it makes no progress.
-type watchdog struct {
-	ctx       context.Context
-	cancel    context.CancelCauseFunc
-	timer     *time.Timer
-	at        Location
-	verb, key string
-}
-
-func (s *Store) watch(ctx context.Context, verb, name string) *watchdog {
-	w := &watchdog{at: s.at, verb: verb, key: s.at.Path}
-	if name != "" {
-		w.key = s.at.Join(name).Path
-	}
-	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	w.timer = time.AfterFunc(s.at.timeout, func() { w.cancel(ErrStalled) })
-	return w
-}
-
-func (w *watchdog) progress() { w.timer.Reset(w.at.timeout) }
-
-func (w *watchdog) end() {
-	w.timer.Stop()
-	w.cancel(nil)
-}
-
-// body returns a request body that reports progress and can be sent again.
-func (w *watchdog) body(r io.ReaderAt, size int64) io.ReadSeeker {
-	return io.NewSectionReader(upload{w, r}, 0, size)
-}
-
-// explain adds the request and the fix to an error. It accepts nil.
-func (w *watchdog) explain(err error) error {
-	if err == nil {
-		return nil
-	}
-	fix := "check that " + w.at.server().String() + " is up, and is the store's S3 endpoint"
-	response, _ := errors.AsType[minio.ErrorResponse](err)
-	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	switch code := response.Code; {
-	case errors.Is(context.Cause(w.ctx), ErrStalled):
-		err = fmt.Errorf("%w for %v", ErrStalled, w.at.timeout)
-	case w.ctx.Err() != nil:
-		return w.ctx.Err()
-	case code == "NoSuchKey":
-		err, fix = fs.ErrNotExist, "check the URL"
-	case code == "NoSuchBucket":
-		fix = "create the bucket, or correct its name"
-	case code == "InvalidAccessKeyId", code == "SignatureDoesNotMatch", code == "ExpiredToken", code == "InvalidToken":
-		fix = "correct AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the profile in ~/.aws/credentials"
-	case code == "RequestTimeTooSkewed":
-		fix = "synchronize this machine's clock"
-	case code == "AuthorizationHeaderMalformed", code == "InvalidRegion", response.StatusCode == http.StatusMovedPermanently:
-		fix = "add ?region=" + cmp.Or(response.Region, "NAME") + " to the URL"
-	case response.StatusCode == http.StatusForbidden:
-		fix = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to a key that has s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket"
-	case untrusted:
-		fix = "set SSL_CERT_FILE to the certificate of the store's CA"
-	case errors.Is(err, http.ErrSchemeMismatch):
-		fix = "the server has no TLS, so start the endpoint with http://"
-	}
-	return errdefs.WithRemedy(fmt.Errorf("%s %s%s/%s: %w", w.verb, Scheme, w.at.Bucket, w.key, err), fix)
-}
-
-type upload struct {
-	*watchdog
-	from io.ReaderAt
-}
-
-func (u upload) ReadAt(p []byte, offset int64) (int, error) {
-	u.progress()
-	return u.from.ReadAt(p, offset)
-}
-
-// download is a response body. Its watchdog runs only during Read, so the caller may be slow.
-type download struct {
-	*watchdog
-	from io.ReadCloser
-}
-
-func (d *download) Read(p []byte) (int, error) {
-	d.progress()
-	defer d.timer.Stop()
-	n, err := d.from.Read(p)
-	if errors.Is(err, io.EOF) {
-		return n, io.EOF
-	}
-	return n, d.explain(err)
-}
-
-func (d *download) Close() error {
-	defer d.end()
-	return d.from.Close()
 }

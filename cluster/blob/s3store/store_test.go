@@ -13,16 +13,18 @@ import (
 func TestParseRefusesMistakes(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"https://bucket/prefix":                          "must have the form",
-		"s3://key:hunter2@bucket":                        "must not contain credentials",
-		"s3://key:hunter2/x@bucket":                      "must have the form",
-		"s3://host:9000/bucket":                          "goes in ?endpoint=",
-		"s3://bucket?endpoint=host:9000":                 "must be https://HOST",
-		"s3://bucket?endpoint=http://host/b":             "must be https://HOST",
-		"s3://bucket?endpoint=http://key:hunter2%40host": "must not contain credentials",
-		"s3://bucket?endpoint=http://host?key=hunter2":   "must be https://HOST",
-		"s3://bucket?timeout=0":                          "must be a duration",
-		"s3://bucket?secret-key=hunter2":                 "unknown option",
+		"https://bucket/prefix":                                        "must have the form",
+		"s3://key:hunter2@bucket":                                      "must not contain credentials",
+		"s3://key:hunter2/x@bucket":                                    "must have the form",
+		"s3://host:9000/bucket":                                        "goes in ?endpoint=",
+		"s3://bucket?endpoint=host:9000":                               "must be https://HOST",
+		"s3://bucket?endpoint=http://host//b":                          "must be https://HOST",
+		"s3://bucket?addressing=dns":                                   "virtual or path",
+		"s3://bucket?addressing=virtual&endpoint=http://10.0.0.1:9000": "needs a host name",
+		"s3://bucket?endpoint=http://key:hunter2%40host":               "must not contain credentials",
+		"s3://bucket?endpoint=http://host?key=hunter2":                 "must be https://HOST",
+		"s3://bucket?timeout=0":                                        "must be a duration",
+		"s3://bucket?secret-key=hunter2":                               "unknown option",
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: got %v, want %q", text, err, want)
