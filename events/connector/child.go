@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rs/zerolog"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events"
@@ -62,7 +61,6 @@ type child struct {
 	remote  *remote
 	process Process
 	share   budget.Share
-	log     zerolog.Logger
 	ctx     context.Context // done once the process has ended
 	sockets atomic.Int32
 	work    sync.WaitGroup // relays, and the watchers of cancelled calls
@@ -89,7 +87,6 @@ type loan struct {
 func startChild(ctx context.Context, r *remote) (*child, error) {
 	app, name := r.connection.GetApp(), r.connection.GetName()
 	c := &child{remote: r, share: budget.Share{Kind: budget.Connector, Name: app}, gone: make(chan struct{}), loans: map[uint64]*loan{}}
-	c.log = r.m.log.With().Str("connection", app+"/"+name).Logger().Sample(&zerolog.BurstSampler{Burst: 20, Period: time.Minute})
 	var ended context.CancelFunc
 	c.ctx, ended = context.WithCancel(context.Background())
 	// A caller that gives up must not waste the start, or a busy node would never finish one.
@@ -270,8 +267,6 @@ func (c *child) serveSink(ctx context.Context, l *loan, op string, in, out *enve
 		l.sink.Report(string(in.GetValue()), decodeError(in.GetError()))
 	case op == opIncident && in.GetError() != nil:
 		err = l.sink.Incident(ctx, decodeError(in.GetError()))
-	case op == opLog:
-		c.log.Warn().Str("feed", l.feed.Name).Str("line", printable.Text(string(in.GetValue()), maxText)).Msg("connector logged")
 	default:
 		err = fmt.Errorf("%w: operation %.20q", ErrRefused, op)
 	}

@@ -20,7 +20,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rs/zerolog"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -86,7 +85,6 @@ type Sink struct {
 	// Incident records a loss or a repetition that the operator must learn about, even though
 	// events flow again. It returns once the record is durable. The same text is recorded once.
 	Incident func(context.Context, error) error
-	Logger   zerolog.Logger
 }
 
 // Policy is the part of an [events.Policy] that an engine needs.

@@ -222,7 +222,7 @@ func TestDecodingIsChargedForWhatItAllocates(t *testing.T) {
 func TestACrashRevokesTheEventsAndIsReportedAfterTheRestart(t *testing.T) {
 	t.Parallel()
 	r, f := newRemote(t, 1<<30, func(ctx context.Context, _ *Server, sink Sink) error {
-		_, err := sink.Process(work(nil, new(eventspb.Delivery))) //nolint:staticcheck // It has no context.
+		_, err := sink.Process(&events.Work{Tasks: []*events.Task{{Delivery: new(eventspb.Delivery)}}})
 		return err
 	})
 	ended := false

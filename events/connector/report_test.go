@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
@@ -216,7 +217,7 @@ func TestAHostilePluginCannotFloodTheStatus(t *testing.T) {
 			}
 		}
 		told := p.told()
-		if len(told) > 20<<10 || strings.ContainsAny(told, "\x1b\u202e\xff") || strings.Contains(told, "\ncritical") || !strings.Contains(told, "more parts fail") {
+		if len(told) > 20<<10 || strings.ContainsAny(told, "\x1b\u202e") || !utf8.ValidString(told) || strings.Contains(told, "\ncritical") || !strings.Contains(told, "more parts fail") {
 			t.Errorf("the status has %d bytes: %.2000q", len(told), told)
 		}
 		item, err := b.cfg.Store.Get(t.Context(), incidentsOf("shop"), b.feed.Group)

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rs/zerolog"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events"
@@ -240,7 +239,7 @@ func (b *borrowed) ask(ctx context.Context, op string, in *envelope) (*envelope,
 
 func (b *borrowed) sink() Sink {
 	return Sink{
-		Process: b.process, Policy: b.currentPolicy, Report: b.report, Logger: zerolog.New(b).Level(zerolog.WarnLevel),
+		Process: b.process, Policy: b.currentPolicy, Report: b.report,
 		Checkpoint: func(ctx context.Context) (Checkpoint, error) {
 			out, err := b.ask(ctx, opCheckpoint, new(envelope))
 			return Checkpoint{out.GetValue(), out.GetNumber()}, err
@@ -306,10 +305,4 @@ func (b *borrowed) report(part string, problem error) {
 		b.reported[part] = fmt.Sprint(problem)
 		_, _ = b.ask(context.Background(), opReport, &envelope{Value: []byte(part), Error: encodeError(problem)}) // fails only after the call
 	}
-}
-
-// Write passes a line of the engine's log to the node.
-func (b *borrowed) Write(line []byte) (int, error) {
-	_, _ = b.ask(context.Background(), opLog, &envelope{Value: line})
-	return len(line), nil
 }

@@ -34,7 +34,6 @@ func (m *Manager) sink(ctx context.Context, f *Feed) Sink {
 		},
 		Report:   func(part string, err error) { m.report(f, part, err) },
 		Incident: func(ctx context.Context, err error) error { return m.incident(ctx, f, err) },
-		Logger:   m.log.With().Str("feed", f.Name).Str("connection", f.Connection).Logger(),
 	}
 }
 

@@ -42,7 +42,6 @@ const (
 	opBury       = "bury"       // messages, settles
 	opReport     = "report"     // value, error
 	opIncident   = "incident"   // error
-	opLog        = "log"        // value
 )
 
 // The limits of a connection's process.
