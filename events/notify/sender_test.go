@@ -229,8 +229,8 @@ func FuzzReplies(f *testing.F) {
 			var written int
 			server.Go(func() { _, _ = io.Copy(io.Discard, theirs) })
 			server.Go(func() {
-				n, err := io.WriteString(theirs, start)
-				for ; err == nil && rest != ""; written += n {
+				_, err := io.WriteString(theirs, start)
+				for n := 0; err == nil && rest != ""; written += n {
 					n, err = io.WriteString(theirs, strings.Repeat(rest, 1+1000/len(rest)))
 				}
 			})
