@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/signer"
@@ -34,6 +35,12 @@ func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	sent, err := t.withPath(req)
 	if err != nil {
 		return nil, err
+	}
+	if sent.Body != nil && sent.Body != http.NoBody {
+		body := &lent{from: sent.Body}
+		defer body.Close()
+		sent = sent.WithContext(sent.Context()) // a copy
+		sent.Body = body
 	}
 	resp, err := t.Transport.RoundTrip(sent)
 	if err != nil {
@@ -66,6 +73,30 @@ func (t transport) withPath(req *http.Request) (*http.Request, error) {
 		return nil, err
 	}
 	return signer.SignV4(*req, key.AccessKeyID, key.SecretAccessKey, key.SessionToken, scope[len(scope)-3]), nil
+}
+
+// lent is the body of one attempt. After a response or an error, net/http may go on reading it
+// while the library rewinds it for the next attempt.
+type lent struct {
+	mu   sync.Mutex
+	from io.Reader // guarded by mu; nil once it is closed
+}
+
+func (l *lent) Read(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.from == nil {
+		return 0, io.EOF
+	}
+	return l.from.Read(p)
+}
+
+// Close waits for a Read. The library's bodies need no closing.
+func (l *lent) Close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.from = nil
+	return nil
 }
 
 // document is a response body other than an object. Its fields count what is still allowed.
