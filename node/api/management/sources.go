@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
@@ -78,8 +80,10 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	if err != nil {
 		return rest.BadRequest(err.Error())
 	}
-	source.CreatedUnixMs = s.Control.View().Source(key).GetCreatedUnixMs() // its slot or consumer is named after that
-	if err := s.checkFeed(c, nil, source); err != nil {
+	// Its slot or consumer is named after its creation. The command must not have that, or a retry would differ.
+	dated := proto.CloneOf(source)
+	dated.CreatedUnixMs = s.Control.View().Source(key).GetCreatedUnixMs()
+	if err := s.checkFeed(c, nil, dated); err != nil {
 		return err
 	}
 	revision, err := s.storeSource(c, source, expected)
