@@ -109,7 +109,7 @@ func (n *Node) openDispatch(context.Context) error {
 	n.notifier = n.newNotifier(sender)
 	cfg.Budget, cfg.Notify, cfg.Permit = n.budget, n.notifier.Send, n.permitDestination
 	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.connected, n.path, contentStore{n.quotas}, sender
-	cfg.Rules, cfg.Exists, cfg.Ordered, cfg.MaxBody = n.triggers.Rule, n.triggers.Exists, n.triggers.Ordered, n.cfg.MaxBody
+	cfg.Rules, cfg.Exists, cfg.Queue, cfg.MaxBody = n.triggers.Rule, n.triggers.Exists, n.triggers.Queue, n.cfg.MaxBody
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	if n.dispatch, err = dispatch.New(cfg); err != nil {
 		return err

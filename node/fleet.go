@@ -70,7 +70,7 @@ func (n *Node) specs(view *state.View) []executor.Spec {
 	if self := view.Member(n.cluster.ID()); self == nil || self.Draining {
 		return nil
 	}
-	for _, f := range view.Functions("") {
+	for _, f := range view.StoredFunctions("") {
 		for _, ver := range f.Versions {
 			if spec, ok := invoke.SpecOn(view, n.cluster.ID(), ver); ok {
 				specs = append(specs, spec)

@@ -535,7 +535,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.PublicHost, cfg.AppsDomain, cfg.FunctionKeys = n.cfg.publicHost(), n.cfg.AppsDomain, inside.Keys
 	cfg.Inside = map[net.Listener]*tls.Config{inside.Plain: nil, inside.Secure: n.services.authority.TLS()}
 	cfg.HTTP, cfg.HTTPS, cfg.Certificates, cfg.ACME = n.domains.http, n.domains.https, n.domains.certificates, n.domains.acme
-	cfg.Files = &static.Server{View: n.cluster.View, Buckets: n.services.buckets, Unpack: n.exec.Unpack}
+	cfg.Files = &static.Server{Buckets: n.services.buckets, Unpack: n.exec.Unpack}
 	if n.cfg.TLSCert != "" {
 		var err error
 		if cfg.TLS, err = httpserver.ReloadingTLS(n.cfg.TLSCert, n.cfg.TLSKey, n.log); err != nil {

@@ -18,7 +18,7 @@ import (
 func (n *Node) openGuard(context.Context) error {
 	n.access = &access.Log{
 		Path: filepath.Join(n.cfg.DataDir, "access.json"), Now: n.cfg.Clock.Now, Logger: n.log,
-		Exists: func(f state.FunctionKey) bool { return n.cluster.View().Function(f.App, f.Name) != nil },
+		Exists: func(f state.FunctionKey) bool { return n.cluster.View().StoredFunction(f) != nil },
 	}
 	n.access.Load()
 	n.guard = &auth.Guard{View: n.cluster.View, Observe: n.access.Observe, Denied: n.auditDenial}

@@ -3,8 +3,10 @@ package node_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -63,4 +65,50 @@ func TestAnEventRunsItsFunctionAndIsToldOf(t *testing.T) {
 	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "hello" {
 		t.Errorf("the route answers %d %q, %v", resp.StatusCode, body, err)
 	}
+}
+
+// The events cross a topic, a queue and a stream, without a function.
+func TestSourcesFeedSources(t *testing.T) {
+	t.Parallel()
+	cl := nodetest.Start(t, 1).Client()
+	defer cl.Close()
+	ctx, must := t.Context(), func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, source := range [][2]string{{"topic", "in"}, {"queue", "between"}, {"stream", "log"}, {"queue", "out"}} {
+		must(cl.PutSource(ctx, "default", source[0], source[1], wire.SourceSpec{}, 0))
+	}
+	must(cl.PutTrigger(ctx, "default", "a", wire.TriggerSpec{Function: "queue/between", Topic: "in", Pattern: []byte(`{"detail":{"keep":[true]}}`)}, 0))
+	must(cl.PutTrigger(ctx, "default", "b", wire.TriggerSpec{Function: "stream/log", Queue: "between", Batch: 10}, 0))
+	must(cl.PutTrigger(ctx, "default", "c", wire.TriggerSpec{Function: "queue/out", Stream: "log"}, 0))
+	if _, err := cl.PutTrigger(ctx, "default", "back", wire.TriggerSpec{Function: "topic/in", Queue: "out"}, 0); !strings.Contains(fmt.Sprint(err), "loop") {
+		t.Errorf("a loop: %v", err)
+	} else if err := cl.DeleteSource(ctx, "default", "queue", "out", false); !strings.Contains(fmt.Sprint(err), "trigger/c") {
+		t.Errorf("deleting a target: %v", err)
+	}
+	var sent []wire.Publication
+	want, got := map[string][]string{}, map[string][]string{}
+	for i := range 30 {
+		e := wire.Event{Key: fmt.Sprint(i % 4), ContentType: "application/json", Attributes: map[string]string{"color": "red"}}
+		e.Text = fmt.Sprintf(`{"keep":%t,"n":%d,"pad":"%s"}`, i%3 > 0, i, strings.Repeat("x", i/27*300_000))
+		if sent = append(sent, wire.Publication{Event: e}); i%3 > 0 {
+			want[e.Key] = append(want[e.Key], fmt.Sprintf("%.20s %d red application/json", e.Text, len(e.Text)))
+		}
+	}
+	must(cl.Publish(ctx, "default", "topic", "in", sent...))
+	testenv.Poll(t, func() error {
+		received, err := cl.Receive(ctx, "default", "out", wire.ReceiveRequest{Max: 10, WaitMS: 1000})
+		must(nil, err)
+		for _, e := range received {
+			got[e.Key] = append(got[e.Key], fmt.Sprintf("%.20s %d %s %s", e.Text, len(e.Text), e.Attributes["color"], e.ContentType))
+			must(nil, cl.Settle(ctx, "default", "out", wire.Settlement{Lease: e.Lease, Verdict: "done"}))
+		}
+		if !reflect.DeepEqual(got, want) {
+			return fmt.Errorf("got %q, want %q", got, want)
+		}
+		return nil
+	})
 }

@@ -38,6 +38,9 @@ type Call struct {
 
 	// Qualifier is a version number, an alias or "$LATEST". Empty means the alias "live".
 	Qualifier string
+	// Routed is the *state.View in which a route chose the function, or nil. The qualifier is
+	// resolved there, so that the route and the version come from one release.
+	Routed any
 	// Key groups related calls: they get the same version of a weighted alias and, if the
 	// version asks for affinity, the same node. It is optional.
 	Key string

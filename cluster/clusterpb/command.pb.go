@@ -167,6 +167,7 @@ type Command struct {
 	//	*Command_UpdateMember
 	//	*Command_SetEventsVoter
 	//	*Command_PauseConnection
+	//	*Command_CommitRelease
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -593,6 +594,15 @@ func (x *Command) GetPauseConnection() *PauseConnection {
 	return nil
 }
 
+func (x *Command) GetCommitRelease() *CommitRelease {
+	if x != nil {
+		if x, ok := x.Op.(*Command_CommitRelease); ok {
+			return x.CommitRelease
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -753,6 +763,10 @@ type Command_PauseConnection struct {
 	PauseConnection *PauseConnection `protobuf:"bytes,270,opt,name=pause_connection,json=pauseConnection,proto3,oneof"`
 }
 
+type Command_CommitRelease struct {
+	CommitRelease *CommitRelease `protobuf:"bytes,280,opt,name=commit_release,json=commitRelease,proto3,oneof"`
+}
+
 func (*Command_BootstrapCluster) isCommand_Op() {}
 
 func (*Command_PutMember) isCommand_Op() {}
@@ -828,6 +842,8 @@ func (*Command_UpdateMember) isCommand_Op() {}
 func (*Command_SetEventsVoter) isCommand_Op() {}
 
 func (*Command_PauseConnection) isCommand_Op() {}
+
+func (*Command_CommitRelease) isCommand_Op() {}
 
 // BootstrapCluster is the first command in a cluster's log.
 type BootstrapCluster struct {
@@ -1329,8 +1345,10 @@ type Deploy struct {
 	ExpectedVersion uint64 `protobuf:"varint,5,opt,name=expected_version,json=expectedVersion,proto3" json:"expected_version,omitempty"`
 	// Expected revision of the "live" alias; 0 skips the check.
 	ExpectedLiveRevision uint64 `protobuf:"varint,100,opt,name=expected_live_revision,json=expectedLiveRevision,proto3" json:"expected_live_revision,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Like keep_live, but a new function stays dormant until a release names it.
+	Staged        bool `protobuf:"varint,280,opt,name=staged,proto3" json:"staged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Deploy) Reset() {
@@ -1405,6 +1423,102 @@ func (x *Deploy) GetExpectedLiveRevision() uint64 {
 	return 0
 }
 
+func (x *Deploy) GetStaged() bool {
+	if x != nil {
+		return x.Staged
+	}
+	return false
+}
+
+// CommitRelease changes an app as a whole, or not at all, and records the result. Its result's
+// revision is the number of the release.
+type CommitRelease struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Has the app, and what the state cannot know: commit, changes, restores and connections.
+	Release *Release `protobuf:"bytes,1,opt,name=release,proto3" json:"release,omitempty"`
+	// View.Fingerprint of the app, or only of that function, when the release was planned.
+	Function    string `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	Fingerprint uint64 `protobuf:"varint,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// Versions to make live. Version 0 removes a function, which becomes dormant.
+	Versions      []*LiveVersion `protobuf:"bytes,4,rep,name=versions,proto3" json:"versions,omitempty"`
+	Puts          []*Put         `protobuf:"bytes,5,rep,name=puts,proto3" json:"puts,omitempty"`
+	Deletes       []*Delete      `protobuf:"bytes,6,rep,name=deletes,proto3" json:"deletes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitRelease) Reset() {
+	*x = CommitRelease{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitRelease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitRelease) ProtoMessage() {}
+
+func (x *CommitRelease) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitRelease.ProtoReflect.Descriptor instead.
+func (*CommitRelease) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *CommitRelease) GetRelease() *Release {
+	if x != nil {
+		return x.Release
+	}
+	return nil
+}
+
+func (x *CommitRelease) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *CommitRelease) GetFingerprint() uint64 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
+}
+
+func (x *CommitRelease) GetVersions() []*LiveVersion {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *CommitRelease) GetPuts() []*Put {
+	if x != nil {
+		return x.Puts
+	}
+	return nil
+}
+
+func (x *CommitRelease) GetDeletes() []*Delete {
+	if x != nil {
+		return x.Deletes
+	}
+	return nil
+}
+
 // DeleteFunction removes a function with all its versions and aliases. Its version
 // numbers are never reused.
 type DeleteFunction struct {
@@ -1419,7 +1533,7 @@ type DeleteFunction struct {
 
 func (x *DeleteFunction) Reset() {
 	*x = DeleteFunction{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1545,7 @@ func (x *DeleteFunction) String() string {
 func (*DeleteFunction) ProtoMessage() {}
 
 func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1558,7 @@ func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFunction.ProtoReflect.Descriptor instead.
 func (*DeleteFunction) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteFunction) GetApp() string {
@@ -1478,7 +1592,7 @@ type DeleteVersion struct {
 
 func (x *DeleteVersion) Reset() {
 	*x = DeleteVersion{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1604,7 @@ func (x *DeleteVersion) String() string {
 func (*DeleteVersion) ProtoMessage() {}
 
 func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1617,7 @@ func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVersion.ProtoReflect.Descriptor instead.
 func (*DeleteVersion) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteVersion) GetVersion() *VersionRef {
@@ -1533,7 +1647,7 @@ type PutAlias struct {
 
 func (x *PutAlias) Reset() {
 	*x = PutAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1545,7 +1659,7 @@ func (x *PutAlias) String() string {
 func (*PutAlias) ProtoMessage() {}
 
 func (x *PutAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1558,7 +1672,7 @@ func (x *PutAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAlias.ProtoReflect.Descriptor instead.
 func (*PutAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PutAlias) GetApp() string {
@@ -1616,7 +1730,7 @@ type DeleteAlias struct {
 
 func (x *DeleteAlias) Reset() {
 	*x = DeleteAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1628,7 +1742,7 @@ func (x *DeleteAlias) String() string {
 func (*DeleteAlias) ProtoMessage() {}
 
 func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1641,7 +1755,7 @@ func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlias.ProtoReflect.Descriptor instead.
 func (*DeleteAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeleteAlias) GetApp() string {
@@ -1684,7 +1798,7 @@ type PutAssignments struct {
 
 func (x *PutAssignments) Reset() {
 	*x = PutAssignments{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1696,7 +1810,7 @@ func (x *PutAssignments) String() string {
 func (*PutAssignments) ProtoMessage() {}
 
 func (x *PutAssignments) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,7 +1823,7 @@ func (x *PutAssignments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAssignments.ProtoReflect.Descriptor instead.
 func (*PutAssignments) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PutAssignments) GetPut() []*Assignment {
@@ -1737,7 +1851,7 @@ type PutReservations struct {
 
 func (x *PutReservations) Reset() {
 	*x = PutReservations{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1749,7 +1863,7 @@ func (x *PutReservations) String() string {
 func (*PutReservations) ProtoMessage() {}
 
 func (x *PutReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1762,7 +1876,7 @@ func (x *PutReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutReservations.ProtoReflect.Descriptor instead.
 func (*PutReservations) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PutReservations) GetChanges() []*ReservationChange {
@@ -1784,7 +1898,7 @@ type ReservationChange struct {
 
 func (x *ReservationChange) Reset() {
 	*x = ReservationChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1796,7 +1910,7 @@ func (x *ReservationChange) String() string {
 func (*ReservationChange) ProtoMessage() {}
 
 func (x *ReservationChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1809,7 +1923,7 @@ func (x *ReservationChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservationChange.ProtoReflect.Descriptor instead.
 func (*ReservationChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReservationChange) GetApp() string {
@@ -1847,7 +1961,7 @@ type ShareChange struct {
 
 func (x *ShareChange) Reset() {
 	*x = ShareChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +1973,7 @@ func (x *ShareChange) String() string {
 func (*ShareChange) ProtoMessage() {}
 
 func (x *ShareChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +1986,7 @@ func (x *ShareChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareChange.ProtoReflect.Descriptor instead.
 func (*ShareChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ShareChange) GetNode() string {
@@ -1906,7 +2020,7 @@ type PutToken struct {
 
 func (x *PutToken) Reset() {
 	*x = PutToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1918,7 +2032,7 @@ func (x *PutToken) String() string {
 func (*PutToken) ProtoMessage() {}
 
 func (x *PutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1931,7 +2045,7 @@ func (x *PutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutToken.ProtoReflect.Descriptor instead.
 func (*PutToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PutToken) GetToken() *Token {
@@ -1951,7 +2065,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1963,7 +2077,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1976,7 +2090,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RevokeToken) GetId() string {
@@ -1996,7 +2110,7 @@ type TouchTokens struct {
 
 func (x *TouchTokens) Reset() {
 	*x = TouchTokens{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2122,7 @@ func (x *TouchTokens) String() string {
 func (*TouchTokens) ProtoMessage() {}
 
 func (x *TouchTokens) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2135,7 @@ func (x *TouchTokens) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchTokens.ProtoReflect.Descriptor instead.
 func (*TouchTokens) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TouchTokens) GetUses() []*TokenUse {
@@ -2042,7 +2156,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2168,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2181,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TokenUse) GetId() string {
@@ -2095,7 +2209,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2221,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2234,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -2150,7 +2264,7 @@ type PutLimits struct {
 
 func (x *PutLimits) Reset() {
 	*x = PutLimits{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2276,7 @@ func (x *PutLimits) String() string {
 func (*PutLimits) ProtoMessage() {}
 
 func (x *PutLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2289,7 @@ func (x *PutLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLimits.ProtoReflect.Descriptor instead.
 func (*PutLimits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PutLimits) GetApp() string {
@@ -2212,7 +2326,7 @@ type PutBudgetStatus struct {
 
 func (x *PutBudgetStatus) Reset() {
 	*x = PutBudgetStatus{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2338,7 @@ func (x *PutBudgetStatus) String() string {
 func (*PutBudgetStatus) ProtoMessage() {}
 
 func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2351,7 @@ func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBudgetStatus.ProtoReflect.Descriptor instead.
 func (*PutBudgetStatus) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PutBudgetStatus) GetApp() string {
@@ -2278,7 +2392,7 @@ type RecordUsage struct {
 
 func (x *RecordUsage) Reset() {
 	*x = RecordUsage{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2404,7 @@ func (x *RecordUsage) String() string {
 func (*RecordUsage) ProtoMessage() {}
 
 func (x *RecordUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2417,7 @@ func (x *RecordUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordUsage.ProtoReflect.Descriptor instead.
 func (*RecordUsage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecordUsage) GetNode() string {
@@ -2355,7 +2469,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2481,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2494,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Put) GetResource() *Resource {
@@ -2422,7 +2536,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2548,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2561,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Delete) GetResource() *Resource {
@@ -2488,7 +2602,7 @@ type UseSealingKey struct {
 
 func (x *UseSealingKey) Reset() {
 	*x = UseSealingKey{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2500,7 +2614,7 @@ func (x *UseSealingKey) String() string {
 func (*UseSealingKey) ProtoMessage() {}
 
 func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2513,7 +2627,7 @@ func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSealingKey.ProtoReflect.Descriptor instead.
 func (*UseSealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UseSealingKey) GetFingerprint() []byte {
@@ -2536,7 +2650,7 @@ type Reseal struct {
 
 func (x *Reseal) Reset() {
 	*x = Reseal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2548,7 +2662,7 @@ func (x *Reseal) String() string {
 func (*Reseal) ProtoMessage() {}
 
 func (x *Reseal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2561,7 +2675,7 @@ func (x *Reseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reseal.ProtoReflect.Descriptor instead.
 func (*Reseal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Reseal) GetOld() [][]byte {
@@ -2588,7 +2702,7 @@ type RetireSealingKeys struct {
 
 func (x *RetireSealingKeys) Reset() {
 	*x = RetireSealingKeys{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2600,7 +2714,7 @@ func (x *RetireSealingKeys) String() string {
 func (*RetireSealingKeys) ProtoMessage() {}
 
 func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2613,7 +2727,7 @@ func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireSealingKeys.ProtoReflect.Descriptor instead.
 func (*RetireSealingKeys) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RetireSealingKeys) GetFingerprints() [][]byte {
@@ -2634,7 +2748,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2760,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2773,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2679,7 +2793,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2691,7 +2805,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2704,7 +2818,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2726,7 +2840,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2852,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2865,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2789,7 +2903,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2801,7 +2915,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2814,7 +2928,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2869,7 +2983,7 @@ type RecordCollection struct {
 
 func (x *RecordCollection) Reset() {
 	*x = RecordCollection{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +2995,7 @@ func (x *RecordCollection) String() string {
 func (*RecordCollection) ProtoMessage() {}
 
 func (x *RecordCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +3008,7 @@ func (x *RecordCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordCollection.ProtoReflect.Descriptor instead.
 func (*RecordCollection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RecordCollection) GetName() string {
@@ -2908,7 +3022,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\x9d\x16\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xe8\x16\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2957,7 +3071,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x0euse_gossip_key\x18\xf1\x01 \x01(\v2\x1b.covey.cluster.v1.GossipKeyH\x00R\fuseGossipKey\x12F\n" +
 	"\rupdate_member\x18\x85\x02 \x01(\v2\x1e.covey.cluster.v1.UpdateMemberH\x00R\fupdateMember\x12M\n" +
 	"\x10set_events_voter\x18\x86\x02 \x01(\v2 .covey.cluster.v1.SetEventsVoterH\x00R\x0esetEventsVoter\x12O\n" +
-	"\x10pause_connection\x18\x8e\x02 \x01(\v2!.covey.cluster.v1.PauseConnectionH\x00R\x0fpauseConnectionB\x04\n" +
+	"\x10pause_connection\x18\x8e\x02 \x01(\v2!.covey.cluster.v1.PauseConnectionH\x00R\x0fpauseConnection\x12I\n" +
+	"\x0ecommit_release\x18\x98\x02 \x01(\v2\x1f.covey.cluster.v1.CommitReleaseH\x00R\rcommitReleaseB\x04\n" +
 	"\x02op\"V\n" +
 	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
@@ -2993,14 +3108,22 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\vSetDraining\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x18\n" +
-	"\aleaving\x18\x03 \x01(\bR\aleaving\"\xe5\x01\n" +
+	"\aleaving\x18\x03 \x01(\bR\aleaving\"\xfe\x01\n" +
 	"\x06Deploy\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x127\n" +
 	"\x06config\x18\x03 \x01(\v2\x1f.covey.cluster.v1.VersionConfigR\x06config\x12\x1b\n" +
 	"\tkeep_live\x18\x04 \x01(\bR\bkeepLive\x12)\n" +
 	"\x10expected_version\x18\x05 \x01(\x04R\x0fexpectedVersion\x124\n" +
-	"\x16expected_live_revision\x18d \x01(\x04R\x14expectedLiveRevision\"[\n" +
+	"\x16expected_live_revision\x18d \x01(\x04R\x14expectedLiveRevision\x12\x17\n" +
+	"\x06staged\x18\x98\x02 \x01(\bR\x06staged\"\x9c\x02\n" +
+	"\rCommitRelease\x123\n" +
+	"\arelease\x18\x01 \x01(\v2\x19.covey.cluster.v1.ReleaseR\arelease\x12\x1a\n" +
+	"\bfunction\x18\x02 \x01(\tR\bfunction\x12 \n" +
+	"\vfingerprint\x18\x03 \x01(\x04R\vfingerprint\x129\n" +
+	"\bversions\x18\x04 \x03(\v2\x1d.covey.cluster.v1.LiveVersionR\bversions\x12)\n" +
+	"\x04puts\x18\x05 \x03(\v2\x15.covey.cluster.v1.PutR\x04puts\x122\n" +
+	"\adeletes\x18\x06 \x03(\v2\x18.covey.cluster.v1.DeleteR\adeletes\"[\n" +
 	"\x0eDeleteFunction\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
@@ -3122,7 +3245,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -3136,117 +3259,125 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*SetRole)(nil),           // 9: covey.cluster.v1.SetRole
 	(*SetDraining)(nil),       // 10: covey.cluster.v1.SetDraining
 	(*Deploy)(nil),            // 11: covey.cluster.v1.Deploy
-	(*DeleteFunction)(nil),    // 12: covey.cluster.v1.DeleteFunction
-	(*DeleteVersion)(nil),     // 13: covey.cluster.v1.DeleteVersion
-	(*PutAlias)(nil),          // 14: covey.cluster.v1.PutAlias
-	(*DeleteAlias)(nil),       // 15: covey.cluster.v1.DeleteAlias
-	(*PutAssignments)(nil),    // 16: covey.cluster.v1.PutAssignments
-	(*PutReservations)(nil),   // 17: covey.cluster.v1.PutReservations
-	(*ReservationChange)(nil), // 18: covey.cluster.v1.ReservationChange
-	(*ShareChange)(nil),       // 19: covey.cluster.v1.ShareChange
-	(*PutToken)(nil),          // 20: covey.cluster.v1.PutToken
-	(*RevokeToken)(nil),       // 21: covey.cluster.v1.RevokeToken
-	(*TouchTokens)(nil),       // 22: covey.cluster.v1.TouchTokens
-	(*TokenUse)(nil),          // 23: covey.cluster.v1.TokenUse
-	(*UseJoinToken)(nil),      // 24: covey.cluster.v1.UseJoinToken
-	(*PutLimits)(nil),         // 25: covey.cluster.v1.PutLimits
-	(*PutBudgetStatus)(nil),   // 26: covey.cluster.v1.PutBudgetStatus
-	(*RecordUsage)(nil),       // 27: covey.cluster.v1.RecordUsage
-	(*Put)(nil),               // 28: covey.cluster.v1.Put
-	(*Delete)(nil),            // 29: covey.cluster.v1.Delete
-	(*UseSealingKey)(nil),     // 30: covey.cluster.v1.UseSealingKey
-	(*Reseal)(nil),            // 31: covey.cluster.v1.Reseal
-	(*RetireSealingKeys)(nil), // 32: covey.cluster.v1.RetireSealingKeys
-	(*BootstrapEvents)(nil),   // 33: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 34: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 35: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 36: covey.cluster.v1.Result
-	(*RecordCollection)(nil),  // 37: covey.cluster.v1.RecordCollection
-	nil,                       // 38: covey.cluster.v1.UpdateMember.SetLabelsEntry
-	(*Actor)(nil),             // 39: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 40: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 41: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 42: covey.cluster.v1.AwsSdk
-	(*BlobStore)(nil),         // 43: covey.cluster.v1.BlobStore
-	(*Advisories)(nil),        // 44: covey.cluster.v1.Advisories
-	(*Authority)(nil),         // 45: covey.cluster.v1.Authority
-	(*GossipKey)(nil),         // 46: covey.cluster.v1.GossipKey
-	(*Member)(nil),            // 47: covey.cluster.v1.Member
-	(Role)(0),                 // 48: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 49: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 50: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 51: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 52: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 53: covey.cluster.v1.Token
-	(*Limits)(nil),            // 54: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 55: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 56: covey.cluster.v1.Usage
-	(*Resource)(nil),          // 57: covey.cluster.v1.Resource
+	(*CommitRelease)(nil),     // 12: covey.cluster.v1.CommitRelease
+	(*DeleteFunction)(nil),    // 13: covey.cluster.v1.DeleteFunction
+	(*DeleteVersion)(nil),     // 14: covey.cluster.v1.DeleteVersion
+	(*PutAlias)(nil),          // 15: covey.cluster.v1.PutAlias
+	(*DeleteAlias)(nil),       // 16: covey.cluster.v1.DeleteAlias
+	(*PutAssignments)(nil),    // 17: covey.cluster.v1.PutAssignments
+	(*PutReservations)(nil),   // 18: covey.cluster.v1.PutReservations
+	(*ReservationChange)(nil), // 19: covey.cluster.v1.ReservationChange
+	(*ShareChange)(nil),       // 20: covey.cluster.v1.ShareChange
+	(*PutToken)(nil),          // 21: covey.cluster.v1.PutToken
+	(*RevokeToken)(nil),       // 22: covey.cluster.v1.RevokeToken
+	(*TouchTokens)(nil),       // 23: covey.cluster.v1.TouchTokens
+	(*TokenUse)(nil),          // 24: covey.cluster.v1.TokenUse
+	(*UseJoinToken)(nil),      // 25: covey.cluster.v1.UseJoinToken
+	(*PutLimits)(nil),         // 26: covey.cluster.v1.PutLimits
+	(*PutBudgetStatus)(nil),   // 27: covey.cluster.v1.PutBudgetStatus
+	(*RecordUsage)(nil),       // 28: covey.cluster.v1.RecordUsage
+	(*Put)(nil),               // 29: covey.cluster.v1.Put
+	(*Delete)(nil),            // 30: covey.cluster.v1.Delete
+	(*UseSealingKey)(nil),     // 31: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 32: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 33: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 34: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 35: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 36: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 37: covey.cluster.v1.Result
+	(*RecordCollection)(nil),  // 38: covey.cluster.v1.RecordCollection
+	nil,                       // 39: covey.cluster.v1.UpdateMember.SetLabelsEntry
+	(*Actor)(nil),             // 40: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 41: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 42: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 43: covey.cluster.v1.AwsSdk
+	(*BlobStore)(nil),         // 44: covey.cluster.v1.BlobStore
+	(*Advisories)(nil),        // 45: covey.cluster.v1.Advisories
+	(*Authority)(nil),         // 46: covey.cluster.v1.Authority
+	(*GossipKey)(nil),         // 47: covey.cluster.v1.GossipKey
+	(*Member)(nil),            // 48: covey.cluster.v1.Member
+	(Role)(0),                 // 49: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 50: covey.cluster.v1.VersionConfig
+	(*Release)(nil),           // 51: covey.cluster.v1.Release
+	(*LiveVersion)(nil),       // 52: covey.cluster.v1.LiveVersion
+	(*VersionRef)(nil),        // 53: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 54: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 55: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 56: covey.cluster.v1.Token
+	(*Limits)(nil),            // 57: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 58: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 59: covey.cluster.v1.Usage
+	(*Resource)(nil),          // 60: covey.cluster.v1.Resource
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	39, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	40, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
 	9,  // 4: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
 	10, // 5: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
 	11, // 6: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
-	12, // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
-	13, // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
-	14, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
-	15, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
-	16, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
-	20, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
-	21, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
-	24, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
-	22, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
-	25, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
-	26, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
-	27, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	40, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	34, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
-	17, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	41, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	42, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	43, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
-	37, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
-	44, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	30, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	31, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	32, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
-	28, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
-	29, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
-	33, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	13, // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
+	14, // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
+	15, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
+	16, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
+	17, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
+	21, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
+	22, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
+	25, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
+	23, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
+	26, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
+	27, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
+	28, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
+	41, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	35, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	18, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
+	42, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	43, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	44, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
+	38, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
+	45, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	31, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	32, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	33, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	29, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
+	30, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
+	34, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
 	6,  // 33: covey.cluster.v1.Command.set_voters:type_name -> covey.cluster.v1.SetVoters
-	45, // 34: covey.cluster.v1.Command.put_authority:type_name -> covey.cluster.v1.Authority
-	46, // 35: covey.cluster.v1.Command.use_gossip_key:type_name -> covey.cluster.v1.GossipKey
+	46, // 34: covey.cluster.v1.Command.put_authority:type_name -> covey.cluster.v1.Authority
+	47, // 35: covey.cluster.v1.Command.use_gossip_key:type_name -> covey.cluster.v1.GossipKey
 	7,  // 36: covey.cluster.v1.Command.update_member:type_name -> covey.cluster.v1.UpdateMember
 	8,  // 37: covey.cluster.v1.Command.set_events_voter:type_name -> covey.cluster.v1.SetEventsVoter
 	5,  // 38: covey.cluster.v1.Command.pause_connection:type_name -> covey.cluster.v1.PauseConnection
-	47, // 39: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	38, // 40: covey.cluster.v1.UpdateMember.set_labels:type_name -> covey.cluster.v1.UpdateMember.SetLabelsEntry
-	48, // 41: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	49, // 42: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	50, // 43: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	51, // 44: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	52, // 45: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	50, // 46: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	18, // 47: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	19, // 48: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	53, // 49: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	23, // 50: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	54, // 51: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	55, // 52: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	56, // 53: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	57, // 54: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
-	57, // 55: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
-	0,  // 56: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	35, // 57: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	12, // 39: covey.cluster.v1.Command.commit_release:type_name -> covey.cluster.v1.CommitRelease
+	48, // 40: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	39, // 41: covey.cluster.v1.UpdateMember.set_labels:type_name -> covey.cluster.v1.UpdateMember.SetLabelsEntry
+	49, // 42: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	50, // 43: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	51, // 44: covey.cluster.v1.CommitRelease.release:type_name -> covey.cluster.v1.Release
+	52, // 45: covey.cluster.v1.CommitRelease.versions:type_name -> covey.cluster.v1.LiveVersion
+	29, // 46: covey.cluster.v1.CommitRelease.puts:type_name -> covey.cluster.v1.Put
+	30, // 47: covey.cluster.v1.CommitRelease.deletes:type_name -> covey.cluster.v1.Delete
+	53, // 48: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	54, // 49: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	55, // 50: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	53, // 51: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	19, // 52: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	20, // 53: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	56, // 54: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	24, // 55: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	57, // 56: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	58, // 57: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	59, // 58: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	60, // 59: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
+	60, // 60: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
+	0,  // 61: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	36, // 62: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3297,6 +3428,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_UpdateMember)(nil),
 		(*Command_SetEventsVoter)(nil),
 		(*Command_PauseConnection)(nil),
+		(*Command_CommitRelease)(nil),
 	}
 	file_cluster_clusterpb_command_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
@@ -3305,7 +3437,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -249,12 +249,14 @@ type Trigger struct {
 	// A disabled trigger's queue keeps filling. A disabled schedule or route does
 	// nothing.
 	Disabled bool `protobuf:"varint,4,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// Empty for a route with a static response or a bucket, and if there is a receiver.
+	// Empty for a route with a static response or a bucket, and if there is a receiver or a target.
 	Function string `protobuf:"bytes,5,opt,name=function,proto3" json:"function,omitempty"`
 	// Version or alias; empty means the alias "live".
 	Qualifier string `protobuf:"bytes,6,opt,name=qualifier,proto3" json:"qualifier,omitempty"`
 	// The HTTP or SMTP connection that receives the events instead of a function.
 	Receiver string `protobuf:"bytes,7,opt,name=receiver,proto3" json:"receiver,omitempty"`
+	// The queue, topic, bus or stream that receives the events instead of a function.
+	Target *SourceRef `protobuf:"bytes,8,opt,name=target,proto3" json:"target,omitempty"`
 	// Types that are valid to be assigned to From:
 	//
 	//	*Trigger_Source
@@ -374,6 +376,13 @@ func (x *Trigger) GetReceiver() string {
 		return x.Receiver
 	}
 	return ""
+}
+
+func (x *Trigger) GetTarget() *SourceRef {
+	if x != nil {
+		return x.Target
+	}
+	return nil
 }
 
 func (x *Trigger) GetFrom() isTrigger_From {
@@ -1793,7 +1802,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
 	"\x12SqsAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe0\b\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x95\t\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -1801,7 +1810,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\bdisabled\x18\x04 \x01(\bR\bdisabled\x12\x1a\n" +
 	"\bfunction\x18\x05 \x01(\tR\bfunction\x12\x1c\n" +
 	"\tqualifier\x18\x06 \x01(\tR\tqualifier\x12\x1a\n" +
-	"\breceiver\x18\a \x01(\tR\breceiver\x125\n" +
+	"\breceiver\x18\a \x01(\tR\breceiver\x123\n" +
+	"\x06target\x18\b \x01(\v2\x1b.covey.cluster.v1.SourceRefR\x06target\x125\n" +
 	"\x06source\x18\n" +
 	" \x01(\v2\x1b.covey.cluster.v1.SourceRefH\x00R\x06source\x128\n" +
 	"\bschedule\x18\v \x01(\v2\x1a.covey.cluster.v1.ScheduleH\x00R\bschedule\x12/\n" +
@@ -1971,26 +1981,27 @@ var file_cluster_clusterpb_events_proto_goTypes = []any{
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
 	16, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
 	17, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
-	2,  // 2: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
-	3,  // 3: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
-	4,  // 4: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
-	11, // 5: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
-	14, // 6: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
-	14, // 7: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
-	12, // 8: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
-	13, // 9: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
-	13, // 10: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
-	8,  // 11: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
-	9,  // 12: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
-	10, // 13: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
-	5,  // 14: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
-	7,  // 15: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
-	18, // 16: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	2,  // 2: covey.cluster.v1.Trigger.target:type_name -> covey.cluster.v1.SourceRef
+	2,  // 3: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
+	3,  // 4: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
+	4,  // 5: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
+	11, // 6: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
+	14, // 7: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
+	14, // 8: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
+	12, // 9: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
+	13, // 10: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
+	13, // 11: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
+	8,  // 12: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
+	9,  // 13: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
+	10, // 14: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
+	5,  // 15: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
+	7,  // 16: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
+	18, // 17: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_events_proto_init() }

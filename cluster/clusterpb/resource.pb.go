@@ -37,6 +37,7 @@ type Resource struct {
 	//	*Resource_Grant
 	//	*Resource_Sealed
 	//	*Resource_Backups
+	//	*Resource_Release
 	Kind          isResource_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -151,6 +152,15 @@ func (x *Resource) GetBackups() *Backups {
 	return nil
 }
 
+func (x *Resource) GetRelease() *Release {
+	if x != nil {
+		if x, ok := x.Kind.(*Resource_Release); ok {
+			return x.Release
+		}
+	}
+	return nil
+}
+
 type isResource_Kind interface {
 	isResource_Kind()
 }
@@ -187,6 +197,10 @@ type Resource_Backups struct {
 	Backups *Backups `protobuf:"bytes,8,opt,name=backups,proto3,oneof"`
 }
 
+type Resource_Release struct {
+	Release *Release `protobuf:"bytes,9,opt,name=release,proto3,oneof"`
+}
+
 func (*Resource_Trigger) isResource_Kind() {}
 
 func (*Resource_Source) isResource_Kind() {}
@@ -202,6 +216,8 @@ func (*Resource_Grant) isResource_Kind() {}
 func (*Resource_Sealed) isResource_Kind() {}
 
 func (*Resource_Backups) isResource_Kind() {}
+
+func (*Resource_Release) isResource_Kind() {}
 
 // Sealed is a named value that is encrypted with the key-encryption key.
 type Sealed struct {
@@ -256,11 +272,205 @@ func (x *Sealed) GetValue() []byte {
 	return nil
 }
 
+// Release records what was live in an app after a deploy or a rollback. Only CommitRelease writes it.
+type Release struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	// Its number, from 1.
+	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	CreatedUnixMs int64  `protobuf:"varint,3,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
+	Actor         *Actor `protobuf:"bytes,4,opt,name=actor,proto3" json:"actor,omitempty"`
+	// The Git commit that was deployed, if any.
+	Commit string `protobuf:"bytes,5,opt,name=commit,proto3" json:"commit,omitempty"`
+	// What it changed, for display.
+	Changes []string `protobuf:"bytes,6,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The release that it returned to, if it is a rollback.
+	Restores uint64 `protobuf:"varint,7,opt,name=restores,proto3" json:"restores,omitempty"`
+	// The release that a rollback returns to next.
+	Previous uint64 `protobuf:"varint,8,opt,name=previous,proto3" json:"previous,omitempty"`
+	// The live version of each function, sorted by name.
+	Versions []*LiveVersion `protobuf:"bytes,9,rep,name=versions,proto3" json:"versions,omitempty"`
+	Triggers []*Trigger     `protobuf:"bytes,10,rep,name=triggers,proto3" json:"triggers,omitempty"`
+	// The triggers were too large to keep, so no rollback can return here.
+	Incomplete bool `protobuf:"varint,11,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// The connections that the app's file defines.
+	Connections   []string `protobuf:"bytes,12,rep,name=connections,proto3" json:"connections,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Release) Reset() {
+	*x = Release{}
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Release) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Release) ProtoMessage() {}
+
+func (x *Release) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Release.ProtoReflect.Descriptor instead.
+func (*Release) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Release) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Release) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Release) GetCreatedUnixMs() int64 {
+	if x != nil {
+		return x.CreatedUnixMs
+	}
+	return 0
+}
+
+func (x *Release) GetActor() *Actor {
+	if x != nil {
+		return x.Actor
+	}
+	return nil
+}
+
+func (x *Release) GetCommit() string {
+	if x != nil {
+		return x.Commit
+	}
+	return ""
+}
+
+func (x *Release) GetChanges() []string {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *Release) GetRestores() uint64 {
+	if x != nil {
+		return x.Restores
+	}
+	return 0
+}
+
+func (x *Release) GetPrevious() uint64 {
+	if x != nil {
+		return x.Previous
+	}
+	return 0
+}
+
+func (x *Release) GetVersions() []*LiveVersion {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *Release) GetTriggers() []*Trigger {
+	if x != nil {
+		return x.Triggers
+	}
+	return nil
+}
+
+func (x *Release) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+func (x *Release) GetConnections() []string {
+	if x != nil {
+		return x.Connections
+	}
+	return nil
+}
+
+// LiveVersion names a version of a function in a release's app.
+type LiveVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiveVersion) Reset() {
+	*x = LiveVersion{}
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiveVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiveVersion) ProtoMessage() {}
+
+func (x *LiveVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiveVersion.ProtoReflect.Descriptor instead.
+func (*LiveVersion) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *LiveVersion) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *LiveVersion) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 var File_cluster_clusterpb_resource_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/resource.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/backup.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xc1\x03\n" +
+	" cluster/clusterpb/resource.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/backup.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xf8\x03\n" +
 	"\bResource\x125\n" +
 	"\atrigger\x18\x01 \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x122\n" +
 	"\x06source\x18\x02 \x01(\v2\x18.covey.cluster.v1.SourceH\x00R\x06source\x12>\n" +
@@ -271,11 +481,31 @@ const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\x06secret\x18\x05 \x01(\v2\x18.covey.cluster.v1.SecretH\x00R\x06secret\x12/\n" +
 	"\x05grant\x18\x06 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\x05grant\x122\n" +
 	"\x06sealed\x18\a \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealed\x125\n" +
-	"\abackups\x18\b \x01(\v2\x19.covey.cluster.v1.BackupsH\x00R\abackupsB\x06\n" +
+	"\abackups\x18\b \x01(\v2\x19.covey.cluster.v1.BackupsH\x00R\abackups\x125\n" +
+	"\arelease\x18\t \x01(\v2\x19.covey.cluster.v1.ReleaseH\x00R\areleaseB\x06\n" +
 	"\x04kind\"2\n" +
 	"\x06Sealed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05valueB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xa4\x03\n" +
+	"\aRelease\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12&\n" +
+	"\x0fcreated_unix_ms\x18\x03 \x01(\x03R\rcreatedUnixMs\x12-\n" +
+	"\x05actor\x18\x04 \x01(\v2\x17.covey.cluster.v1.ActorR\x05actor\x12\x16\n" +
+	"\x06commit\x18\x05 \x01(\tR\x06commit\x12\x18\n" +
+	"\achanges\x18\x06 \x03(\tR\achanges\x12\x1a\n" +
+	"\brestores\x18\a \x01(\x04R\brestores\x12\x1a\n" +
+	"\bprevious\x18\b \x01(\x04R\bprevious\x129\n" +
+	"\bversions\x18\t \x03(\v2\x1d.covey.cluster.v1.LiveVersionR\bversions\x125\n" +
+	"\btriggers\x18\n" +
+	" \x03(\v2\x19.covey.cluster.v1.TriggerR\btriggers\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\v \x01(\bR\n" +
+	"incomplete\x12 \n" +
+	"\vconnections\x18\f \x03(\tR\vconnections\"C\n" +
+	"\vLiveVersion\x12\x1a\n" +
+	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversionB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
 var (
 	file_cluster_clusterpb_resource_proto_rawDescOnce sync.Once
@@ -289,32 +519,39 @@ func file_cluster_clusterpb_resource_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_resource_proto_rawDescData
 }
 
-var file_cluster_clusterpb_resource_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_cluster_clusterpb_resource_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_cluster_clusterpb_resource_proto_goTypes = []any{
-	(*Resource)(nil),   // 0: covey.cluster.v1.Resource
-	(*Sealed)(nil),     // 1: covey.cluster.v1.Sealed
-	(*Trigger)(nil),    // 2: covey.cluster.v1.Trigger
-	(*Source)(nil),     // 3: covey.cluster.v1.Source
-	(*Connection)(nil), // 4: covey.cluster.v1.Connection
-	(*Domain)(nil),     // 5: covey.cluster.v1.Domain
-	(*Secret)(nil),     // 6: covey.cluster.v1.Secret
-	(*Grant)(nil),      // 7: covey.cluster.v1.Grant
-	(*Backups)(nil),    // 8: covey.cluster.v1.Backups
+	(*Resource)(nil),    // 0: covey.cluster.v1.Resource
+	(*Sealed)(nil),      // 1: covey.cluster.v1.Sealed
+	(*Release)(nil),     // 2: covey.cluster.v1.Release
+	(*LiveVersion)(nil), // 3: covey.cluster.v1.LiveVersion
+	(*Trigger)(nil),     // 4: covey.cluster.v1.Trigger
+	(*Source)(nil),      // 5: covey.cluster.v1.Source
+	(*Connection)(nil),  // 6: covey.cluster.v1.Connection
+	(*Domain)(nil),      // 7: covey.cluster.v1.Domain
+	(*Secret)(nil),      // 8: covey.cluster.v1.Secret
+	(*Grant)(nil),       // 9: covey.cluster.v1.Grant
+	(*Backups)(nil),     // 10: covey.cluster.v1.Backups
+	(*Actor)(nil),       // 11: covey.cluster.v1.Actor
 }
 var file_cluster_clusterpb_resource_proto_depIdxs = []int32{
-	2, // 0: covey.cluster.v1.Resource.trigger:type_name -> covey.cluster.v1.Trigger
-	3, // 1: covey.cluster.v1.Resource.source:type_name -> covey.cluster.v1.Source
-	4, // 2: covey.cluster.v1.Resource.connection:type_name -> covey.cluster.v1.Connection
-	5, // 3: covey.cluster.v1.Resource.domain:type_name -> covey.cluster.v1.Domain
-	6, // 4: covey.cluster.v1.Resource.secret:type_name -> covey.cluster.v1.Secret
-	7, // 5: covey.cluster.v1.Resource.grant:type_name -> covey.cluster.v1.Grant
-	1, // 6: covey.cluster.v1.Resource.sealed:type_name -> covey.cluster.v1.Sealed
-	8, // 7: covey.cluster.v1.Resource.backups:type_name -> covey.cluster.v1.Backups
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	4,  // 0: covey.cluster.v1.Resource.trigger:type_name -> covey.cluster.v1.Trigger
+	5,  // 1: covey.cluster.v1.Resource.source:type_name -> covey.cluster.v1.Source
+	6,  // 2: covey.cluster.v1.Resource.connection:type_name -> covey.cluster.v1.Connection
+	7,  // 3: covey.cluster.v1.Resource.domain:type_name -> covey.cluster.v1.Domain
+	8,  // 4: covey.cluster.v1.Resource.secret:type_name -> covey.cluster.v1.Secret
+	9,  // 5: covey.cluster.v1.Resource.grant:type_name -> covey.cluster.v1.Grant
+	1,  // 6: covey.cluster.v1.Resource.sealed:type_name -> covey.cluster.v1.Sealed
+	10, // 7: covey.cluster.v1.Resource.backups:type_name -> covey.cluster.v1.Backups
+	2,  // 8: covey.cluster.v1.Resource.release:type_name -> covey.cluster.v1.Release
+	11, // 9: covey.cluster.v1.Release.actor:type_name -> covey.cluster.v1.Actor
+	3,  // 10: covey.cluster.v1.Release.versions:type_name -> covey.cluster.v1.LiveVersion
+	4,  // 11: covey.cluster.v1.Release.triggers:type_name -> covey.cluster.v1.Trigger
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_resource_proto_init() }
@@ -322,6 +559,7 @@ func file_cluster_clusterpb_resource_proto_init() {
 	if File_cluster_clusterpb_resource_proto != nil {
 		return
 	}
+	file_cluster_clusterpb_audit_proto_init()
 	file_cluster_clusterpb_backup_proto_init()
 	file_cluster_clusterpb_events_proto_init()
 	file_cluster_clusterpb_model_proto_init()
@@ -334,6 +572,7 @@ func file_cluster_clusterpb_resource_proto_init() {
 		(*Resource_Grant)(nil),
 		(*Resource_Sealed)(nil),
 		(*Resource_Backups)(nil),
+		(*Resource_Release)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -341,7 +580,7 @@ func file_cluster_clusterpb_resource_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_resource_proto_rawDesc), len(file_cluster_clusterpb_resource_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

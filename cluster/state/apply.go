@@ -92,6 +92,8 @@ func (tx txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refu
 		return tx.changeMember(NodeID(op.SetEventsVoter.GetId()), func(m *Member) { m.EventsVoter = op.SetEventsVoter.GetVotes() })
 	case *clusterpb.Command_Deploy:
 		return tx.deploy(op.Deploy, res)
+	case *clusterpb.Command_CommitRelease:
+		return tx.commitRelease(op.CommitRelease, cmd.GetActor(), res)
 	case *clusterpb.Command_DeleteFunction:
 		return tx.deleteFunction(op.DeleteFunction)
 	case *clusterpb.Command_DeleteVersion:
@@ -260,7 +262,7 @@ func (tx txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 	if old := tx.App(name); old != nil {
 		app = *old
 	} else if tx.apps.Len() >= maxApps {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d apps", maxApps)
+		return tooManyApps()
 	}
 	if want := op.GetExpectedRevision(); want != 0 && want != app.Revision() {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,

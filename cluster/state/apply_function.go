@@ -17,6 +17,14 @@ func noVersion(k VersionKey) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no version %q", clip(k.String()))
 }
 
+func tooManyFunctions(app AppName, limit int) *clusterpb.Refusal {
+	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "app %s has reached its limit of %d functions; see `covey app limits %[1]s --max-functions`", app, limit)
+}
+
+func tooManyApps() *clusterpb.Refusal {
+	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d apps", maxApps)
+}
+
 // deploy adds a version. It runs all checks before changing anything. The command only
 // references the code, which the proposer has already stored.
 func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refusal {
@@ -40,18 +48,18 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	})
 	f.Versions = append(f.Versions, v)
 	res.Version = uint64(f.LastVersion)
-	if fresh || !op.GetKeepLive() {
+	if !op.GetStaged() && (fresh || !op.GetKeepLive()) {
 		res.Revision = tx.moveAlias(f, &Alias{Name: Live, Version: f.LastVersion})
 	}
-	if fresh {
-		// The function now tracks its last version number itself.
-		tx.retired, _, _ = tx.retired.Delete(functionKey(key))
+	if fresh && !f.Dormant() {
 		tx.countFunctions(key.App, 1)
 	}
+	tx.retired, _, _ = tx.retired.Delete(functionKey(key)) // the function tracks its last version number itself
 	tx.pruneVersions(f)
 	tx.setFunction(f)
-	tx.assignFirst(v)
-	tx.fitReservation(f)
+	if tx.assignFirst(v); !f.Dormant() {
+		tx.fitReservation(f)
+	}
 	return nil
 }
 
@@ -66,10 +74,10 @@ func (v *View) Preview(op *clusterpb.Deploy) (*Version, error) {
 }
 
 // functionToDeploy returns a mutable copy of the function and reports whether it is
-// new. A reused name continues its old version numbering.
+// new or dormant. A reused name continues its old version numbering.
 func (tx txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
-	if old := tx.Function(key.App, key.Name); old != nil {
-		return old.clone(), false
+	if old := tx.StoredFunction(key); old != nil {
+		return old.clone(), old.Dormant()
 	}
 	f = &Function{App: key.App, Name: key.Name, Created: tx.Time()}
 	if r, ok := tx.retired.Get(functionKey(key)); ok {
@@ -97,12 +105,14 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 	// Function count limits apply only to new functions, so an app whose limit was
 	// lowered can still update existing ones.
 	switch {
-	case fresh && limits.GetFunctions() > 0 && count >= int(limits.GetFunctions()):
-		return refuse(limit, "app %s has reached its limit of %d functions; see `covey app limits %[1]s --max-functions`", f.App, limits.GetFunctions())
+	case fresh && !op.GetStaged() && limits.GetFunctions() > 0 && count >= int(limits.GetFunctions()):
+		return tooManyFunctions(f.App, int(limits.GetFunctions()))
+	case len(f.Versions) == 0 && op.GetStaged() && len(tx.StoredFunctions(f.App))-count >= maxDormant:
+		return refuse(limit, "app %s has %d functions that no release uses; they are deleted by the first release after %v", f.App, maxDormant, stagedFor)
 	case fresh && tx.functions.Len() >= maxFunctions:
 		return refuse(limit, "the cluster has reached its limit of %d functions", maxFunctions)
 	case fresh && tx.App(f.App) == nil && tx.apps.Len() >= maxApps:
-		return refuse(limit, "the cluster has reached its limit of %d apps", maxApps)
+		return tooManyApps()
 	case limits.GetMemoryBytes() > 0 && cfg.GetMemoryBytes() > limits.GetMemoryBytes():
 		return refuse(limit, "--memory is %g MiB and app %s allows %g MiB; see `covey app limits %[2]s --max-memory`",
 			float64(cfg.GetMemoryBytes())/(1<<20), f.App, float64(limits.GetMemoryBytes())/(1<<20))
@@ -144,13 +154,14 @@ func (tx txn) assignFirst(v *Version) {
 	}
 }
 
-// pruneVersions drops the oldest versions without an alias until KeepVersions remain.
+// pruneVersions drops the oldest versions without an alias or a release until KeepVersions remain.
 // Calls that are running a dropped version finish with the node's own copy.
 func (tx txn) pruneVersions(f *Function) {
 	excess := len(f.Versions) - KeepVersions
 	rollback, _ := f.Previous(f.Alias(Live))
+	kept := append(tx.Pinned(f.Key()), rollback, f.LastVersion)
 	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool {
-		if excess <= 0 || v.Key.Number == rollback || f.Aliased(v.Key.Number) {
+		if excess <= 0 || slices.Contains(kept, v.Key.Number) || f.Aliased(v.Key.Number) {
 			return false
 		}
 		excess--
@@ -159,11 +170,11 @@ func (tx txn) pruneVersions(f *Function) {
 	})
 }
 
-// deleteFunction removes a function but keeps its last version number. If numbering
-// restarted, a lagging node could serve old code as a new version.
+// deleteFunction removes a function, even if releases name it, but keeps its last version
+// number. If numbering restarted, a lagging node could serve old code as a new version.
 func (tx txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
-	f := tx.Function(key.App, key.Name)
+	f := tx.StoredFunction(key)
 	if f == nil {
 		return noFunction(key)
 	}
@@ -174,14 +185,21 @@ func (tx txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 		}
 	}
 	tx.dropTriggers(bound)
+	tx.dropFunction(f)
+	return nil
+}
+
+func (tx txn) dropFunction(f *Function) {
+	key := f.Key()
 	for _, v := range f.Versions {
 		tx.dropAssignment(v.Key)
 	}
 	tx.dropReservation(key)
 	tx.functions, _, _ = tx.functions.Delete(functionKey(key))
 	tx.retired, _, _ = tx.retired.Insert(functionKey(key), &deletedFunction{key: key, last: f.LastVersion})
-	tx.countFunctions(key.App, -1)
-	return nil
+	if !f.Dormant() {
+		tx.countFunctions(key.App, -1)
+	}
 }
 
 // deleteVersion removes a version that no alias points to. Live always points to one,

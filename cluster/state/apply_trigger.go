@@ -19,7 +19,7 @@ const (
 func triggerTable() table[*clusterpb.Trigger] {
 	return table[*clusterpb.Trigger]{
 		max: 50_000, maxBytes: maxTriggerBytes,
-		details:  "function receiver disabled source route.auth route.domains",
+		details:  "function receiver target disabled source route.auth route.domains",
 		validate: (*problems).trigger,
 		admit:    txn.admitTrigger,
 		index:    txn.indexTrigger,
@@ -36,14 +36,16 @@ func (p *problems) trigger(t *clusterpb.Trigger) {
 		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
 		p.check(!static, "a route with a static response cannot have a function")
 	} else {
-		p.check(static || t.GetRoute().GetFiles().GetBucket() != "" || t.GetReceiver() != "", "function is missing")
+		p.check(static || t.GetRoute().GetFiles().GetBucket() != "" || t.GetReceiver() != "" || t.GetTarget() != nil, "function is missing")
 	}
 	p.check(t.GetQualifier() == "" || t.GetQualifier() == Latest || isWord(t.GetQualifier(), maxAlias),
 		"qualifier %q is neither a version nor an alias", clip(t.GetQualifier()))
 	p.check(t.GetFrom() != nil, "the event source is missing")
-	if s := t.GetSource(); s != nil {
-		p.check(slices.Contains(SourceKinds(), SourceKind(s.GetKind())), "source.kind %q is not a kind of source", clip(s.GetKind()))
-		p.add(CheckSourceName(s.GetName()))
+	for _, s := range []*clusterpb.SourceRef{t.GetSource(), t.GetTarget()} {
+		if s != nil {
+			p.check(slices.Contains(SourceKinds(), SourceKind(s.GetKind())), "source.kind %q is not a kind of source", clip(s.GetKind()))
+			p.add(CheckSourceName(s.GetName()))
+		}
 	}
 }
 
@@ -58,22 +60,21 @@ func (tx txn) admitTrigger(old, t *clusterpb.Trigger) *clusterpb.Refusal {
 	return cmp.Or(tx.checkBinding(t), tx.checkDomains(t), tx.checkReceiver(t), tx.checkEngine(AppName(t.GetApp()), from.GetConnection(), "trigger/"+t.GetName()))
 }
 
-// checkBinding checks that a trigger's function and source exist, and that an exclusive
+// checkBinding checks that a trigger's function, source and target exist, and that an exclusive
 // source has no other trigger.
 func (tx txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 	app := AppName(t.GetApp())
 	if fn := (FunctionKey{App: app, Name: FunctionName(t.GetFunction())}); fn.Name != "" && tx.Function(fn.App, fn.Name) == nil {
 		return noFunction(fn)
 	}
-	var other *clusterpb.Trigger
-	if s := t.GetSource(); s != nil {
-		key := SourceKey{Kind: SourceKind(s.GetKind()), App: app, Name: s.GetName()}
-		if tx.Source(key) == nil {
+	for _, s := range []*clusterpb.SourceRef{t.GetSource(), t.GetTarget()} {
+		if s != nil && tx.Source(SourceKey{Kind: SourceKind(s.GetKind()), App: app, Name: s.GetName()}) == nil {
 			return sourceTable().missing(&clusterpb.Source{Kind: s.GetKind(), App: t.GetApp(), Name: s.GetName()})
 		}
-		if key.Kind == QueueSource {
-			other = tx.QueueTrigger(app, key.Name)
-		}
+	}
+	var other *clusterpb.Trigger
+	if s := t.GetSource(); SourceKind(s.GetKind()) == QueueSource {
+		other = tx.QueueTrigger(app, s.GetName())
 	}
 	if t.GetAsync() != nil {
 		other = tx.AsyncTrigger(FunctionKey{App: app, Name: FunctionName(t.GetFunction())})
@@ -87,7 +88,9 @@ func (tx txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 
 func (tx txn) indexTrigger(old, t *clusterpb.Trigger) {
 	for _, key := range bindings(old) {
-		tx.bound, _, _ = tx.bound.Delete(key)
+		if holder, _ := tx.bound.Get(key); holder.GetName() == old.GetName() { // a release may have passed it on
+			tx.bound, _, _ = tx.bound.Delete(key)
+		}
 	}
 	for _, key := range bindings(t) {
 		tx.bound, _, _ = tx.bound.Insert(key, t)

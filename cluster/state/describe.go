@@ -50,6 +50,10 @@ var descriptions = map[protoreflect.Name]description{
 		"deploy", "${app}", "function/${name}",
 		"config.runtime config.artifacts.digest config.artifacts.image.reference keep_live config.env_names config.secrets config.secret_files config.network config.permissions.rules",
 	},
+	"commit_release": {
+		"release", "${release.app}", "app/${release.app}",
+		"release.commit release.restores versions.function puts.resource.trigger.name deletes.resource.trigger.name deletes.resource.source.name",
+	},
 	"delete_function": {"delete", "${app}", "function/${name}", "with_triggers"},
 	"delete_version":  {"delete", "${version.app}", "function/${version.function}:${version.version}", ""},
 	"put_alias":       {"put", "${app}", "function/${function}:${alias.name}", "rollback alias.other alias.other_weight"},

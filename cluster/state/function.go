@@ -19,7 +19,7 @@ type Function struct {
 	Name FunctionName
 	// Versions is sorted by number and never empty.
 	Versions []*Version
-	// Aliases is sorted by name and always includes Live.
+	// Aliases is sorted by name, and includes Live unless the function is dormant.
 	Aliases []*Alias
 	Created time.Time
 	// Updated is the time of the last deploy or change of an alias.
@@ -62,6 +62,10 @@ type Alias struct {
 
 // Key returns the function's key.
 func (f *Function) Key() FunctionKey { return FunctionKey{App: f.App, Name: f.Name} }
+
+// Dormant reports whether a release has removed the function, or has yet to add it. Its versions
+// are stored and can run, but no name resolves to them.
+func (f *Function) Dormant() bool { return len(f.Aliases) == 0 }
 
 // Version returns the version with that number, or nil.
 func (f *Function) Version(n VersionNumber) *Version {

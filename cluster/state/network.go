@@ -71,7 +71,7 @@ func (tx txn) applyNetworkRules(app AppName, rules *clusterpb.NetworkRules) *clu
 	if err := p.err(); err != nil {
 		return invalid("%v", err)
 	}
-	for _, old := range tx.Functions(app) {
+	for _, old := range tx.StoredFunctions(app) {
 		f := old.clone()
 		for i, v := range f.Versions {
 			if cfg := tx.WithNetworkRules(f.App, v.Config); cfg != v.Config {

@@ -89,7 +89,7 @@ func (v *View) functionManages(m *Member, by *clusterpb.Actor, r proto.Message, 
 		return false
 	}
 	manage := permission.Request{Kind: s.GetKind(), App: s.GetApp(), Name: s.GetName(), Action: permission.Manage}
-	return slices.ContainsFunc(v.Functions(AppName(by.GetApp())), func(f *Function) bool {
+	return slices.ContainsFunc(v.StoredFunctions(AppName(by.GetApp())), func(f *Function) bool {
 		return slices.ContainsFunc(f.Versions, func(ver *Version) bool {
 			list := PermissionsOf(ver.Config)
 			return list != nil && m.Eligible(ver.Config) && v.Permits(f.App, list, manage) == nil

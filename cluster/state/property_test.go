@@ -20,7 +20,21 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 	number := rapid.Uint64Range(0, 5).Draw(t, "number")
 	small := rapid.Uint32Range(0, 6).Draw(t, "small")
 	var cmd *clusterpb.Command
-	switch rapid.IntRange(0, 32).Draw(t, "op") {
+	switch rapid.IntRange(0, 38).Draw(t, "op") {
+	case 33, 34:
+		cmd = deploy(fn)
+		cmd.GetDeploy().Staged = true
+	case 35, 36, 37, 38:
+		op := &clusterpb.CommitRelease{
+			Release: &clusterpb.Release{App: "shop"}, Versions: []*clusterpb.LiveVersion{{Function: fn, Version: number % 3}},
+			Function: "none", Fingerprint: New().View().Fingerprint("shop", "none"), // this never changes
+		}
+		if change := drawEventCommand(t, fn, number); small < 3 && change.GetPut() != nil {
+			op.Puts = append(op.Puts, change.GetPut())
+		} else if small < 3 && change.GetDelete() != nil {
+			op.Deletes = append(op.Deletes, change.GetDelete())
+		}
+		cmd = &clusterpb.Command{Op: &clusterpb.Command_CommitRelease{CommitRelease: op}}
 	case 29, 30:
 		cmd = Put(&clusterpb.Domain{Name: fn + ".example", App: node, Failures: small})
 		cmd.GetPut().CreateOnly = number > 2

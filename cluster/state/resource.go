@@ -16,6 +16,7 @@ import (
 // because deleting an app follows this order.
 func tables() []anyTable {
 	return []anyTable{
+		releaseTable(),
 		grantTable(),
 		triggerTable(),
 		domainTable(),

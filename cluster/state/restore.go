@@ -245,7 +245,7 @@ func (tx txn) load(rec *clusterpb.SnapshotRecord) error {
 // one version, and no dangling aliases.
 func (tx txn) loadFunction(p *clusterpb.Function) error {
 	f := functionFromPB(p)
-	ok := len(f.Versions) > 0 && f.Alias(Live) != nil
+	ok := len(f.Versions) > 0 && (f.Dormant() || f.Alias(Live) != nil)
 	for i, v := range f.Versions {
 		ok = ok && v.Config != nil && v.Key.Number <= f.LastVersion && (i == 0 || f.Versions[i-1].Key.Number < v.Key.Number)
 	}

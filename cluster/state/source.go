@@ -48,7 +48,10 @@ func SourceKeyOf(s *clusterpb.Source) SourceKey {
 // from the event system.
 func sourceTable() table[*clusterpb.Source] {
 	bound := func(v *View, s *clusterpb.Source) []*clusterpb.Trigger {
-		return slices.Collect(v.SourceTriggers(SourceKeyOf(s)))
+		is := func(ref *clusterpb.SourceRef) bool {
+			return ref.GetKind() == s.GetKind() && ref.GetName() == s.GetName()
+		}
+		return slices.DeleteFunc(v.Triggers(AppName(s.GetApp())), func(t *clusterpb.Trigger) bool { return !is(t.GetSource()) && !is(t.GetTarget()) })
 	}
 	return table[*clusterpb.Source]{
 		max:      50_000,

@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -207,7 +208,10 @@ func checkToken(t *clusterpb.Token) error {
 	p.text("ca_hash", t.GetCaHash())
 	p.check(t.GetExpiresUnixMs() >= 0, "expires_unix_ms is negative")
 	p.check(t.GetUses() <= maxMembers, "uses is %d, at most %d are allowed", t.GetUses(), maxMembers)
-	if t.GetApp() != "" {
+	if prefix, ok := strings.CutSuffix(t.GetApp(), "*"); ok {
+		p.check(prefix != "" && checkApp(prefix+"x") == nil, "%q is not the start of an app's name, followed by *", clip(t.GetApp()))
+		p.check(t.GetKind() == clusterpb.TokenKind_TOKEN_KIND_API, "only an API token can have a prefix of apps")
+	} else if t.GetApp() != "" {
 		if err := checkApp(t.GetApp()); err != nil {
 			p.errs = append(p.errs, err)
 		}

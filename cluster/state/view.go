@@ -105,19 +105,27 @@ func (v *View) FeatureLevel() uint32 { return v.level }
 // there is none yet.
 func (v *View) EventsBootstrapNode() NodeID { return v.eventsBootstrapNode }
 
-// Function returns a function, or nil. It does not allocate.
+// Function returns a function that is not dormant, or nil. It does not allocate.
 func (v *View) Function(app AppName, name FunctionName) *Function {
-	if len(app) > maxName || len(name) > maxName {
+	if f := v.StoredFunction(FunctionKey{App: app, Name: name}); f != nil && !f.Dormant() {
+		return f
+	}
+	return nil
+}
+
+// StoredFunction is like Function, but also returns a dormant one.
+func (v *View) StoredFunction(key FunctionKey) *Function {
+	if len(key.App) > maxName || len(key.Name) > maxName {
 		return nil
 	}
 	var buf [keyBuffer]byte
-	f, _ := v.functions.Get(appendFunctionKey(buf[:0], app, name))
+	f, _ := v.functions.Get(appendFunctionKey(buf[:0], key.App, key.Name))
 	return f
 }
 
-// Version returns a version, or nil. It does not allocate.
+// Version returns a version, even of a dormant function, or nil. It does not allocate.
 func (v *View) Version(key VersionKey) *Version {
-	f := v.Function(key.App, key.Function)
+	f := v.StoredFunction(key.FunctionKey())
 	if f == nil {
 		return nil
 	}
@@ -127,7 +135,7 @@ func (v *View) Version(key VersionKey) *Version {
 // FunctionCreated returns when a function was created, in Unix milliseconds but at least 1, or 0 if
 // it does not exist. That tells it from a deleted function with the same name.
 func (v *View) FunctionCreated(key FunctionKey) int64 {
-	if f := v.Function(key.App, key.Name); f != nil {
+	if f := v.StoredFunction(key); f != nil {
 		return max(millis(f.Created), 1)
 	}
 	return 0
@@ -137,8 +145,13 @@ func (v *View) FunctionCreated(key FunctionKey) int64 {
 // of one store.
 func (v *View) SameFunctions(other *View) bool { return other != nil && v.functions == other.functions }
 
-// Functions returns an app's functions, sorted by name. An empty app matches all apps.
+// Functions returns an app's functions that are not dormant, sorted by name. An empty app matches all apps.
 func (v *View) Functions(app AppName) []*Function {
+	return slices.DeleteFunc(v.StoredFunctions(app), (*Function).Dormant)
+}
+
+// StoredFunctions is like Functions, but includes the dormant ones.
+func (v *View) StoredFunctions(app AppName) []*Function {
 	if app == "" {
 		return slices.Collect(all(v.functions, ""))
 	}

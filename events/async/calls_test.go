@@ -71,7 +71,7 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	cfg.Notify = func(context.Context, string, string, notify.Event) error { return errors.ErrUnsupported }
 	cfg.Rules = rules
 	cfg.Exists = func(string, dispatch.Destination) bool { return true }
-	cfg.Ordered = func(string, string) bool { return false }
+	cfg.Queue = func(string, string) (bool, time.Duration) { return false, 0 }
 	cfg.Registerer, cfg.Logger = prometheus.NewRegistry(), zerolog.New(zerolog.NewTestWriter(t))
 	d, err := dispatch.New(cfg)
 	if err != nil {

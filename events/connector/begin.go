@@ -55,20 +55,21 @@ func feedOfTrigger(view *state.View, t *clusterpb.Trigger) *Feed {
 }
 
 // proposed returns the feed of a trigger or source that is about to be stored, with the group
-// that it already has. It refuses a named group that another trigger has.
-func proposed(view *state.View, t *clusterpb.Trigger, s *clusterpb.Source) (*Feed, error) {
+// that it has now. It refuses a named group that another trigger has in view.
+func proposed(now, view *state.View, t *clusterpb.Trigger, s *clusterpb.Source) (*Feed, error) {
 	if t == nil {
 		return FeedOf(nil, s), nil
 	}
 	t = proto.CloneOf(t)
 	_, from := state.RemoteOf(t)
+	old := now.Trigger(state.AppName(t.GetApp()), t.GetName())
+	if _, was := state.RemoteOf(old); proto.Equal(was, from) && proto.Equal(old.GetSource(), t.GetSource()) {
+		t.BoundUnixMs = old.GetBoundUnixMs()
+	}
 	for _, other := range view.Triggers(state.AppName(t.GetApp())) {
-		switch kind, was := state.RemoteOf(other); {
-		case other.GetName() == t.GetName():
-			if proto.Equal(was, from) && proto.Equal(other.GetSource(), t.GetSource()) {
-				t.BoundUnixMs = other.GetBoundUnixMs()
-			}
-		case from.GetGroup() != "" && was.GetGroup() == from.GetGroup() && was.GetConnection() == from.GetConnection() && (kind == "kafka" || was.GetName() == from.GetName()):
+		kind, was := state.RemoteOf(other)
+		if other.GetName() != t.GetName() && from.GetGroup() != "" && was.GetGroup() == from.GetGroup() &&
+			was.GetConnection() == from.GetConnection() && (kind == "kafka" || was.GetName() == from.GetName()) {
 			return nil, fmt.Errorf("trigger %s already has the group %s; choose another name", other.GetName(), from.GetGroup())
 		}
 	}

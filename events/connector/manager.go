@@ -99,7 +99,7 @@ func revisionOf(view *state.View, c *clusterpb.Connection) revision {
 	rules := view.NetworkPolicy(app, nil)
 	return revision{
 		c.GetApp(), c.GetName(), c.GetRevision(), view.Secret(app, c.GetPasswordSecret()).GetRevision(),
-		view.Secret(app, c.GetKeySecret()).GetRevision(), fmt.Sprint(rules.AppCeiling, rules.ClusterCeiling, rules.Private, rules.ClusterPrivate),
+		view.Secret(app, c.GetKeySecret()).GetRevision(), fmt.Sprint(c.GetUrl(), rules.AppCeiling, rules.ClusterCeiling, rules.Private, rules.ClusterPrivate),
 	}
 }
 
@@ -215,11 +215,10 @@ func (m *Manager) Check(ctx context.Context, c *clusterpb.Connection) error {
 	return client.Check(ctx, nil)
 }
 
-// CheckFeed tests a trigger or a source that is about to be stored. One of them may be nil. After
-// [state.ErrPaused] it may still be stored, because it asks nothing new of its server.
-func (m *Manager) CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *clusterpb.Source) error {
-	view := m.cfg.View()
-	f, err := proposed(view, t, s)
+// CheckFeed tests a trigger or a source that is about to be stored. One of them may be nil. view
+// has its connection and source. After [state.ErrPaused] it may still be stored, because it asks nothing new of its server.
+func (m *Manager) CheckFeed(ctx context.Context, view *state.View, t *clusterpb.Trigger, s *clusterpb.Source) error {
+	f, err := proposed(m.cfg.View(), view, t, s)
 	if err != nil {
 		return err
 	}
@@ -232,12 +231,17 @@ func (m *Manager) CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *cluste
 		return nil
 	} else if v, err := view.Resolve(state.AppName(f.App), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err == nil && v.Config.GetJob() && engine != nil && engine.NoJobs {
 		return fmt.Errorf("starting a job from %s is %w; let a function pass the work to a queue", engine.Name, ErrRefused)
-	} else if err := paused(view, f); err != nil && !f.unchanged(view) {
+	} else if err := paused(view, f); err != nil && !f.unchanged(m.cfg.View()) {
 		return errdefs.New(errdefs.ErrConflict, "its server cannot be checked: "+err.Error())
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	return m.use(ctx, f.App, f.Connection, func(c Client) error { return c.Check(ctx, f) })
+	client, done, err := m.borrow(ctx, view, f.App, f.Connection)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return client.Check(ctx, f)
 }
 
 // AwaitSource waits until the changes that a source copies are safe from being missed. The

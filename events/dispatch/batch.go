@@ -105,6 +105,11 @@ func (b *batch) unfinished(i int) bool {
 func (b *batch) deliver(ctx context.Context, indexes []int) {
 	if indexes = b.holdBack(indexes); len(indexes) == 0 {
 		return
+	} else if b.rule.Target != nil {
+		for _, i := range indexes {
+			b.outcomes[i] = b.relay(ctx, i)
+		}
+		return
 	}
 	req, err := b.request(indexes...)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
@@ -54,9 +55,9 @@ type Config struct {
 	Permit func(app, function string, to Destination) error
 	// Exists reports whether a destination exists in an app. It is not called for URLs.
 	Exists func(app string, to Destination) bool
-	// Ordered reports whether a queue orders all its messages, including those without
-	// a key.
-	Ordered func(app, queue string) bool
+	// Queue reports whether a queue orders all its messages, including those without a key,
+	// and how long it delays new ones.
+	Queue func(app, name string) (ordered bool, delay time.Duration)
 
 	// Slots limits the messages in flight on this node. The default is 16,384. A low
 	// value leaves the node idle while functions are blocked. A message takes another
@@ -89,7 +90,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.Notify != nil, "Notify: is required")
 	errs.Check(c.Rules != nil, "Rules: is required")
 	errs.Check(c.Exists != nil, "Exists: is required")
-	errs.Check(c.Ordered != nil, "Ordered: is required")
+	errs.Check(c.Queue != nil, "Queue: is required")
 	errs.Check(c.Registerer != nil, "Registerer: is required")
 	errs.Check(c.Clock != nil, "Clock: is required")
 	errs.Check(c.Slots > 0, "Slots: must be positive")

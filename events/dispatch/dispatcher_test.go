@@ -116,7 +116,7 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		cfg.Notify = func(_ context.Context, _, receiver string, e notify.Event) error { return b.notify(receiver, e) }
 		cfg.Rules = func(queue string) *Rule { return b.rules[queue] }
 		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
-		cfg.Ordered = func(_, queue string) bool { return queue == "ordered" }
+		cfg.Queue = func(_, name string) (bool, time.Duration) { return name == "ordered", 0 }
 		cfg.Registerer = prometheus.NewRegistry()
 		cfg.Budget, cfg.Slots = budget.New(128<<20), testSlots
 		d, err := New(cfg)

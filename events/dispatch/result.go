@@ -1,7 +1,6 @@
 package dispatch
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -116,7 +115,7 @@ func Cancelled(r *Rule, m *eventspb.Stored, now time.Time) (*eventspb.Put, error
 func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte, error) {
 	m := t.GetMessage()
 	out := format.Outcome{
-		RequestID: m.GetId(), Function: cmp.Or(r.Function, r.Receiver), Version: r.Qualifier, Condition: o.condition,
+		RequestID: m.GetId(), Function: r.recipient(), Version: r.Qualifier, Condition: o.condition,
 		Attempts: int(o.attempts(t)), Time: now, Payload: m.GetBody(),
 	}
 	if q := m.GetAttributes()[attrQualifier]; out.Version == "" && q != "" {

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"time"
@@ -16,6 +17,8 @@ type Rule struct {
 	App, Function, Qualifier string
 	// Receiver, if set, is the connection that gets the messages instead of a function.
 	Receiver string
+	// Target, if set, is the queue, topic, bus or stream that gets them instead.
+	Target *Destination
 	// Payload encodes a batch as the function's input. If it is nil, a single message's
 	// body is passed unchanged.
 	Payload func(queue string, batch []*eventspb.Delivery) (*Payload, error)
@@ -39,6 +42,14 @@ type Rule struct {
 	// ResultRetention is how long the result is stored under the message's ID; 0
 	// disables results.
 	ResultRetention time.Duration
+}
+
+// recipient returns the name of the function, connection or source that gets the messages.
+func (r *Rule) recipient() string {
+	if r.Target != nil {
+		return r.Target.Name
+	}
+	return cmp.Or(r.Function, r.Receiver)
 }
 
 // Payload is a function's input.

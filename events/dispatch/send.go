@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +22,7 @@ import (
 // and missing or forbidden destinations go through the function's send queue, so they are
 // retried and dead-lettered instead of lost.
 func (d *Dispatcher) forward(from *Rule, to Destination, m *eventspb.Message) *eventspb.Append {
-	app, function, sender := from.App, cmp.Or(from.Function, from.Receiver), ""
+	app, function, sender := from.App, from.recipient(), ""
 	if from.Function != "" {
 		sender = from.Function + ":" + from.Qualifier
 	}
@@ -52,13 +51,47 @@ func (d *Dispatcher) direct(app string, to Destination, m *eventspb.Message) *ev
 		}
 		return &eventspb.Append{Queue: events.Name(events.KindAsync, app, name), Message: events.Encode(m)}
 	case ToQueue:
-		if m.GetKey() == "" && d.cfg.Ordered(app, to.Name) {
+		ordered, delay := d.cfg.Queue(app, to.Name)
+		if ordered && m.GetKey() == "" {
 			m.Key = events.KeyOrdered
 		}
-		return &eventspb.Append{Queue: events.Name(events.KindQueue, app, to.Name), Message: events.Encode(m)}
+		return &eventspb.Append{Queue: events.Name(events.KindQueue, app, to.Name), Message: events.Encode(m), DelayMs: delay.Milliseconds()}
 	default: // topic, bus and stream match their events.Kind names
 		return &eventspb.Append{Stream: events.Name(events.Kind(to.Kind), app, to.Name), Message: events.Encode(m)}
 	}
+}
+
+// relay returns the outcome that appends a task's event to the rule's target. The append commits
+// with the settlement, so within the cluster each event moves once, and keys keep their order.
+func (b *batch) relay(ctx context.Context, i int) outcome {
+	to, from := *b.rule.Target, b.tasks[i].GetMessage()
+	if !b.d.cfg.Exists(b.rule.App, to) {
+		return outcome{kind: notStarted, reason: fmt.Sprintf("there is no %s %s", to.Kind, to.Name)}
+	}
+	p, err := b.rule.Payload(b.queue, []*eventspb.Delivery{b.tasks[i].Delivery})
+	if err != nil {
+		return encodeFailed(err)
+	}
+	unchanged := bytes.Equal(p.Body, from.GetBody())
+	if unchanged && from.GetBlob() != "" {
+		p.Body = nil
+	}
+	m, err := b.d.message(ctx, from, p.ContentType, p.Body, b.d.cfg.Clock.Now())
+	if err != nil {
+		return outcome{kind: notStarted, reason: err.Error()}
+	} else if unchanged {
+		m.Tombstone = from.GetTombstone()
+		if from.GetBlob() != "" {
+			m.Blob, m.BlobBytes = from.GetBlob(), from.GetBlobBytes()
+		}
+	}
+	m.Id, m.Key, m.Barrier = from.GetId(), from.GetKey(), from.GetBarrier()
+	for name, value := range from.GetAttributes() {
+		if _, set := m.Attributes[name]; !set && (events.Portable(name) || name == events.AttrCaller) {
+			m.Attributes[name] = value
+		}
+	}
+	return outcome{kind: succeeded, next: b.d.direct(b.rule.App, to, m)}
 }
 
 // SendAttempts is the default number of attempts to reach a server outside the cluster.

@@ -119,10 +119,10 @@ func (b *Bindings) Exists(app string, to dispatch.Destination) bool {
 	return destinationExists(b.view(), state.AppName(app), &clusterpb.Destination{Kind: to.Kind, Name: to.Name})
 }
 
-// Ordered reports whether a queue orders all its messages. It implements
-// dispatch.Config.Ordered.
-func (b *Bindings) Ordered(app, queue string) bool {
-	return b.view().Source(state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: queue}).GetOrdered()
+// Queue implements dispatch.Config.Queue.
+func (b *Bindings) Queue(app, name string) (ordered bool, delay time.Duration) {
+	s := b.view().Source(state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: name})
+	return s.GetOrdered(), millis(s.GetDelayMs())
 }
 
 // ResultRetention is how long the result of an asynchronous call is kept.
@@ -133,7 +133,7 @@ func newBinding(t *clusterpb.Trigger, format string, schemas *schema.Validator) 
 	r := t.GetRetry()
 	b := &binding{rule: &dispatch.Rule{
 		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Receiver: t.GetReceiver(),
-		Partial: t.GetAsync() == nil && t.GetReceiver() == "",
+		Partial: t.GetAsync() == nil && t.GetFunction() != "",
 		Retry: dispatch.Retry{
 			Attempts: int(r.GetAttempts()), MinBackoff: millis(r.GetMinBackoffMs()), MaxBackoff: millis(r.GetMaxBackoffMs()), MaxAge: millis(r.GetMaxAgeMs()),
 		},
@@ -153,6 +153,11 @@ func newBinding(t *clusterpb.Trigger, format string, schemas *schema.Validator) 
 	if t.GetAsync() != nil {
 		b.rule.ResultRetention = ResultRetention
 		return b
+	}
+	if to := t.GetTarget(); to != nil {
+		b.rule.Target = &dispatch.Destination{Kind: to.GetKind(), Name: to.GetName()}
+		t = proto.CloneOf(t)
+		t.Batch = 1 // a batch only shares its write
 	}
 	source := resolve(t)
 	b.rule.Payload = payloadOf(source, format)

@@ -17,7 +17,7 @@ import (
 )
 
 // Parse builds a trigger from user input, validates it and applies the defaults. function
-// is NAME[:QUALIFIER] or connection/NAME. Every trigger must pass through Parse before it is
+// is NAME[:QUALIFIER], connection/NAME or a source as KIND/NAME. Every trigger must pass through Parse before it is
 // proposed: the state machine checks only names, references and size.
 func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, error) {
 	k, err := Select(in)
@@ -25,10 +25,15 @@ func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, er
 		return nil, err
 	}
 	t := &clusterpb.Trigger{App: app, Name: name}
-	if receiver, ok := strings.CutPrefix(function, receiverPrefix); ok {
-		t.Receiver = receiver
-	} else {
+	switch kind, target, qualified := strings.Cut(function, "/"); {
+	case !qualified:
 		t.Function, t.Qualifier, _ = strings.Cut(function, ":")
+	case kind == dispatch.ToConnection:
+		t.Receiver = target
+	case slices.Contains([]string{dispatch.ToQueue, dispatch.ToTopic, dispatch.ToBus, dispatch.ToStream}, kind) && state.CheckSourceName(target) == nil:
+		t.Target = &clusterpb.SourceRef{Kind: kind, Name: target}
+	default:
+		return nil, fmt.Errorf("%.100q cannot receive events: want a function of the app, queue/NAME, topic/NAME, bus/NAME, stream/NAME or connection/NAME", function)
 	}
 	settings := k.bind(t)
 	if err := k.read(in, settings, Kind.Settings); err != nil {
@@ -45,12 +50,12 @@ func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, er
 	return t, err
 }
 
-const receiverPrefix = dispatch.ToConnection + "/"
-
-// Target returns the function or connection that receives t's events, as Parse accepts it.
+// Target returns the function, connection or source that receives t's events, as Parse accepts it.
 func Target(t *clusterpb.Trigger) string {
 	if t.GetReceiver() != "" {
-		return receiverPrefix + t.GetReceiver()
+		return dispatch.ToConnection + "/" + t.GetReceiver()
+	} else if t.GetTarget() != nil {
+		return nameOf(t.GetTarget())
 	}
 	return strings.TrimSuffix(t.GetFunction()+":"+t.GetQualifier(), ":")
 }
@@ -159,6 +164,8 @@ func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 		if err := checkRoute(view, t); err != nil {
 			return err
 		}
+	} else if path := loopOf(view, t); path != nil {
+		return fmt.Errorf("events would go round in a loop: %s", strings.Join(path, " -> "))
 	}
 	if t.GetFunction() == "" || view.Function(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction())) == nil {
 		return nil // the state machine reports a missing function
@@ -172,6 +179,39 @@ func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 	}
 	return nil
 }
+
+// loopOf returns the sources through which triggers would bring t's events back to it, or nil. Loops
+// through functions or servers end at plugins.MaxDepth instead.
+func loopOf(view *state.View, t *clusterpb.Trigger) []string {
+	if t.GetSource() == nil || t.GetTarget() == nil {
+		return nil
+	}
+	start, seen := nameOf(t.GetSource()), map[string]bool{}
+	var follow func(to *clusterpb.SourceRef) []string
+	follow = func(to *clusterpb.SourceRef) []string {
+		name := nameOf(to)
+		if name == start {
+			return []string{name}
+		} else if to == nil || seen[name] {
+			return nil
+		}
+		seen[name] = true
+		for next := range view.SourceTriggers(state.SourceKey{Kind: state.SourceKind(to.GetKind()), App: state.AppName(t.GetApp()), Name: to.GetName()}) {
+			if next.GetName() == t.GetName() { // t replaces it
+				continue
+			} else if rest := follow(next.GetTarget()); rest != nil {
+				return append([]string{name}, rest...)
+			}
+		}
+		return nil
+	}
+	if rest := follow(t.GetTarget()); rest != nil {
+		return append([]string{start}, rest...)
+	}
+	return nil
+}
+
+func nameOf(s *clusterpb.SourceRef) string { return s.GetKind() + "/" + s.GetName() }
 
 // Warnings lists the resources that a trigger refers to but that do not exist yet.
 // These are not errors, so resources can be created in any order.
@@ -227,4 +267,22 @@ func SendRequest(app string, to dispatch.Destination) permission.Request {
 		return permission.Request{Kind: to.Kind, App: app, Name: name, Action: permission.Invoke}
 	}
 	return permission.Request{Kind: to.Kind, App: app, Name: to.Name, Action: permission.Send}
+}
+
+// SourcesOf returns, as KIND/NAME, the sources from which t reads and to which it writes.
+func SourcesOf(t *clusterpb.Trigger) (all []string) {
+	for _, s := range []*clusterpb.SourceRef{t.GetSource(), t.GetTarget()} {
+		if s != nil {
+			all = append(all, nameOf(s))
+		}
+	}
+	if name, _, _ := strings.Cut(t.GetRoute().GetFiles().GetBucket(), "/"); name != "" {
+		all = append(all, "bucket/"+name)
+	}
+	for _, to := range []*clusterpb.Destination{t.GetOnSuccess(), t.GetOnFailure()} {
+		if Lookup(to.GetKind()).HasSource() {
+			all = append(all, to.GetKind()+"/"+to.GetName())
+		}
+	}
+	return all
 }

@@ -34,5 +34,5 @@ type SourceSpec struct {
 }
 
 func triggerSpec() setting.List {
-	return append(setting.List{{Name: "function", Value: new(string), Help: "function to call: NAME[:QUALIFIER], or connection/NAME"}}, AllSettings()...)
+	return append(setting.List{{Name: "function", Value: new(string), Help: "function to call: NAME[:QUALIFIER]. Or connection/NAME, or a source as KIND/NAME"}}, AllSettings()...)
 }

@@ -17,6 +17,8 @@ const (
 	// fallbackPerNode applies when the capacity is unknown: for outgoing requests and
 	// deleted functions.
 	fallbackPerNode = 16
+	// forwardsPerNode applies to a trigger that feeds a source. Their writes share disk syncs.
+	forwardsPerNode = 256
 	// prefetch is the number of deliveries per call that a function's limits allow. More
 	// would only wait.
 	prefetch = 4
@@ -90,7 +92,9 @@ func (b *Bindings) bindOnce(view *state.View, t *clusterpb.Trigger) *binding {
 func defaultInFlight(view *state.View, t *clusterpb.Trigger) int {
 	nodes, batch := max(view.MemberCount(), 1), max(int(t.GetBatch()), 1)
 	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
-	if err != nil {
+	if t.GetTarget() != nil {
+		return nodes * max(forwardsPerNode, batch)
+	} else if err != nil {
 		return nodes * fallbackPerNode * batch
 	}
 	eligible := 0

@@ -161,7 +161,7 @@ func checkRoute(view *state.View, t *clusterpb.Trigger) error {
 	for _, host := range hostsOf(t) {
 		routes := []route.Route{routeOf(t)}
 		for other := range view.Routes(state.AppName(t.GetApp())) {
-			if other.GetName() != t.GetName() && slices.Contains(hostsOf(other), host) {
+			if other.GetName() != t.GetName() && !other.GetDisabled() && !t.GetDisabled() && slices.Contains(hostsOf(other), host) {
 				routes = append(routes, routeOf(other))
 			}
 		}

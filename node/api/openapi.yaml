@@ -518,6 +518,7 @@ paths:
       tags: [apps]
   /v1/apps/{app}:
     delete:
+      description: It needs an admin, or a deploy token for a prefix of apps.
       operationId: deleteApp
       parameters: [{$ref: '#/components/parameters/path.app'}]
       responses:
@@ -1366,6 +1367,105 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Finds the layers that an app has neither uploaded nor deployed, even if another app has them
       tags: [functions]
+  /v1/apps/{app}/plan:
+    post:
+      description: Its error lists every missing secret, domain and permission. Create a staged version of each function that has a step, and then call CreateRelease.
+      operationId: planRelease
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/AppSpec'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Plan'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Compares an app with a description, and changes nothing
+      tags: [releases]
+  /v1/apps/{app}/releases:
+    get:
+      operationId: releases
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Release'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists an app's last ten releases, newest first
+      tags: [releases]
+    post:
+      description: It creates no release if nothing changes, so repeating it is safe.
+      operationId: createRelease
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ReleaseRequest'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Plan'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Makes all changes of a plan at once, and waits until the app's sources capture events
+      tags: [releases]
+  /v1/apps/{app}/releases/{release}:
+    get:
+      operationId: release
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: release, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Release'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes a release
+      tags: [releases]
+  /v1/apps/{app}/rollback:
+    post:
+      description: It keeps the sources, and pauses newer triggers. Repeating it is safe if the request names the release.
+      operationId: rollbackApp
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/AppRollback'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Plan'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns an app to the versions and triggers of an earlier release
+      tags: [releases]
   /v1/apps/{app}/secrets:
     get:
       operationId: secrets
@@ -2001,7 +2101,9 @@ paths:
       tags: [tokens]
   /v1/code:
     post:
+      description: A token for a prefix of apps must name the app.
       operationId: upload
+      parameters: [{$ref: '#/components/parameters/app'}]
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
         "201":
@@ -3038,6 +3140,169 @@ components:
           description: '`storage` is absent while the event system is unavailable.'
       required: [name, functions, created, limits, revision]
       type: object
+    AppFunction:
+      description: AppFunction is a function of an AppSpec.
+      properties:
+        affinity: {description: Send calls with the same key to the same node., type: boolean}
+        artifacts:
+          description: '`artifacts` holds the code, at most one artifact per platform.'
+          items: {$ref: '#/components/schemas/Artifact'}
+          type: array
+        burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
+        concurrency:
+          description: Number of calls that one instance handles at a time; by default up to 256 for Go, Node.js, Python and gRPC plugins, 80 for http, otherwise 1.
+          minimum: 0
+          type: integer
+        description: {description: Free-form description., type: string}
+        env: {additionalProperties: {type: string}, description: Environment variables., type: object}
+        handler:
+          description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
+          type: string
+        idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
+        idle_ttl_ms: {description: How long an idle instance is kept (default 10m)., minimum: 0, type: integer}
+        job:
+          description: Run every call in the background, in an instance of its own, for up to 24 hours.
+          type: boolean
+        labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
+        max:
+          description: Maximum number of instances across the cluster (default limited by memory).
+          minimum: 0
+          type: integer
+        max_concurrency:
+          description: Limit on work in progress (concurrent calls across the cluster; default unlimited).
+          minimum: 0
+          type: integer
+        max_queued:
+          description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
+          minimum: 0
+          type: integer
+        memory_bytes:
+          description: Memory limit of each instance (default 256MiB; at least 16MiB).
+          minimum: 0
+          type: integer
+        min: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
+        min_sandbox:
+          description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, limited; default none).
+          enum: [none, hidden, isolated, limited]
+          type: string
+        network:
+          description: 'What the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another).'
+          items: {type: string}
+          type: array
+        node_selector:
+          additionalProperties: {type: string}
+          description: '`labels` that a node must have to run the function.'
+          type: object
+        permissions:
+          description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
+          items: {type: string}
+          type: array
+        provisioned:
+          description: '`provisioned` keeps instances warm on a schedule.'
+          items: {$ref: '#/components/schemas/Provision'}
+          type: array
+        rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
+        runtime: {description: '`runtime` of the function.', type: string}
+        secret_files:
+          description: '`secrets` to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME.'
+          items: {type: string}
+          type: array
+        secrets:
+          description: '`secrets` of the app to set as variables, each as NAME or VARIABLE=NAME.'
+          items: {type: string}
+          type: array
+        start_timeout_ms:
+          description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+          minimum: 0
+          type: integer
+        timeout_ms:
+          description: 'Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).'
+          minimum: 0
+          type: integer
+        version:
+          description: '`version` is the staged version that the plan has asked for. It is 0 in the request for that plan.'
+          minimum: 0
+          type: integer
+      required: [artifacts]
+      type: object
+    AppRollback:
+      description: AppRollback returns an app to an earlier release.
+      properties:
+        base: {description: '`base`, if set, is that of the plan.', type: string}
+        dry_run: {description: '`dry_run` only returns the plan.', type: boolean}
+        no_check: {description: '`no_check` skips the start of the release''s versions.', type: boolean}
+        to:
+          description: '`to` is the release. The default is the one before the current one.'
+          minimum: 0
+          type: integer
+      type: object
+    AppSource:
+      description: AppSource is a source of an AppSpec.
+      properties:
+        connection: {description: '`connection` to the server that holds the events.', type: string}
+        delay_ms:
+          description: How long to delay the delivery of a new message (at most 168h).
+          minimum: 0
+          type: integer
+        description: {description: Free-form description., type: string}
+        given:
+          description: '`given` names the settings to apply with [AppSpec.Only], as in covey.yaml. The others keep their values.'
+          items: {type: string}
+          type: array
+        item_ttl_ms:
+          description: Lifetime of items that are written without a TTL (at most 87600h).
+          minimum: 0
+          type: integer
+        max_receives:
+          description: Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).
+          minimum: 0
+          type: integer
+        ordered: {description: Deliver messages in order even if they have no key., type: boolean}
+        remote:
+          description: Name of the topic or stream on the connection's server (default the source's name).
+          type: string
+        retention_ms:
+          description: How long events are retained for reading and replay (at least 1s; at most 8760h).
+          minimum: 0
+          type: integer
+        tables:
+          description: '`tables` whose changes become events, each as TABLE or SCHEMA.TABLE.'
+          items: {type: string}
+          type: array
+        visibility_timeout_ms:
+          description: How long a received message stays hidden from other consumers (default 30s; at most 12h).
+          minimum: 0
+          type: integer
+      type: object
+    AppSpec:
+      description: AppSpec is what an app should consist of. A release removes the functions, triggers and sources that it leaves out, unless `only` is set.
+      properties:
+        connections:
+          additionalProperties: {$ref: '#/components/schemas/ConnectionSpec'}
+          description: '`connections` defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.'
+          type: object
+        fail_on:
+          description: '`fail_on` is a threshold as in AdvisoryPolicy, for the functions that get no new version.'
+          type: string
+        force: {description: '`force` plans a new version of every function.', type: boolean}
+        functions: {additionalProperties: {$ref: '#/components/schemas/AppFunction'}, type: object}
+        only:
+          description: '`only` limits the release to one function, its triggers and the sources that they use.'
+          type: string
+        prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
+        secrets:
+          description: '`secrets` names those that must exist, besides the ones that functions and connections name.'
+          items: {type: string}
+          type: array
+        sources:
+          additionalProperties: {$ref: '#/components/schemas/AppSource'}
+          description: '`sources` are keyed by KIND/NAME.'
+          type: object
+        triggers:
+          additionalProperties: {$ref: '#/components/schemas/TriggerSpec'}
+          description: '`triggers` may use sources that are not listed. Those keep their settings, or get the defaults.'
+          type: object
+      type: object
     Artifact:
       description: Artifact is the code of a version for one operating system and architecture.
       properties:
@@ -3474,6 +3739,9 @@ components:
           description: '`secrets` of the app to set as variables, each as NAME or VARIABLE=NAME.'
           items: {type: string}
           type: array
+        staged:
+          description: '`staged` is like `keep_live`, but a new function does not appear until a release names the version.'
+          type: boolean
         start_timeout_ms:
           description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
           minimum: 0
@@ -4035,6 +4303,37 @@ components:
         version: {minimum: 0, type: integer}
       required: [node, name, sandbox, app, function, version, instances, starting, in_flight, queued]
       type: object
+    Plan:
+      description: Plan lists what a release changes.
+      properties:
+        app: {type: string}
+        base: {description: '`base` identifies the state to which the steps apply.', type: string}
+        release:
+          description: '`release` is the app''s current release once the plan is committed, and 0 before.'
+          minimum: 0
+          type: integer
+        restores: {description: '`restores` is the release that a rollback returns to.', minimum: 0, type: integer}
+        steps: {items: {$ref: '#/components/schemas/PlanStep'}, type: array}
+        versions:
+          additionalProperties: {minimum: 0, type: integer}
+          description: '`versions` holds the live version of each function afterwards, if it exists yet.'
+          type: object
+        warnings: {items: {type: string}, type: array}
+      required: [app, steps, base]
+      type: object
+    PlanStep:
+      description: PlanStep changes one part of an app.
+      properties:
+        action: {enum: [new, changed, removed, paused], type: string}
+        changes: {items: {$ref: '#/components/schemas/Change'}, type: array}
+        deletes:
+          description: '`deletes` describes the data that the step deletes, which needs a confirmation.'
+          type: string
+        kind: {description: '`kind` is function, trigger, connection, domain or a kind of source.', type: string}
+        name: {type: string}
+        text: {description: '`text` describes the step in one line.', type: string}
+      required: [action, kind, name, text]
+      type: object
     Platform:
       description: Platform is a kind of node that code is built for.
       properties:
@@ -4233,6 +4532,61 @@ components:
         - bytes_out
         - attempts
         - usage
+      type: object
+    Release:
+      description: Release is what was live in an app after a deploy or a rollback.
+      properties:
+        app: {type: string}
+        by: {description: '`by` describes the token that made it.', type: string}
+        changes: {items: {type: string}, type: array}
+        commit: {type: string}
+        created: {format: date-time, type: string}
+        release: {minimum: 0, type: integer}
+        restores:
+          description: '`restores` is the release that it returned to, if it is a rollback.'
+          minimum: 0
+          type: integer
+        triggers: {items: {type: string}, type: array}
+        versions: {additionalProperties: {minimum: 0, type: integer}, type: object}
+      required: [app, release, created, changes]
+      type: object
+    ReleaseRequest:
+      description: ReleaseRequest commits a plan.
+      properties:
+        base:
+          description: '`base` is that of the Plan. The request fails with 409 if the app has changed since.'
+          type: string
+        commit: {description: '`commit` is the Git commit, for display.', type: string}
+        confirmed:
+          description: '`confirmed` lists, as KIND/NAME, the steps that may delete data.'
+          items: {type: string}
+          type: array
+        connections:
+          additionalProperties: {$ref: '#/components/schemas/ConnectionSpec'}
+          description: '`connections` defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.'
+          type: object
+        fail_on:
+          description: '`fail_on` is a threshold as in AdvisoryPolicy, for the functions that get no new version.'
+          type: string
+        force: {description: '`force` plans a new version of every function.', type: boolean}
+        functions: {additionalProperties: {$ref: '#/components/schemas/AppFunction'}, type: object}
+        only:
+          description: '`only` limits the release to one function, its triggers and the sources that they use.'
+          type: string
+        prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
+        secrets:
+          description: '`secrets` names those that must exist, besides the ones that functions and connections name.'
+          items: {type: string}
+          type: array
+        sources:
+          additionalProperties: {$ref: '#/components/schemas/AppSource'}
+          description: '`sources` are keyed by KIND/NAME.'
+          type: object
+        triggers:
+          additionalProperties: {$ref: '#/components/schemas/TriggerSpec'}
+          description: '`triggers` may use sources that are not listed. Those keep their settings, or get the defaults.'
+          type: object
+      required: [base]
       type: object
     Removal:
       description: Removal is the progress of a node's deletion.
@@ -4850,7 +5204,9 @@ components:
           description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
           enum: [auto, raw, lambda, cloudevents, google]
           type: string
-        function: {description: '`function` to call: NAME[:QUALIFIER], or connection/NAME.', type: string}
+        function:
+          description: '`function` to call: NAME[:QUALIFIER]. Or connection/NAME, or a source as KIND/NAME.'
+          type: string
         group:
           description: Name of the consumer group or durable consumer, which Covey continues and never deletes (default a new one).
           type: string
@@ -4996,7 +5352,9 @@ components:
           description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
           enum: [auto, raw, lambda, cloudevents, google]
           type: string
-        function: {description: '`function` to call: NAME[:QUALIFIER], or connection/NAME.', type: string}
+        function:
+          description: '`function` to call: NAME[:QUALIFIER]. Or connection/NAME, or a source as KIND/NAME.'
+          type: string
         group:
           description: Name of the consumer group or durable consumer, which Covey continues and never deletes (default a new one).
           type: string

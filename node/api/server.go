@@ -131,6 +131,13 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	}
 	s.port.ServeDomain = calls.ServeDomain
 	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, AppsDomain: cfg.AppsDomain, Clock: cfg.Clock}
+	deployer := &deploy.Deployer{
+		View: cfg.Control.View, Storage: cfg.Storage, Scanner: cfg.Scanner, Secrets: cfg.Secrets, CheckStart: cfg.Instances.CheckStart,
+		Missing: cfg.Code.Missing, MaxCode: cfg.MaxCode,
+	}
+	triggers := &management.Triggers{
+		Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Connector: cfg.Connector, Clock: cfg.Clock, Logger: cfg.Logger,
+	}
 	for _, subject := range []interface{ Routes() []rest.Route }{
 		calls,
 		domains,
@@ -138,17 +145,13 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Connector: cfg.Connector},
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Events: cfg.Events,
-			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: &deploy.Deployer{
-				View: cfg.Control.View, Storage: cfg.Storage, Scanner: cfg.Scanner, Secrets: cfg.Secrets, CheckStart: cfg.Instances.CheckStart,
-				Missing: cfg.Code.Missing, MaxCode: cfg.MaxCode,
-			},
+			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: deployer,
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Secrets{Store: cfg.Secrets, RotateKey: cfg.RotateKey},
 		management.Connections{Connector: cfg.Connector, Notifier: cfg.Notifier, Clock: cfg.Clock},
-		&management.Triggers{
-			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Connector: cfg.Connector, Clock: cfg.Clock, Logger: cfg.Logger,
-		},
+		triggers,
+		&management.Releases{Triggers: triggers, Deployer: deployer},
 		&management.Cluster{
 			Control: cfg.Control, Health: cfg.Inspector, Retirer: cfg.Retirer, Lost: cfg.Lost, Backup: cfg.Backup, Logger: cfg.Logger,
 		},

@@ -55,7 +55,7 @@ const Cluster state.AppName = ""
 type Principal struct {
 	// ID is the public id of the caller's token or access key, for records and logs.
 	ID state.TokenID
-	// App restricts the caller to one app. Empty means all apps.
+	// App restricts the caller to one app or, as PREFIX*, to some. Empty means all apps.
 	App state.AppName
 	// Function is set if the caller is a function, or uses a URL that one has presigned.
 	Function *Caller
@@ -163,7 +163,20 @@ func (p Principal) Allows(action Action, app state.AppName) error {
 func (p Principal) IsFunction() bool { return p.Function != nil }
 
 // Sees reports whether the app's resources are visible to the caller.
-func (p Principal) Sees(app state.AppName) bool { return p.App == "" || p.App == app }
+func (p Principal) Sees(app state.AppName) bool {
+	return p.App == "" || p.App == app || p.HasPrefix() && strings.HasPrefix(string(app), string(p.App[:len(p.App)-1]))
+}
+
+// HasPrefix reports whether the caller is confined to the apps whose names have a prefix.
+func (p Principal) HasPrefix() bool { return strings.HasSuffix(string(p.App), "*") }
+
+// AppOr returns the one app that the caller is confined to, or else the one that a request names.
+func (p Principal) AppOr(named string) string {
+	if p.App == "" || p.HasPrefix() && p.Sees(state.AppName(named)) {
+		return named
+	}
+	return string(p.App)
+}
 
 // Any reports whether the caller may perform action in at least one app.
 func (p Principal) Any(action Action) bool { return p.allowed&(1<<action) != 0 }

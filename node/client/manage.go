@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -56,7 +57,12 @@ func (c *Client) fetch(ctx context.Context, method, path string, in, out any, id
 // Upload stores code and returns its digest. open is called for each attempt
 // and must return the same content; size is its length.
 func (c *Client) Upload(ctx context.Context, open func() (io.ReadCloser, error), size int64) (*wire.Upload, error) {
-	return c.upload(ctx, http.MethodPost, "/v1/code", open, size)
+	return c.UploadFor(ctx, "", open, size)
+}
+
+// UploadFor is like Upload, and names the app. A token for a prefix of apps needs that.
+func (c *Client) UploadFor(ctx context.Context, app string, open func() (io.ReadCloser, error), size int64) (*wire.Upload, error) {
+	return c.upload(ctx, http.MethodPost, strings.TrimSuffix("/v1/code?app="+url.QueryEscape(app), "?app="), open, size)
 }
 
 // UploadLayer is like Upload for a layer or the configuration of an app's image.

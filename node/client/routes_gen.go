@@ -81,7 +81,8 @@ func (c *Client) Apps(ctx context.Context) ([]wire.App, error) {
 	return out.Items, err
 }
 
-// DeleteApp deletes an app with its functions, triggers, data, limits and tokens.
+// DeleteApp deletes an app with its functions, triggers, data, limits and tokens. It needs an admin, or a
+// deploy token for a prefix of apps.
 func (c *Client) DeleteApp(ctx context.Context, app string) error {
 	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app), nil, nil, true)
 }
@@ -309,6 +310,40 @@ func (c *Client) AWSSDK(ctx context.Context) (*wire.AWSSDK, error) {
 // PutAWSSDK replaces the AWS SDKs for new instances. An empty object removes them.
 func (c *Client) PutAWSSDK(ctx context.Context, in wire.AWSSDK) error {
 	return c.fetch(ctx, "PUT", "/v1/aws-sdk", in, nil, true)
+}
+
+// PlanRelease compares an app with a description, and changes nothing. Its error lists every missing secret, domain and
+// permission. Create a staged version of each function that has a step, and then call CreateRelease.
+func (c *Client) PlanRelease(ctx context.Context, app string, in wire.AppSpec) (*wire.Plan, error) {
+	var out wire.Plan
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/plan", in, &out, true)
+}
+
+// CreateRelease makes all changes of a plan at once, and waits until the app's sources capture events. It
+// creates no release if nothing changes, so repeating it is safe.
+func (c *Client) CreateRelease(ctx context.Context, app string, in wire.ReleaseRequest) (*wire.Plan, error) {
+	var out wire.Plan
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/releases", in, &out, true)
+}
+
+// Releases lists an app's last ten releases, newest first.
+func (c *Client) Releases(ctx context.Context, app string) ([]wire.Release, error) {
+	var out wire.List[wire.Release]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/releases", nil, &out, true)
+	return out.Items, err
+}
+
+// Release describes a release.
+func (c *Client) Release(ctx context.Context, app, release string) (*wire.Release, error) {
+	var out wire.Release
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/releases/"+url.PathEscape(release), nil, &out, true)
+}
+
+// RollbackApp returns an app to the versions and triggers of an earlier release. It keeps the sources, and pauses
+// newer triggers. Repeating it is safe if the request names the release.
+func (c *Client) RollbackApp(ctx context.Context, app string, in wire.AppRollback) (*wire.Plan, error) {
+	var out wire.Plan
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/rollback", in, &out, true)
 }
 
 // Secrets lists an app's secrets, without their values.

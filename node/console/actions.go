@@ -46,6 +46,18 @@ func actions() map[string]action {
 				return err
 			},
 		},
+		"restore": {
+			"Roll back", "Return ${app} to release ${to}?", "Its versions, routes and other triggers return at once. Newer triggers are paused, and no data is deleted.",
+			"covey rollback --app ${app} --to ${to}", "releases?app=${app}",
+			func(ctx context.Context, c *client.Client, p url.Values) error {
+				to, err := strconv.ParseUint(p.Get("to"), 10, 64)
+				if err != nil || to == 0 {
+					return fmt.Errorf("%w: that is not a release", client.ErrInvalid)
+				}
+				_, err = c.RollbackApp(ctx, p.Get("app"), wire.AppRollback{To: to})
+				return err
+			},
+		},
 		"switch": {
 			"Switch", "Send all calls of ${app}/${name} to version ${to}?", "Calls that are running finish on their version.",
 			"covey alias create ${app}/${name} live ${to}", function, shift,

@@ -3,6 +3,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -101,13 +102,30 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 		return err
 	})
 	if err != nil {
-		return out, d.noNode(err, cfg)
+		return out, d.Explain(err, cfg)
 	}
 	if now := d.View(); !proto.Equal(now.Advisories(), view.Advisories()) { // their rescan may have missed this version
 		out.Scan = d.Scanner.Scan(ctx, now, state.VersionKey{App: key.App, Function: key.Name}, cfg)
 	}
 	out.Number, out.Scan.Version, out.Warnings = result.GetVersion(), result.GetVersion(), d.runnableWarnings(cfg)
 	return out, nil
+}
+
+// Recheck verifies that an older version can still run. If start is set, it starts an instance.
+func (d *Deployer) Recheck(ctx context.Context, view *state.View, v *state.Version, start bool) error {
+	able, err := nodesFor(view, v.Config)
+	if err = cmp.Or(err, CheckCode(ctx, d.Missing, v.Config)); err == nil && start {
+		err = d.CheckStart(ctx, v, able)
+	}
+	return err
+}
+
+// Rescan applies a request's threshold for advisories, which may be empty, to a version that exists.
+func (d *Deployer) Rescan(ctx context.Context, view *state.View, v *state.Version, failOn string) error {
+	if failOn == "" {
+		return nil
+	}
+	return enforce(view, d.Scanner.Scan(ctx, view, v.Key, v.Config), failOn)
 }
 
 // CheckCode returns an error if no reachable node has some of a version's code.

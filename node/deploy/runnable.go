@@ -21,9 +21,9 @@ var remedies = map[string]string{
 	"nodejs": "install nodejs (18 or newer) on a node and restart its daemon",
 }
 
-// noNode extends a "no node can run this" refusal with each node's reason. It returns
+// Explain extends a "no node can run this" refusal with each node's reason. It returns
 // other errors unchanged.
-func (d *Deployer) noNode(err error, cfg *clusterpb.VersionConfig) error {
+func (d *Deployer) Explain(err error, cfg *clusterpb.VersionConfig) error {
 	refused, ok := errors.AsType[*state.RefusalError](err)
 	if !ok || refused.Code != clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE {
 		return err

@@ -269,6 +269,11 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 		pick = pickOf(r.key)
 	}
 	view := r.path.cfg.View()
+	if routed, ok := r.call.Routed.(*state.View); ok && routed != view {
+		if then, err := routed.Resolve(app, name, r.call.Qualifier, pick); err == nil && view.Version(then.Key) != nil {
+			return view, view.Version(then.Key), nil
+		}
+	}
 	ver, err := view.Resolve(app, name, r.call.Qualifier, pick)
 	if err == nil {
 		return view, ver, nil
@@ -280,6 +285,10 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 		if ver, err = view.Resolve(app, name, r.call.Qualifier, pick); err == nil {
 			return view, ver, nil
 		}
+	}
+	if f := view.StoredFunction(state.FunctionKey{App: app, Name: name}); r.call.Queue != "" && f != nil && f.Dormant() {
+		// The event was leased before a release, and its trigger has another function now.
+		return nil, nil, fmt.Errorf("%w: a release has removed %s", plugins.ErrNotStarted, f.Key())
 	}
 	return nil, nil, fmt.Errorf("%w %s/%s: %w", plugins.ErrNotFound, r.call.App, r.call.Function, err)
 }

@@ -59,7 +59,7 @@ func (v *Vault) anyVersion(node state.NodeID, app string, test func(*state.Versi
 		}
 	}
 	view := v.cluster.View()
-	return app != "" && slices.ContainsFunc(view.Functions(state.AppName(app)), func(f *state.Function) bool {
+	return app != "" && slices.ContainsFunc(view.StoredFunctions(state.AppName(app)), func(f *state.Function) bool {
 		return slices.ContainsFunc(f.Versions, func(ver *state.Version) bool { return test(ver, secrets.NeedsOf(view, node, ver)) })
 	})
 }

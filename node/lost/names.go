@@ -90,7 +90,7 @@ func inState(view *state.View, digests []blob.Digest) (found []entry) {
 		}
 		return i >= 0
 	}
-	for _, f := range view.Functions("") {
+	for _, f := range view.StoredFunctions("") {
 		for _, v := range f.Versions {
 			e := entry{version: v, LostData: wire.LostData{Kind: "code", App: string(f.App), In: "function/" + string(f.Name), Name: fmt.Sprint("version ", v.Key.Number)}}
 			if f.Aliased(v.Key.Number) {

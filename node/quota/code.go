@@ -32,7 +32,7 @@ const (
 // deployed returns the sizes of the code that an app's versions use, by digest.
 func deployed(view *state.View, app string) map[string]uint64 {
 	sizes := map[string]uint64{}
-	for _, f := range view.Functions(state.AppName(app)) {
+	for _, f := range view.StoredFunctions(state.AppName(app)) {
 		for _, v := range f.Versions {
 			state.CodeSizes(sizes, v.Config.GetArtifacts())
 		}

@@ -40,7 +40,7 @@ func Plan(view *state.View, live map[state.NodeID]Liveness, now time.Time) []Cha
 	}
 	var changes []Change
 	z := zones{}
-	for _, f := range view.Functions("") {
+	for _, f := range view.StoredFunctions("") {
 		for _, v := range f.Versions {
 			provisioned := 0
 			if f.Aliased(v.Key.Number) {

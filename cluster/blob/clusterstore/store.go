@@ -248,7 +248,7 @@ func (s *Store) referenced(ctx context.Context) (iter.Seq[blob.Digest], error) {
 func (s *Store) inUse() iter.Seq[blob.Digest] {
 	view := s.cluster.View()
 	digests := []string{view.AWSSDK().GetDigest()}
-	for _, f := range view.Functions("") {
+	for _, f := range view.StoredFunctions("") {
 		for _, ver := range f.Versions {
 			for _, a := range ver.Config.GetArtifacts() {
 				if f.Aliased(ver.Key.Number) {

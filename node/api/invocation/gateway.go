@@ -49,7 +49,8 @@ func (s *Handler) ServeDomain(w http.ResponseWriter, r *http.Request, d *cluster
 func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigger.Site, path string) {
 	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: site.App, shared: site.Domain == "", path: path}
 	defer in.done()
-	to, err := s.routes.FindRequest(s.Control.View(), site, r, path)
+	in.routed = s.Control.View()
+	to, err := s.routes.FindRequest(in.routed, site, r, path)
 	if err != nil {
 		err = in.noRoute(err)
 		in.fail(rest.FailureOf(err), err)
@@ -96,7 +97,7 @@ func (in *exchange) serveFile(to *trigger.Match, path string) (err error) {
 	if err != nil {
 		return err
 	}
-	return in.s.Files.Serve(in.w, in.r, to.Trigger, to.FileName(path))
+	return in.s.Files.Serve(in.w, in.r, in.routed, to.Trigger, to.FileName(path))
 }
 
 // noRoute maps a routing error to an HTTP error.
@@ -186,7 +187,7 @@ func redact(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 // callRoute authorizes and validates the request, then invokes the function. It returns
 // no result if it has already responded, for a web app or a job.
 func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plugins.Result, error) {
-	web := !lambda && in.isWebApp(in.s.Control.View(), to.Trigger.GetQualifier())
+	web := !lambda && in.isWebApp(in.routed, to.Trigger.GetQualifier())
 	// A signature or a schema needs the whole body.
 	in.streamBody = web && !proxy.Buffered(in.r) && to.Trigger.GetRoute().GetWebhook() == nil && to.Trigger.GetSchema() == ""
 	caller, err := in.admitRoute(to.Trigger)
@@ -203,7 +204,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plu
 	if err != nil {
 		return nil, err
 	}
-	req.Qualifier = to.Trigger.GetQualifier()
+	req.Qualifier, req.Routed = to.Trigger.GetQualifier(), in.routed
 	q := in.forwarded(caller, path)
 	if web {
 		return nil, in.proxy(q, req)
@@ -294,7 +295,7 @@ func (in *exchange) readPublic() error {
 
 // verify checks the signature of a webhook with the keys in the function's environment.
 func (in *exchange) verify(t *clusterpb.Trigger, w *clusterpb.Webhook) error {
-	version, err := in.s.Control.View().Resolve(in.app, in.name, t.GetQualifier(), 0)
+	version, err := in.routed.Resolve(in.app, in.name, t.GetQualifier(), 0)
 	if err != nil {
 		return err
 	}

@@ -129,6 +129,8 @@ type exchange struct {
 	// function's part of the request's path.
 	shared bool
 	path   string
+	// routed is the state in which the route was found. It is nil without a route.
+	routed *state.View
 	// denied is the caller who lacked permission, if any.
 	denied auth.Principal
 }

@@ -41,8 +41,9 @@ func (s *Apps) Routes() []rest.Route {
 	return []rest.Route{
 		// Apps lists the apps that the caller may see.
 		{Method: "GET", Path: "/v1/apps", Action: auth.Read, On: rest.OnVisible, Handle: s.list, Out: wire.List[wire.App]{}, Params: "consistent"},
-		// DeleteApp deletes an app with its functions, triggers, data, limits and tokens.
-		{Method: "DELETE", Path: "/v1/apps/{app}", Action: auth.Admin, On: rest.OnCluster, Handle: s.remove},
+		// DeleteApp deletes an app with its functions, triggers, data, limits and tokens. It needs an admin, or a
+		// deploy token for a prefix of apps.
+		{Method: "DELETE", Path: "/v1/apps/{app}", Action: auth.Admin, On: rest.OnPreview, Handle: s.remove},
 		// PutLimits sets the limits of an app.
 		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits, In: wire.Limits{}, Params: "If-Match"},
 		// NetworkRules returns the network rules for all apps.
@@ -125,8 +126,8 @@ func (s *Apps) putNetwork(c *rest.Request) error {
 // completes an interrupted deletion.
 func (s *Apps) remove(c *rest.Request) error {
 	app := rest.AppOf(c.R)
-	if strings.Contains(string(app), "/") { // it would match part of another app
-		return rest.BadRequest("an app's name cannot contain a slash")
+	if strings.ContainsAny(string(app), "/*") { // it would match part of another app, or a token's prefix
+		return rest.BadRequest("an app's name cannot contain a slash or a star")
 	}
 	view, err := s.Control.Consistent(c.R.Context())
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 // Connector tests the servers of connections. [connector.Manager] implements it.
 type Connector interface {
 	Check(ctx context.Context, c *clusterpb.Connection) error
-	CheckFeed(ctx context.Context, t *clusterpb.Trigger, s *clusterpb.Source) error
+	CheckFeed(ctx context.Context, view *state.View, t *clusterpb.Trigger, s *clusterpb.Source) error
 	BeginTrigger(ctx context.Context, t *clusterpb.Trigger, revision uint64) error
 	AwaitSource(ctx context.Context, key state.SourceKey, revision uint64) error
 	Deleting(ctx context.Context, view *state.View, app, name string, remove func() error) error
@@ -284,10 +284,10 @@ func (s Connections) clear(c *rest.Request) error {
 }
 
 // checkFeed tests the server of a trigger or a source, if it has one.
-func (s *Triggers) checkFeed(c *rest.Request, t *clusterpb.Trigger, source *clusterpb.Source) error {
+func (s *Triggers) checkFeed(c *rest.Request, view *state.View, t *clusterpb.Trigger, source *clusterpb.Source) error {
 	if s.Connector == nil {
 		return nil
-	} else if err := warnIfPaused(c, s.Connector.CheckFeed(c.R.Context(), t, source)); err != nil {
+	} else if err := warnIfPaused(c, s.Connector.CheckFeed(c.R.Context(), view, t, source)); err != nil {
 		return rest.BadRequest(err.Error())
 	}
 	return nil

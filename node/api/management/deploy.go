@@ -2,6 +2,7 @@ package management
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -76,7 +77,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	}
 	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))
 	out, err := s.Deployer.Deploy(c.R.Context(), view, deploy.Request{
-		Op:  &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, ExpectedLiveRevision: liveRevision},
+		Op:  &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, Staged: in.Staged, ExpectedLiveRevision: liveRevision},
 		Env: in.Env, Caller: c.Caller, FailOn: in.FailOn, NoCheck: in.NoCheck, Propose: c.Propose,
 	})
 	if err != nil {
@@ -86,10 +87,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	out.App, out.Function, out.Created, out.Spec = string(app), name, s.Clock.Now().UTC(), appconfig.SpecOf(cfg)
 	if before, err := view.Resolve(app, state.FunctionName(name), "", 1); err == nil {
 		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
-		out.Changes = changes(settingsOf(before.Config, env), settingsOf(cfg, in.Env))
-		if from, to := before.Config.GetArtifacts()[0].GetImage().GetReference(), cfg.GetArtifacts()[0].GetImage().GetReference(); from != to {
-			out.Changes = append(out.Changes, wire.Change{Setting: "image", From: from, To: to})
-		}
+		out.Changes = configChanges(before.Config, env, cfg, in.Env)
 	}
 	return c.Reply(http.StatusCreated, out)
 }
@@ -122,24 +120,42 @@ func mergePatch(target any, patch map[string]any) map[string]any {
 	return out
 }
 
-// changes lists the settings that differ, without the values of variables.
-func changes(before, after map[string]any) (all []wire.Change) {
-	from, to := settingTexts(before), settingTexts(after)
+// configChanges lists the settings in which two versions differ, without the values of variables.
+func configChanges(before *clusterpb.VersionConfig, beforeEnv map[string]string, after *clusterpb.VersionConfig, afterEnv map[string]string) []wire.Change {
+	from, to := settingTexts(settingsOf(before, beforeEnv)), settingTexts(settingsOf(after, afterEnv))
+	for texts, cfg := range map[*map[string]string]*clusterpb.VersionConfig{&from: before, &to: after} {
+		for _, a := range cfg.GetArtifacts() {
+			(*texts)["image"] = a.GetImage().GetReference()
+		}
+	}
+	all := diff(from, to)
+	for i, c := range all {
+		if strings.HasPrefix(c.Setting, "env.") {
+			redact := map[bool]string{true: wire.Redacted}
+			all[i].From, all[i].To = redact[c.From != ""], redact[c.To != ""]
+		}
+	}
+	return all
+}
+
+// diff lists the texts that differ, by name.
+func diff(from, to map[string]string) (all []wire.Change) {
 	names := maps.Clone(from)
 	maps.Copy(names, to)
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if from[name] == to[name] {
-			continue
+		if from[name] != to[name] {
+			all = append(all, wire.Change{Setting: name, From: from[name], To: to[name]})
 		}
-		show := func(text string) string {
-			if text != "" && strings.HasPrefix(name, "env.") {
-				return wire.Redacted
-			}
-			return text
-		}
-		all = append(all, wire.Change{Setting: name, From: show(from[name]), To: show(to[name])})
 	}
 	return all
+}
+
+// shortHash stands in for a long text. It is empty if that is.
+func shortHash(text string) string {
+	if text == "" {
+		return ""
+	}
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(text)))
 }
 
 // settingTexts returns the settings under the names of their flags. The entries of a map

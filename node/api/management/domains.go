@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -126,34 +127,41 @@ func (s *Domains) create(c *rest.Request) error {
 	return c.Reply(http.StatusOK, s.view(view, d))
 }
 
-// assignFor assigns the domains of a route if the caller is a cluster admin. The admin may
-// be deploying another person's covey.yaml, so a name in the API's certificate needs an
-// explicit request.
+// assignFor assigns the domains of a route that [Domains.missingFor] returns.
 func (s *Domains) assignFor(c *rest.Request, t *clusterpb.Trigger) error {
-	names := t.GetRoute().GetDomains()
-	if own := s.hostOf(t); own != "" && s.ACME != nil && s.Control.View().Domain(own) == nil && !s.certifies(own) {
-		return s.assign(c, own, t.GetApp()) // only a domain gets a certificate
-	}
-	if len(names) == 0 || c.Caller.Allows(auth.Admin, auth.Cluster) != nil {
-		return nil
-	}
-	view, err := s.Control.Consistent(c.R.Context())
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if view.Domain(name).GetApp() == t.GetApp() {
-			continue
-		}
-		if s.inAPICertificate(name) {
-			return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf(
-				"%s is a name in the API's certificate; if no client of the API uses it, run `covey domain create %[1]s --app %s`", name, t.GetApp()))
-		}
-		if err := s.assign(c, name, t.GetApp()); err != nil {
+	view := s.Control.View()
+	if len(t.GetRoute().GetDomains()) > 0 {
+		var err error
+		if view, err = s.Control.Consistent(c.R.Context()); err != nil {
 			return err
 		}
 	}
-	return nil
+	names, err := s.missingFor(c, view, t)
+	for _, name := range names {
+		err = cmp.Or(err, s.assign(c, name, t.GetApp()))
+	}
+	return err
+}
+
+// missingFor returns the domains that a route needs and the caller may assign, which takes a
+// cluster admin. The admin may be deploying another person's covey.yaml, so a name in the API's
+// certificate needs an explicit request.
+func (s *Domains) missingFor(c *rest.Request, view *state.View, t *clusterpb.Trigger) (missing []string, _ error) {
+	if own := s.hostOf(t); own != "" && s.ACME != nil && view.Domain(own) == nil && !s.certifies(own) {
+		return []string{own}, s.check(c, own, t.GetApp()) // only a domain gets a certificate
+	}
+	for _, name := range t.GetRoute().GetDomains() {
+		if view.Domain(name).GetApp() == t.GetApp() || c.Caller.Allows(auth.Admin, auth.Cluster) != nil {
+			continue
+		} else if s.inAPICertificate(name) {
+			return nil, rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf(
+				"%s is a name in the API's certificate; if no client of the API uses it, run `covey domain create %[1]s --app %s`", name, t.GetApp()))
+		} else if err := s.check(c, name, t.GetApp()); err != nil {
+			return nil, err
+		}
+		missing = append(missing, name)
+	}
+	return missing, nil
 }
 
 // hostOf returns the host below the apps' domain that serves t, or "".
@@ -184,6 +192,18 @@ func (s *Domains) inAPICertificate(name string) bool {
 // assign gives a domain to an app, unless it has it already. The caller must be a
 // cluster admin, unless the name is the app's own.
 func (s *Domains) assign(c *rest.Request, name, app string) error {
+	if err := s.check(c, name, app); err != nil {
+		return err
+	}
+	_, err := c.Propose(state.Create(&clusterpb.Domain{Name: name, App: app}))
+	if refusal, ok := errors.AsType[*state.RefusalError](err); ok && refusal.Code == clusterpb.RefusalCode_REFUSAL_CODE_EXISTS {
+		return nil
+	}
+	return err
+}
+
+// check refuses a domain that no caller may give to the app.
+func (s *Domains) check(c *rest.Request, name, app string) error {
 	if err := state.CheckDomainName(name); err != nil {
 		return rest.BadRequest(err.Error())
 	}
@@ -194,11 +214,7 @@ func (s *Domains) assign(c *rest.Request, name, app string) error {
 		return rest.Error(http.StatusConflict, wire.CodeConflict,
 			"this request reached the API at "+name+", and a domain would hide the API there; set --addr to another name or an IP address")
 	}
-	_, err := c.Propose(state.Create(&clusterpb.Domain{Name: name, App: app}))
-	if refusal, ok := errors.AsType[*state.RefusalError](err); ok && refusal.Code == clusterpb.RefusalCode_REFUSAL_CODE_EXISTS {
-		return nil
-	}
-	return err
+	return nil
 }
 
 // renew serves POST …/renew, which makes an ACME order due now.

@@ -131,10 +131,10 @@ func (s *Functions) Routes() []rest.Route {
 			Method: "GET", Path: "/v1/platforms", Action: auth.Read, On: rest.OnVisible, Handle: s.listPlatforms,
 			Out: wire.List[wire.Platform]{}, Params: "label",
 		},
-		// Upload stores code durably.
+		// Upload stores code durably. A token for a prefix of apps must name the app.
 		{
 			Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Unaudited: true, Handle: s.uploadCode,
-			In: rest.Media("*/*"), Out: wire.Upload{}, Status: 201,
+			In: rest.Media("*/*"), Out: wire.Upload{}, Status: 201, Params: "app",
 		},
 		// UploadLayer uploads a layer or the configuration of an image. The body may have 4 GiB and must match the digest.
 		// Unless a version uses it within an hour, it expires.
@@ -313,8 +313,14 @@ func (s *Functions) deleteVersion(c *rest.Request) error {
 // uploadCode serves POST /v1/code. It stores the body as a blob and responds once that
 // is durable.
 func (s *Functions) uploadCode(c *rest.Request) error {
+	app := c.Caller.AppOr(c.R.URL.Query().Get("app")) // it pays for the upload, and only it can deploy that
+	if c.Caller.App == "" {
+		app = ""
+	} else if state.CheckAppName(state.AppName(app)) != nil {
+		return fmt.Errorf("%w: it is limited to the apps %s, so name one of them with ?app=", auth.ErrDenied, c.Caller.App)
+	}
 	return s.upload(c, s.MaxCode, func(body io.Reader) (string, int64, error) {
-		return s.Code.Put(c.R.Context(), string(c.Caller.App), body)
+		return s.Code.Put(c.R.Context(), app, body)
 	})
 }
 

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"context"
 	"net/http"
 	"reflect"
 	"slices"
@@ -83,7 +84,7 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	// Its slot or consumer is named after its creation. The command must not have that, or a retry would differ.
 	dated := proto.CloneOf(source)
 	dated.CreatedUnixMs = s.Control.View().Source(key).GetCreatedUnixMs()
-	if err := s.checkFeed(c, nil, dated); err != nil {
+	if err := s.checkFeed(c, s.Control.View(), nil, dated); err != nil {
 		return err
 	}
 	revision, err := s.storeSource(c, source, expected)
@@ -106,8 +107,8 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// storeSource returns the source's revision. Every deploy sends its postgres sources, to learn whether they
-// capture. A new revision would restart the copier, and with it the wait for a slot.
+// storeSource returns the source's revision. A client may repeat a postgres source, to learn whether it
+// captures. A new revision would restart the copier, and with it the wait for a slot.
 func (s *Triggers) storeSource(c *rest.Request, source *clusterpb.Source, expected uint64) (uint64, error) {
 	key, view := rest.SourceKey(c), s.Control.View()
 	if old := view.Source(key); old != nil {
@@ -115,10 +116,15 @@ func (s *Triggers) storeSource(c *rest.Request, source *clusterpb.Source, expect
 			reflect.DeepEqual(sourceView(view, old).SourceSpec, sourceView(view, source).SourceSpec) {
 			return expected, nil
 		}
-		source.Tags, source.SqsAttributes, source.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml() // only AWS's APIs set these
+		keepAWSSettings(old, source)
 	}
 	result, err := c.Propose(state.PutAt(source, expected))
 	return result.GetRevision(), err
+}
+
+// keepAWSSettings copies from old what only AWS's APIs set.
+func keepAWSSettings(old, s *clusterpb.Source) {
+	s.Tags, s.SqsAttributes, s.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml()
 }
 
 // deleteSource serves DELETE on a source, which also deletes its data. If it has
@@ -145,11 +151,16 @@ func (s *Triggers) removeSource(c *rest.Request, key state.SourceKey) error {
 		return err
 	}
 	updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteSourceTxn(key, triggers...))
+	s.dropUploads(c.R.Context(), key)
+	return nil
+}
+
+// dropUploads deletes the unfinished uploads of a deleted source, if it is a bucket.
+func (s *Triggers) dropUploads(ctx context.Context, key state.SourceKey) {
 	if key.Kind == state.BucketSource {
 		uploads := events.Name(events.KindUpload, string(key.App), key.Name) + "/"
-		if err := s.Storage.Drop(c.R.Context(), string(key.App), func(name string) bool { return strings.HasPrefix(name+"/", uploads) }); err != nil {
+		if err := s.Storage.Drop(ctx, string(key.App), func(name string) bool { return strings.HasPrefix(name+"/", uploads) }); err != nil {
 			s.Logger.Warn().Err(err).Msg("the bucket's unfinished uploads stay until they expire")
 		}
 	}
-	return nil
 }

@@ -234,7 +234,7 @@ func topQuery(c *rest.Request) (wire.TopQuery, error) {
 // explain serves GET /v1/explain/{request}. An app-scoped token gets 404 for another
 // app's record.
 func (s *Telemetry) explain(c *rest.Request) error {
-	record, err := s.Activity.Explain(c.R.Context(), cmp.Or(string(c.Caller.App), c.R.URL.Query().Get("app")), c.R.PathValue("request"))
+	record, err := s.Activity.Explain(c.R.Context(), c.Caller.AppOr(c.R.URL.Query().Get("app")), c.R.PathValue("request"))
 	if errors.Is(err, plugins.ErrNotFound) || err == nil && !c.Caller.Sees(state.AppName(record.App)) {
 		return rest.NotFound("no reachable node has a record of this request")
 	}

@@ -24,6 +24,7 @@ import (
 type Broker interface {
 	Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error)
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
+	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 }
 
 // Triggers serves the definitions of event sources and triggers.
@@ -156,15 +157,29 @@ func (s *Triggers) putTrigger(c *rest.Request) error {
 	if err != nil {
 		return rest.BadRequest(err.Error())
 	}
-	// A one-time schedule that has run may stay in covey.yaml and be deployed again.
-	when, old := t.GetSchedule().GetExpression(), s.Control.View().Trigger(rest.AppOf(c.R), t.GetName())
-	if when != "" && when != old.GetSchedule().GetExpression() && !t.GetDisabled() && trigger.NextRun(t, s.Clock.Now()).IsZero() {
-		return rest.BadRequest("schedule: " + when + " would never run; it is now " + s.Clock.Now().UTC().Format(time.RFC3339))
-	}
-	if err := s.checkFeed(c, t, nil); err != nil {
+	view := s.Control.View()
+	if err := checkSchedule(view.Trigger(rest.AppOf(c.R), t.GetName()), t, s.Clock.Now()); err != nil {
+		return err
+	} else if err := s.checkFeed(c, view, t, nil); err != nil {
 		return err
 	}
 	return s.saveTrigger(c, t, expected)
+}
+
+// checkSchedule refuses a new schedule that would never run. A one-time schedule that has run may
+// stay in covey.yaml and be deployed again.
+func checkSchedule(old, t *clusterpb.Trigger, now time.Time) error {
+	if when := t.GetSchedule().GetExpression(); when != "" && when != old.GetSchedule().GetExpression() && !t.GetDisabled() && trigger.NextRun(t, now).IsZero() {
+		return rest.BadRequest("schedule: " + when + " would never run; it is now " + now.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+// unstamped returns a copy of t without the fields that the state machine sets.
+func unstamped(t *clusterpb.Trigger) *clusterpb.Trigger {
+	t = proto.CloneOf(t)
+	t.Revision, t.CreatedUnixMs, t.UpdatedUnixMs, t.BoundUnixMs = 0, 0, 0, 0
+	return t
 }
 
 // saveTrigger commits a trigger and sends it as the response.
@@ -186,15 +201,20 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 	if old := view.Trigger(state.AppName(out.App), out.Name); old != nil {
 		out.Created = triggerView(old, s.Clock.Now()).Created
 	}
-	out.Warnings = trigger.Warnings(view, t)
-	if s.Connector != nil {
-		if err := s.Connector.BeginTrigger(c.R.Context(), t, out.Revision); err != nil {
-			out.Warnings = append(out.Warnings, "start: until the trigger runs, it may miss events with earlier timestamps: "+err.Error())
-		}
-	}
+	out.Warnings = append(trigger.Warnings(view, t), s.begin(c.R.Context(), t, out.Revision)...)
 	updateSubscriptions(c, s.Events, s.Logger, trigger.ChangeTxn(view.Trigger(state.AppName(out.App), out.Name), t))
 	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
 	return c.Reply(http.StatusOK, out)
+}
+
+// begin fixes the start of a stored trigger that consumes from a server. It returns a warning if it cannot.
+func (s *Triggers) begin(ctx context.Context, t *clusterpb.Trigger, revision uint64) []string {
+	if s.Connector == nil {
+		return nil
+	} else if err := s.Connector.BeginTrigger(ctx, t, revision); err != nil {
+		return []string{"start: until the trigger runs, it may miss events with earlier timestamps: " + err.Error()}
+	}
+	return nil
 }
 
 // switchTrigger serves POST …/switch, which enables or disables a trigger.
@@ -207,10 +227,8 @@ func (s *Triggers) switchTrigger(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	t := proto.CloneOf(old)
+	t := unstamped(old)
 	t.Disabled = !in.On
-	// Set by the state machine.
-	t.Revision, t.CreatedUnixMs, t.UpdatedUnixMs, t.BoundUnixMs = 0, 0, 0, 0
 	return s.saveTrigger(c, t, old.GetRevision())
 }
 

@@ -36,6 +36,8 @@ const (
 	OnCluster
 	// OnVisible routes filter their results by the caller's permissions.
 	OnVisible
+	// OnPreview routes are like OnCluster, but also accept a deploy token whose prefix covers the app in the path.
+	OnPreview
 )
 
 // Route is one endpoint of the API. Exactly one of Handle, Invoke and Public is set.
@@ -282,7 +284,10 @@ func (s *Router) authorize(rt Route, c *Request) error {
 	switch rt.On {
 	case OnVisible:
 		return caller.Allows(rt.Action, caller.App)
-	case OnCluster:
+	case OnCluster, OnPreview:
+		if rt.On == OnPreview && caller.HasPrefix() {
+			return caller.Allows(auth.Deploy, AppOf(c.R))
+		}
 		return caller.Allows(rt.Action, auth.Cluster)
 	case OnApp:
 		return caller.Allows(rt.Action, AppOf(c.R))

@@ -32,7 +32,6 @@ const responseMemory = 64 << 10
 
 // Server serves static files. It is safe for concurrent use.
 type Server struct {
-	View    func() *state.View
 	Buckets *bucket.Store
 	// Unpack returns the directory with a package's files, which exists until release.
 	Unpack func(ctx context.Context, digest string) (dir string, release func(), err error)
@@ -48,7 +47,7 @@ type file struct {
 
 // Serve responds with a file of the route t. name is the decoded path below the route. It
 // writes nothing if it returns an error.
-func (s *Server) Serve(w http.ResponseWriter, r *http.Request, t *clusterpb.Trigger, name string) error {
+func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View, t *clusterpb.Trigger, name string) error {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		w.Header().Set("Allow", "GET, HEAD")
 		return rest.Error(http.StatusMethodNotAllowed, wire.CodeMethod, "static files support only GET and HEAD")
@@ -63,7 +62,7 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, t *clusterpb.Trig
 	files := t.GetRoute().GetFiles()
 	index := strings.TrimPrefix(strings.TrimSuffix(name, "/")+"/"+cmp.Or(files.GetIndex(), "index.html"), "/")
 	for i, candidate := range []string{name, index, files.GetFallback()} {
-		f, err := s.open(r.Context(), t, candidate)
+		f, err := s.open(r.Context(), view, t, candidate)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		} else if err != nil {
@@ -106,7 +105,7 @@ func (f *file) describe(h http.Header, route *clusterpb.Route) {
 }
 
 // open returns fs.ErrNotExist for anything but a visible, regular file.
-func (s *Server) open(ctx context.Context, t *clusterpb.Trigger, name string) (*file, error) {
+func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigger, name string) (*file, error) {
 	if hidden := strings.Contains("/"+strings.TrimPrefix(name, ".well-known/"), "/."); hidden || !fs.ValidPath(name) {
 		return nil, fs.ErrNotExist
 	}
@@ -117,7 +116,7 @@ func (s *Server) open(ctx context.Context, t *clusterpb.Trigger, name string) (*
 	// While an alias is split, pages of both versions ask for their assets.
 	var previous *state.Version
 	for _, pick := range []float64{1, 0} {
-		v, err := s.View().Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), pick)
+		v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), pick)
 		if err != nil {
 			return nil, err
 		}

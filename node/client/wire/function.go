@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"time"
 )
 
@@ -63,6 +64,8 @@ type DeployRequest struct {
 	FunctionSpec
 	// KeepLive leaves the alias "live" where it is.
 	KeepLive bool `json:"keep_live,omitempty"`
+	// Staged is like KeepLive, but a new function does not appear until a release names the version.
+	Staged bool `json:"staged,omitempty"`
 	// NoCheck creates the version without starting an instance of it first.
 	NoCheck bool `json:"no_check,omitempty"`
 	// FailOn is a threshold as in [AdvisoryPolicy], which applies in addition to the app's.
@@ -86,6 +89,19 @@ type Change struct {
 	// From and To are for display. They are empty if not set, and [Redacted] for a variable.
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
+}
+
+// String returns "SETTING FROM -> TO", without redacted values.
+func (c Change) String() string {
+	switch {
+	case c.From == Redacted && c.To == Redacted:
+		return c.Setting + " has a new value"
+	case c.From == Redacted:
+		return c.Setting + " is removed"
+	case c.To == Redacted:
+		return c.Setting + " is added"
+	}
+	return c.Setting + " " + cmp.Or(c.From, "none") + " -> " + cmp.Or(c.To, "none")
 }
 
 // Version is one immutable version of a function.

@@ -114,3 +114,105 @@ type CertificateRequest struct {
 	// Key is never returned by the API.
 	Key string `json:"key"`
 }
+
+// AppSpec is what an app should consist of. A release removes the functions, triggers and sources
+// that it leaves out, unless Only is set.
+type AppSpec struct {
+	// Only limits the release to one function, its triggers and the sources that they use.
+	Only string `json:"only,omitempty"`
+	// Prune removes that function's other triggers.
+	Prune     bool                   `json:"prune,omitempty"`
+	Functions map[string]AppFunction `json:"functions,omitempty"`
+	// Triggers may use sources that are not listed. Those keep their settings, or get the defaults.
+	Triggers map[string]TriggerSpec `json:"triggers,omitempty"`
+	// Sources are keyed by KIND/NAME.
+	Sources map[string]AppSource `json:"sources,omitempty"`
+	// Connections defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.
+	Connections map[string]ConnectionSpec `json:"connections,omitempty"`
+	// Secrets names those that must exist, besides the ones that functions and connections name.
+	Secrets []string `json:"secrets,omitempty"`
+	// Force plans a new version of every function.
+	Force bool `json:"force,omitempty"`
+	// FailOn is a threshold as in [AdvisoryPolicy], for the functions that get no new version.
+	FailOn string `json:"fail_on,omitempty"`
+}
+
+// AppFunction is a function of an [AppSpec].
+type AppFunction struct {
+	FunctionSpec
+	// Version is the staged version that the plan has asked for. It is 0 in the request for that plan.
+	Version uint64 `json:"version,omitempty"`
+}
+
+// AppSource is a source of an [AppSpec].
+type AppSource struct {
+	SourceSpec
+	// Given names the settings to apply with [AppSpec.Only], as in covey.yaml. The others keep their values.
+	Given []string `json:"given,omitempty"`
+}
+
+// Plan lists what a release changes.
+type Plan struct {
+	App   string     `json:"app"`
+	Steps []PlanStep `json:"steps"`
+	// Base identifies the state to which the steps apply.
+	Base     string   `json:"base"`
+	Warnings []string `json:"warnings,omitempty"`
+	// Versions holds the live version of each function afterwards, if it exists yet.
+	Versions map[string]uint64 `json:"versions,omitempty"`
+	// Restores is the release that a rollback returns to.
+	Restores uint64 `json:"restores,omitempty"`
+	// Release is the app's current release once the plan is committed, and 0 before.
+	Release uint64 `json:"release,omitempty"`
+}
+
+// PlanStep changes one part of an app.
+type PlanStep struct {
+	Action string `json:"action" enum:"new,changed,removed,paused"`
+	// Kind is function, trigger, connection, domain or a kind of source.
+	Kind    string   `json:"kind"`
+	Name    string   `json:"name"`
+	Changes []Change `json:"changes,omitempty"`
+	// Deletes describes the data that the step deletes, which needs a confirmation.
+	Deletes string `json:"deletes,omitempty"`
+	// Text describes the step in one line.
+	Text string `json:"text"`
+}
+
+// ReleaseRequest commits a plan.
+type ReleaseRequest struct {
+	AppSpec
+	// Base is that of the [Plan]. The request fails with 409 if the app has changed since.
+	Base string `json:"base"`
+	// Confirmed lists, as KIND/NAME, the steps that may delete data.
+	Confirmed []string `json:"confirmed,omitempty"`
+	// Commit is the Git commit, for display.
+	Commit string `json:"commit,omitempty"`
+}
+
+// Release is what was live in an app after a deploy or a rollback.
+type Release struct {
+	App     string    `json:"app"`
+	Number  uint64    `json:"release"`
+	Created time.Time `json:"created"`
+	// By describes the token that made it.
+	By     string `json:"by,omitempty"`
+	Commit string `json:"commit,omitempty"`
+	// Restores is the release that it returned to, if it is a rollback.
+	Restores uint64            `json:"restores,omitempty"`
+	Changes  []string          `json:"changes"`
+	Versions map[string]uint64 `json:"versions,omitempty"`
+	Triggers []string          `json:"triggers,omitempty"`
+}
+
+// AppRollback returns an app to an earlier release.
+type AppRollback struct {
+	// To is the release. The default is the one before the current one.
+	To uint64 `json:"to,omitempty"`
+	// DryRun only returns the plan.
+	DryRun bool `json:"dry_run,omitempty"`
+	// Base, if set, is that of the plan.
+	Base string `json:"base,omitempty"`
+	// NoCheck skips the start of the release's versions.
+	NoCheck bool `json:"no_check,omitempty"`
+}

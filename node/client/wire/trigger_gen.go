@@ -7,7 +7,7 @@ import "encoding/json"
 // TriggerSpec holds the settings of a trigger. It must name exactly one event source.
 // A zero field selects the default.
 type TriggerSpec struct {
-	// Function to call: NAME[:QUALIFIER], or connection/NAME.
+	// Function to call: NAME[:QUALIFIER]. Or connection/NAME, or a source as KIND/NAME.
 	Function string `json:"function,omitempty"`
 	// Name of the queue that supplies the events.
 	Queue string `json:"queue,omitempty"`

@@ -191,7 +191,7 @@ func (s *Store) Open(ctx context.Context, v *state.Version, needs Needs) (out ex
 // error that a retry may fix.
 func (s *Store) Prefetch(ctx context.Context, node state.NodeID) error {
 	view, keep := s.View(), map[id]bool{}
-	for _, f := range view.Functions("") {
+	for _, f := range view.StoredFunctions("") {
 		for _, v := range f.Versions {
 			refs := state.SecretRefs(v.Config)
 			if len(refs)+len(v.Config.GetSealedEnv()) == 0 {

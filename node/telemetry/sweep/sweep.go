@@ -166,7 +166,7 @@ func owners(view *state.View) func(label, value string) (created int64, owned bo
 // Created returns an executor.Config.Created, for a key's app, function and version.
 func Created(view *state.View, key state.VersionKey) int64 {
 	// Version numbers continue after a deletion, so an earlier function's are lower than all of this one's.
-	if f := view.Function(key.App, key.Function); f == nil || key.Number != 0 && key.Number < f.Versions[0].Key.Number {
+	if f := view.StoredFunction(key.FunctionKey()); f == nil || key.Number != 0 && key.Number < f.Versions[0].Key.Number {
 		return 0
 	}
 	return view.FunctionCreated(key.FunctionKey())

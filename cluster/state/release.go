@@ -1,0 +1,224 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+)
+
+const (
+	// KeepReleases is how many releases an app keeps, with their versions.
+	KeepReleases = 10
+	// maxReleaseBytes bounds a release, which holds all of its app's triggers.
+	maxReleaseBytes = 2 << 20
+	// maxDormant bounds the dormant functions of an app.
+	maxDormant = 500
+	// stagedFor is how long a dormant function keeps a version that no release names yet.
+	stagedFor = time.Hour
+)
+
+// Raced returns the error for a release whose app has changed since its plan.
+func Raced(app AppName) error { return Refused(&clusterpb.Result{Refusal: raced(app)}) }
+
+func raced(app AppName) *clusterpb.Refusal {
+	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
+		"another deploy has changed app %s in the meantime, so this one changed nothing; see `covey release list`, and try again", app)
+}
+
+func releaseTable() table[*clusterpb.Release] {
+	return table[*clusterpb.Release]{max: KeepReleases * maxApps, maxPerApp: KeepReleases, maxBytes: maxReleaseBytes}
+}
+
+// ReleaseNumber returns the number of a release, or 0 for nil.
+func ReleaseNumber(r *clusterpb.Release) uint64 {
+	n, _ := strconv.ParseUint(r.GetName(), 10, 64)
+	return n
+}
+
+// Release returns a release, or nil. The caller must not modify it.
+func (v *View) Release(app AppName, number uint64) *clusterpb.Release {
+	return Get[*clusterpb.Release](v, app, strconv.FormatUint(number, 10))
+}
+
+// Releases returns an app's releases, newest first.
+func (v *View) Releases(app AppName) []*clusterpb.Release {
+	return slices.SortedFunc(rows[*clusterpb.Release](v, string(app)+"/"), func(a, b *clusterpb.Release) int {
+		return cmp.Compare(ReleaseNumber(b), ReleaseNumber(a))
+	})
+}
+
+// CurrentRelease returns an app's newest release, or nil.
+func (v *View) CurrentRelease(app AppName) *clusterpb.Release { return append(v.Releases(app), nil)[0] }
+
+// Fingerprint changes with an app's live versions and triggers. If function is not empty, it
+// covers only that function and its triggers, so that an app's functions can be deployed at once.
+func (v *View) Fingerprint(app AppName, function FunctionName) uint64 {
+	h := fnv.New64a()
+	for _, f := range v.Functions(app) {
+		if live := f.Alias(Live); function == "" || f.Name == function {
+			fmt.Fprintln(h, f.Name, live.Version, live.Revision)
+		}
+	}
+	for _, t := range v.Triggers(app) {
+		if function == "" || t.GetFunction() == string(function) {
+			fmt.Fprintln(h, t.GetName(), t.GetRevision())
+		}
+	}
+	return h.Sum64()
+}
+
+// Simulate returns the view after a command and the command's result, or its refusal. It changes
+// neither v nor cmd.
+func (v *View) Simulate(cmd *clusterpb.Command) (*View, *clusterpb.Result, error) {
+	next, res := *v, new(clusterpb.Result)
+	next.index |= 1 << 62 // no row that it writes has the revision of a real one
+	res.Refusal = txn{&next}.run(proto.CloneOf(cmd), res)
+	return &next, res, Refused(res)
+}
+
+// commitRelease adds before it removes, because each step must find what it refers to.
+func (tx txn) commitRelease(op *clusterpb.CommitRelease, actor *clusterpb.Actor, res *clusterpb.Result) *clusterpb.Refusal {
+	app := AppName(op.GetRelease().GetApp())
+	if err := CheckAppName(app); err != nil {
+		return invalid("%v", err)
+	} else if tx.Fingerprint(app, FunctionName(op.GetFunction())) != op.GetFingerprint() {
+		return raced(app)
+	}
+	before := len(tx.Functions(app))
+	for _, put := range op.GetPuts() { // two triggers may swap their queues
+		tx.indexTrigger(tx.Trigger(app, put.GetResource().GetTrigger().GetName()), nil)
+	}
+	var refusal *clusterpb.Refusal
+	write := func(r *clusterpb.Resource, triggers bool, do func() *clusterpb.Refusal) {
+		if _, row := unwrap(r); row == nil || row.GetApp() != string(app) || r.GetRelease() != nil {
+			refusal = cmp.Or(refusal, invalid("a release can change only the resources of its app"))
+		} else if refusal == nil && triggers == (r.GetTrigger() != nil) {
+			refusal = do()
+		}
+	}
+	puts := func(triggers bool) {
+		for _, put := range op.GetPuts() {
+			write(put.GetResource(), triggers, func() *clusterpb.Refusal { return tx.putResource(put, new(clusterpb.Result)) })
+		}
+	}
+	deletes := func(triggers bool) {
+		for _, del := range op.GetDeletes() {
+			write(del.GetResource(), triggers, func() *clusterpb.Refusal { return tx.deleteResource(del) })
+		}
+	}
+	versions := func(removed bool) {
+		for _, v := range op.GetVersions() {
+			if refusal == nil && removed == (v.GetVersion() == 0) {
+				refusal = tx.setLive(VersionKey{App: app, Function: FunctionName(v.GetFunction()), Number: VersionNumber(v.GetVersion())})
+			}
+		}
+	}
+	deletes(true)
+	puts(false)
+	versions(false)
+	puts(true)
+	versions(true)
+	deletes(false)
+	if n, limit := len(tx.Functions(app)), int(tx.limits(app).GetFunctions()); refusal == nil && limit > 0 && n > max(limit, before) {
+		refusal = tooManyFunctions(app, limit)
+	} else if refusal == nil && tx.apps.Len() > maxApps {
+		refusal = tooManyApps()
+	}
+	if refusal != nil {
+		return refusal
+	}
+	return tx.recordRelease(op.GetRelease(), actor, res)
+}
+
+// setLive points Live at a version, which wakes a dormant function. Number 0 makes it dormant.
+func (tx txn) setLive(key VersionKey) *clusterpb.Refusal {
+	old := tx.StoredFunction(key.FunctionKey())
+	if old == nil {
+		return noFunction(key.FunctionKey())
+	}
+	f := old.clone()
+	if f.Updated = tx.Time(); key.Number == 0 {
+		bound := slices.Collect(tx.FunctionTriggers(f.Key()))
+		if len(bound) > 0 {
+			return inUse("function "+f.Key().String(), tx.triggersUsing(bound, f.App, boundFunction, string(f.Name)), "change or delete them first")
+		}
+		f.Aliases = nil
+		tx.dropReservation(f.Key())
+	} else {
+		v := f.Version(key.Number)
+		if v == nil {
+			return noVersion(key)
+		} else if refusal := cmp.Or(tx.checkSecrets(f.App, v.Config), tx.checkNetwork(f.App, v.Config), tx.checkPermissions(f.App, v.Config)); refusal != nil {
+			return refusal
+		}
+		tx.moveAlias(f, &Alias{Name: Live, Version: key.Number})
+	}
+	tx.setFunction(f)
+	if old.Dormant() && !f.Dormant() {
+		tx.countFunctions(f.App, 1)
+	} else if f.Dormant() && !old.Dormant() {
+		tx.countFunctions(f.App, -1)
+	}
+	if !f.Dormant() {
+		tx.fitReservation(f)
+	}
+	return nil
+}
+
+// recordRelease completes r from the state, stores it, and forgets what only older releases needed.
+func (tx txn) recordRelease(r *clusterpb.Release, actor *clusterpb.Actor, res *clusterpb.Result) *clusterpb.Refusal {
+	app := AppName(r.GetApp())
+	older := tx.Releases(app)
+	r.Previous = ReleaseNumber(tx.CurrentRelease(app))
+	res.Revision = r.GetPrevious() + 1
+	if r.GetRestores() != 0 {
+		r.Previous = tx.Release(app, r.GetRestores()).GetPrevious() // another rollback goes further back
+	}
+	r.Name, r.Actor, r.Versions, r.Triggers = strconv.FormatUint(res.GetRevision(), 10), actor, nil, tx.Triggers(app)
+	for _, f := range tx.Functions(app) {
+		r.Versions = append(r.Versions, &clusterpb.LiveVersion{Function: string(f.Name), Version: uint64(f.Alias(Live).Version)})
+	}
+	if r.Incomplete = proto.Size(r) > maxReleaseBytes-64; r.Incomplete {
+		r.Versions, r.Triggers = nil, nil
+	}
+	for _, old := range older[min(len(older), KeepReleases-1):] {
+		releaseTable().drop(tx, old)
+	}
+	if refusal := releaseTable().put(tx, r, nil); refusal != nil {
+		return refusal
+	}
+	for _, f := range tx.StoredFunctions(app) {
+		if f.Dormant() {
+			tx.pruneDormant(f)
+		}
+	}
+	return nil
+}
+
+// Pinned returns the versions of a function that its app's releases name.
+func (v *View) Pinned(key FunctionKey) (numbers []VersionNumber) {
+	for r := range rows[*clusterpb.Release](v, string(key.App)+"/") {
+		byName := func(l *clusterpb.LiveVersion, name FunctionName) int {
+			return cmp.Compare(l.GetFunction(), string(name))
+		}
+		if i, ok := slices.BinarySearchFunc(r.GetVersions(), key.Name, byName); ok {
+			numbers = append(numbers, VersionNumber(r.GetVersions()[i].GetVersion()))
+		}
+	}
+	return numbers
+}
+
+// pruneDormant deletes a dormant function once no release needs it, and no deploy is about to.
+func (tx txn) pruneDormant(f *Function) {
+	needed := func(n VersionNumber) bool { return f.Version(n) != nil }
+	if millis(f.Updated) < tx.cutoff(stagedFor) && !slices.ContainsFunc(tx.Pinned(f.Key()), needed) {
+		tx.dropFunction(f)
+	}
+}

@@ -1,0 +1,40 @@
+package console
+
+import (
+	"context"
+	"slices"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// maxReleaseApps limits the apps on the page of all releases, each of which costs a request.
+const maxReleaseApps = 20
+
+// appReleases holds an app's releases, newest first.
+type appReleases struct {
+	App      string
+	Releases part[[]wire.Release]
+}
+
+func releases(r *request) (*page, error) {
+	apps, err := r.api.Apps(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	var d struct {
+		Shown  []*appReleases
+		Others []string
+	}
+	for _, app := range apps {
+		if only := r.Form.Get("app"); only != "" && only != app.Name || len(d.Shown) == maxReleaseApps {
+			d.Others = append(d.Others, app.Name)
+			continue
+		}
+		a := &appReleases{App: app.Name}
+		load(r, &a.Releases, func(ctx context.Context) ([]wire.Release, error) { return r.api.Releases(ctx, app.Name) })
+		d.Shown = append(d.Shown, a)
+	}
+	r.loading.Wait()
+	d.Shown = slices.DeleteFunc(d.Shown, func(a *appReleases) bool { return a.Releases.Err == nil && len(a.Releases.V) == 0 })
+	return &page{template: "releases", Section: "Releases", Command: "covey release list", Title: "What was deployed", Data: &d}, nil
+}
