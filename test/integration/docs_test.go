@@ -49,7 +49,11 @@ func TestManifestsInDocsAreValid(t *testing.T) {
 			if !strings.HasPrefix(m[1], "yaml") {
 				continue
 			}
-			if _, err := manifest.Parse("covey.yaml", []byte(m[2])); err != nil {
+			dir := t.TempDir()
+			for _, folder := range regexp.MustCompile(`folder: ([\w/]+)|\./(\w+)`).FindAllStringSubmatch(m[2], -1) {
+				_ = os.MkdirAll(filepath.Join(dir, folder[1]+folder[2]), 0o755) // otherwise the parser complains
+			}
+			if _, err := manifest.ParseApp(filepath.Join(dir, manifest.FileName), []byte(m[2]), ""); err != nil {
 				t.Errorf("%s\n%v", m[2], err)
 			}
 		}

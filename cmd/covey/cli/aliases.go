@@ -118,23 +118,3 @@ func aliasTarget(al wire.Alias) string {
 	}
 	return fmt.Sprintf("%d, %d with weight %g", al.Version, al.Other, al.OtherWeight)
 }
-
-// rollbackCommand is `covey rollback`.
-func (g aliasCommands) rollbackCommand() *cobra.Command {
-	var request wire.RollbackRequest
-	cmd := &cobra.Command{
-		Use: "rollback [APP/]NAME", Short: "Move an alias back to the version that it had before",
-		Example: "  covey rollback hello\n  covey rollback hello --to 2",
-		Args:    exactly(1, "NAME"),
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-			alias, err := c.Rollback(cmd.Context(), app, name, request)
-			if err != nil {
-				return fmt.Errorf("roll back %s: %w", args[0], err)
-			}
-			return g.showAlias(app, name, alias)
-		}),
-	}
-	cmd.Flags().StringVar(&request.Alias, "alias", "live", "alias to move")
-	cmd.Flags().Uint64Var(&request.Version, "to", 0, "version to roll back to (default the previous one)")
-	return cmd
-}

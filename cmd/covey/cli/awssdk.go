@@ -131,7 +131,7 @@ func installSDK(ctx context.Context, sess *session, c *client.Client, opts build
 			return nil, err
 		}
 	}
-	stored, err := upload(ctx, sess, c, build.Artifact{Path: file})
+	stored, err := upload(ctx, sess, c, "", build.Artifact{Path: file})
 	if err != nil {
 		return nil, err
 	}

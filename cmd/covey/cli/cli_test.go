@@ -213,6 +213,13 @@ func fakeCluster() http.Handler {
 		writeJSON(w, 201, wire.Upload{Digest: "sha256:abc", Size: n})
 	})
 	mux.HandleFunc("PUT /v1/apps/{app}/functions/{name}", fakeDeploy)
+	mux.HandleFunc("POST /v1/apps/{app}/plan", func(w http.ResponseWriter, r *http.Request) {
+		var in wire.AppSpec
+		_ = json.NewDecoder(r.Body).Decode(&in)
+		action := map[bool]string{true: "changed", false: "new"}[in.Only == "hello"]
+		writeJSON(w, 200, wire.Plan{Steps: []wire.PlanStep{{Action: action, Kind: "function", Name: in.Only, Text: action + " function " + in.Only}}})
+	})
+	reply("POST /v1/apps/{app}/releases", 200, wire.Plan{Release: 1})
 	mux.HandleFunc("PUT /v1/apps/default/functions/hello/aliases/{alias}", func(w http.ResponseWriter, r *http.Request) {
 		var in wire.AliasChange
 		_ = json.NewDecoder(r.Body).Decode(&in)

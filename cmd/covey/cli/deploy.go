@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,10 +32,14 @@ type deployFlags struct {
 	platforms []string
 	registry  pull.Options
 	warmUp
-	keepLive bool
-	noCheck  bool
-	prune    bool
-	failOn   string
+	keepLive    bool
+	noCheck     bool
+	prune       bool
+	dryRun      bool
+	force       bool
+	environment *string
+	confirm     func(format string, args ...any) error
+	failOn      string
 }
 
 // deployCommand is `covey deploy`. Its flags cannot be set in the environment, because
@@ -43,8 +48,16 @@ func deployCommand(sess *session) *cobra.Command {
 	d := &deployFlags{}
 	cmd := &cobra.Command{
 		Use:   "deploy [[[APP/]NAME] PATH]",
-		Short: "Deploy a function",
-		Long: `Create a new version of a function and point the alias "live" to it.
+		Short: "Deploy an app or a function",
+		Long: `Deploy the app that a covey.yaml describes, or one function, as one release.
+
+Covey prints its plan, uploads the code that has changed, and starts one instance of each
+new version. Then it changes the versions, triggers and sources all at once. If anything
+fails before that, nothing live has changed. An identical deploy changes nothing.
+
+A covey.yaml with the key "functions" describes a whole app. The deploy removes what
+that file lacks, and asks before it deletes any data. For one function, it only lists the
+function's other triggers; --prune deletes them.
 
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
 file, or an AWS Lambda zip. Covey detects the runtime, compiles Go and TypeScript, and
@@ -56,19 +69,15 @@ OCI layout. This command pulls it with Docker's credentials and uploads the laye
 app lacks, so nodes never contact the registry. A single argument is then the NAME, and no
 covey.yaml is read, unless it starts with . or /.
 
-The directory's covey.yaml describes the function, and flags override it. Anything you
+Flags override the covey.yaml of one function. Anything you
 leave out gets its default, and Covey prints the settings that change. To change only some,
 use covey function update.
 
-The cluster first starts one instance. If that fails, the command prints the function's
-error and exits with 1, and the old version keeps serving.
-
-Covey then creates the triggers in covey.yaml and any missing sources. It lists the
-function's other triggers; --prune deletes them.
-
 With --warm, Covey first starts the new version on as many nodes as the current one is
 warm on. If those instances fail to start, "live" does not move.`,
-		Example: `  covey deploy ./resize                       # settings come from ./resize/covey.yaml
+		Example: `  covey deploy                                # the app in ./covey.yaml
+  covey deploy --environment staging --dry-run
+  covey deploy ./resize                       # settings come from ./resize/covey.yaml
   covey deploy hello ./hello
   covey deploy shop/resize ./resize --memory 512MiB --timeout 1m --max 8 --idempotent
   covey deploy hello ./hello --env GREETING=hi --env-file prod.env
@@ -87,6 +96,9 @@ warm on. If those instances fail to start, "live" does not move.`,
 	d.warmUp.register(cmd, &sess.printer)
 	versionFlags(cmd, &d.keepLive, &d.noCheck)
 	failOnFlag(cmd, &d.failOn)
+	d.environment, d.confirm = environmentFlag(cmd), sess.confirmation(cmd)
+	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "print the plan, and change nothing")
+	cmd.Flags().BoolVar(&d.force, "redeploy", false, "create new versions even of unchanged functions")
 	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
 	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")
 	cmd.Flags().StringVar(&d.registry.CAFile, "registry-ca", "", "PEM file with the CA of the image's registry, in addition to the system's and Docker's")
@@ -102,8 +114,10 @@ func orHere(args []string) []string {
 	return args
 }
 
-// deploy builds, uploads and only then creates the version, so an interrupted deploy
-// leaves only unreferenced blobs.
+func environmentFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("environment", "", "apply the overrides under this name in the environments of covey.yaml")
+}
+
 func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) error {
 	if d.keepLive && d.wanted() {
 		return usagef("--warm and --keep-live cannot be used together")
@@ -117,94 +131,81 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		}
 		args = []string{args[0], ""}
 	}
-	src, err := d.function.load(args[len(args)-1])
-	if err != nil {
+	r := &release{session: sess, deployFlags: d}
+	defer r.close()
+	var err error
+	if r.file, r.sources, err = d.function.load(args[len(args)-1], *d.environment); err != nil {
+		return err
+	} else if r.app, err = nameOf(sess, cmd, args, r.file); err != nil {
+		return err
+	} else if r.c, err = sess.connect(cmd); err != nil {
 		return err
 	}
-	app, name, err := nameOf(sess, cmd, args[:len(args)-1], src)
-	if err != nil {
-		return err
-	}
-	c, err := sess.connect(cmd)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	triggers := &triggerPlan{}
-	if src.HasManifest || len(src.Manifest.Domains) > 0 {
-		if err := src.Manifest.RouteDomains(name); err != nil {
-			return &usageError{err}
-		}
-		if triggers, err = planTriggers(cmd.Context(), c, src.Manifest, app, name); err != nil {
-			return err
-		}
-		triggers.show(sess, d.prune)
-	}
-	spec, err := buildAndUpload(cmd.Context(), sess, c, app, src, d)
-	if err != nil {
-		return err
-	}
-	request := wire.DeployRequest{FunctionSpec: spec, KeepLive: d.keepLive, NoCheck: d.noCheck, FailOn: d.failOn}
-	if err := triggers.createSources(cmd.Context(), c); err != nil {
-		return err
-	}
-	var version *wire.Deployed
-	if d.wanted() {
-		version, err = d.warmUp.deploy(cmd.Context(), c, app, name, request)
-	} else {
-		version, err = c.Deploy(cmd.Context(), app, name, request)
-	}
-	if err != nil {
-		return fmt.Errorf("deploy %s/%s: %w", app, name, err)
-	}
-	showChanges(sess, version)
-	if err := triggers.apply(cmd.Context(), sess, c, d.prune); err != nil {
-		return err
-	}
-	return printVersion(sess, version)
+	defer r.c.Close()
+	return r.deploy(cmd.Context())
 }
 
-// buildAndUpload returns the function's complete specification.
-func buildAndUpload(ctx context.Context, sess *session, c *client.Client, app string, src *build.Source, d *deployFlags) (wire.FunctionSpec, error) {
-	spec := src.Manifest.FunctionSpec
-	dir, err := os.MkdirTemp("", "covey-deploy-")
-	if err != nil {
-		return spec, fmt.Errorf("build: %w", err)
+// deploy runs the steps of a release, as far as the flags allow, and prints the result.
+func (r *release) deploy(ctx context.Context) error {
+	if err := r.build(ctx); err != nil {
+		return err
+	} else if err := r.compare(ctx); err != nil {
+		return err
 	}
-	defer os.RemoveAll(dir)
-	nodes, err := c.Platforms(ctx, spec.NodeSelector)
-	if err != nil {
-		return spec, err
+	deletes := showPlan(r.session, r.plan)
+	if len(r.plan.Steps) == 0 {
+		r.say("nothing has changed")
 	}
-	opts := build.Options{Nodes: nodes, Platforms: d.platforms, Output: sess.env.Stderr, Dir: dir}
-	if src.Manifest.Image != "" {
-		image, err := src.Image(ctx, opts, d.registry)
-		if err != nil {
-			return spec, inputError(err)
+	if r.dryRun {
+		return printRelease(r.session, r.plan, "")
+	} else if len(deletes) > 0 {
+		if err := r.confirm("delete %s", strings.Join(deletes, ", and ")); err != nil {
+			return err
 		}
-		defer image.Close()
-		err = uploadImage(ctx, sess, c, app, image, &spec)
-		return spec, err
 	}
-	code, err := src.Make(ctx, opts)
-	if err != nil {
-		return spec, inputError(err)
+	steps := []func(context.Context) error{r.stage}
+	if !r.keepLive {
+		steps = append(steps, r.warm, r.commit)
 	}
-	spec.Runtime, spec.Handler = code.Runtime, code.Handler
-	for _, artifact := range code.Artifacts {
-		stored, err := upload(ctx, sess, c, artifact)
-		if err != nil {
-			return spec, err
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return err
 		}
-		spec.Artifacts = append(spec.Artifacts, stored)
 	}
-	return spec, nil
+	return r.print(ctx)
+}
+
+// print prints the version of a single function, the versions that --keep-live has created, or the release.
+func (r *release) print(ctx context.Context) error {
+	if !r.file.Whole {
+		version := r.staged[r.spec.Only]
+		if version == nil {
+			live, err := r.c.Version(ctx, r.app, r.spec.Only, r.plan.Versions[r.spec.Only])
+			if err != nil {
+				return err
+			}
+			version = &wire.Deployed{Version: *live}
+		}
+		return printVersion(r.session, version)
+	} else if !r.keepLive {
+		return printRelease(r.session, r.plan, "")
+	}
+	versions := map[string]uint64{}
+	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
+		if versions[name] = r.staged[name].Number; !r.json() {
+			fmt.Fprintf(r.env.Stdout, "%s/%s:%d\n", r.app, name, versions[name])
+		}
+	}
+	if r.plan.Versions = versions; r.json() {
+		return r.printJSON(r.plan)
+	}
+	return nil
 }
 
 // versionFlags registers the flags of the commands that create a version.
 func versionFlags(cmd *cobra.Command, keepLive, noCheck *bool) {
-	cmd.Flags().BoolVar(keepLive, "keep-live", false, "create the version without moving the live alias")
-	cmd.Flags().BoolVar(noCheck, "no-check", false, "create the version without checking that it starts")
+	cmd.Flags().BoolVar(keepLive, "keep-live", false, "create the version, and change nothing live")
+	cmd.Flags().BoolVar(noCheck, "no-check", false, "do not check that the versions start")
 }
 
 // showChanges prints a new version's changed settings and warnings.
@@ -221,6 +222,11 @@ func showChanges(sess *session, version *wire.Deployed) {
 			sess.say("changed %s: %s -> %s", c.Setting, c.From, c.To)
 		}
 	}
+	showVersion(sess, version)
+}
+
+// showVersion prints the warnings about a new version.
+func showVersion(sess *session, version *wire.Deployed) {
 	if version.Number == 1 && version.Spec.Concurrency == 0 {
 		sess.say("concurrent calls share an instance; `concurrency: 1` in %s, or --concurrency 1, turns that off", manifest.FileName)
 	}
@@ -238,20 +244,50 @@ func printVersion(sess *session, version *wire.Deployed) error {
 	return err
 }
 
-// nameOf returns the function's app and name. The --app flag overrides covey.yaml,
-// which overrides the environment.
-func nameOf(sess *session, cmd *cobra.Command, args []string, src *build.Source) (app, name string, err error) {
-	if m := src.Manifest; m.App != "" && !cmd.Flags().Changed("app") {
-		sess.appName = m.App
+// nameOf returns the app of a deploy with these arguments, and names a single function. An APP/
+// prefix overrides all other names of the app.
+func nameOf(sess *session, cmd *cobra.Command, args []string, file *manifest.App) (app string, err error) {
+	if len(args) == 1 || !strings.Contains(args[0], "/") {
+		err = sess.chooseApp(cmd, file)
 	}
-	target := src.Manifest.Name
-	if len(args) > 0 {
-		target = args[0]
+	switch path := args[len(args)-1]; {
+	case err != nil:
+		return "", err
+	case file.Whole && len(args) > 1:
+		return "", usagef("%s describes a whole app, so leave out the name %s", filepath.Join(path, manifest.FileName), args[0])
+	case file.Whole:
+		return sess.appName, nil
+	case len(args) > 1 && strings.HasPrefix(args[0], "."):
+		return "", usagef("%s is not a name; to deploy several functions, list them under functions in one %s", args[0], manifest.FileName)
+	case len(args) > 1:
+		file.Functions[0].Name = args[0]
+	case file.Functions[0].Name == "":
+		return "", usagef("%s: the function has no name: pass one before the path, or set name in %s", path, manifest.FileName)
 	}
-	if target == "" {
-		return "", "", usagef("%s: the function has no name: pass one before the path, or set name in %s", src.Path, manifest.FileName)
+	app, file.Functions[0].Name, err = sess.parseName(file.Functions[0].Name)
+	return app, err
+}
+
+// chooseApp makes the app of a file the session's. It refuses to choose between different apps,
+// because one of them may be production.
+func (s *session) chooseApp(cmd *cobra.Command, file *manifest.App) error {
+	names := map[string]string{manifest.FileName: file.Name}
+	names[variable("app")], _ = s.env.LookupEnv(variable("app"))
+	if cmd.Flags().Changed("app") {
+		names["--app"] = s.appName
+	} else if names[variable("app")] == "" && flagGiven(cmd, "app") {
+		names[s.config] = s.appName
 	}
-	return sess.parseName(target)
+	maps.DeleteFunc(names, func(_, app string) bool { return app == "" })
+	if apps := slices.Compact(slices.Sorted(maps.Values(names))); len(apps) > 1 {
+		var parts []string
+		for _, by := range slices.Sorted(maps.Keys(names)) {
+			parts = append(parts, by+" names app "+names[by])
+		}
+		return usagef("%s; keep one of them, or set app under environments in %s and pass --environment", strings.Join(parts, ", but "), manifest.FileName)
+	}
+	s.appName = cmp.Or(file.Name, s.appName)
+	return nil
 }
 
 // functionFlags override a function's covey.yaml, in `covey deploy` and `covey run`.
@@ -265,12 +301,23 @@ func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
 	cmd.Flags().StringVar(&f.envFile, "env-file", "", "file of environment variables, one NAME=VALUE per line")
 }
 
-// load reads the function at path and applies the flags to its manifest.
-func (f *functionFlags) load(path string) (*build.Source, error) {
-	src, err := build.Load(path)
+// load reads the app or the function at path, and applies the flags to a function's manifest.
+func (f *functionFlags) load(path, environment string) (*manifest.App, []*build.Source, error) {
+	file, sources, err := build.Load(path, environment)
 	if err != nil {
-		return nil, inputError(err)
+		return nil, nil, inputError(err)
+	} else if !file.Whole {
+		return file, sources, f.apply(sources[0])
 	}
+	for _, s := range new(manifest.Manifest).Settings() {
+		if f.settings.Has(s) || f.envFile != "" && s.Name == "env" {
+			return nil, nil, usagef("--%s applies to one function, but %s describes an app; set it under defaults, or in an environment", s.Flag(), manifest.FileName)
+		}
+	}
+	return file, sources, nil
+}
+
+func (f *functionFlags) apply(src *build.Source) error {
 	flags, err := f.override(src.Manifest)
 	if flags.Has(setting.Setting{Name: "image"}) {
 		src.ImageDir = "."
@@ -280,7 +327,7 @@ func (f *functionFlags) load(path string) (*build.Source, error) {
 			src.Manifest.Layers[i], _ = filepath.Abs(layer)
 		}
 	}
-	return src, err
+	return err
 }
 
 // override applies the flags to m and returns them.
@@ -324,7 +371,7 @@ func readLines(path string) (lines []string, err error) {
 }
 
 // upload sends one artifact, with a progress bar on a terminal.
-func upload(ctx context.Context, sess *session, c *client.Client, artifact build.Artifact) (wire.Artifact, error) {
+func upload(ctx context.Context, sess *session, c *client.Client, app string, artifact build.Artifact) (wire.Artifact, error) {
 	info, err := os.Stat(artifact.Path)
 	if err != nil {
 		return wire.Artifact{}, fmt.Errorf("read code: %w", err)
@@ -336,7 +383,7 @@ func upload(ctx context.Context, sess *session, c *client.Client, artifact build
 		}
 		return withProgress(sess, f, "upload", info.Size()), nil
 	}
-	stored, err := c.Upload(ctx, open, info.Size())
+	stored, err := c.UploadFor(ctx, app, open, info.Size())
 	if err != nil {
 		return wire.Artifact{}, fmt.Errorf("upload code: %w", err)
 	}

@@ -14,10 +14,9 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// uploadImage copies the blobs that the app lacks to the cluster, and completes spec.
-func uploadImage(ctx context.Context, sess *session, c *client.Client, app string, image *pull.Image, spec *wire.FunctionSpec) error {
+// uploadImage copies the blobs that the app lacks to the cluster.
+func uploadImage(ctx context.Context, sess *session, c *client.Client, app string, image *pull.Image) error {
 	for _, a := range image.Artifacts {
-		sess.say("image %s for %s/%s", a.Image.Reference, a.OS, a.Arch)
 		blobs := append(slices.Clone(a.Image.Layers), wire.Layer{Digest: a.Digest, Size: a.Size})
 		digests := make([]string, len(blobs))
 		for i, b := range blobs {
@@ -43,6 +42,14 @@ func uploadImage(ctx context.Context, sess *session, c *client.Client, app strin
 			}
 		}
 	}
+	return nil
+}
+
+// describeImage completes spec with an image.
+func describeImage(sess *session, image *pull.Image, spec *wire.FunctionSpec) {
+	for _, a := range image.Artifacts {
+		sess.say("image %s for %s/%s", a.Image.Reference, a.OS, a.Arch)
+	}
 	spec.Artifacts = image.Artifacts
 	if spec.Runtime == "" {
 		var why string
@@ -56,7 +63,6 @@ func uploadImage(ctx context.Context, sess *session, c *client.Client, app strin
 		}
 		sess.say("runtime %s, because %s; --runtime overrides that", spec.Runtime, why)
 	}
-	return nil
 }
 
 // uploadLayer streams one blob to the cluster, which verifies its digest. The client starts

@@ -125,7 +125,7 @@ func TestDeployImage(t *testing.T) {
 	c.mu.Lock()
 	c.cut = first[1]
 	c.mu.Unlock()
-	c.expect(deploy+":1", "layer 2/2 "+first[1][7:19]+" (10 KiB): uploaded", "runtime http", "no node can run it")
+	c.expect(deploy+":1", "runtime http", "no node can run it")
 	served := func(want ...string) {
 		t.Helper()
 		c.mu.Lock()
@@ -136,13 +136,7 @@ func TestDeployImage(t *testing.T) {
 			t.Errorf("the registry served the layers %v, want %v", pulled, want)
 		}
 	}
-	served(first...)
-	for _, n := range c.Nodes {
-		for _, digest := range first {
-			_, err := os.Stat(filepath.Join(n.Config.DataDir, "blobs", "objects", digest[7:9], digest[7:]))
-			c.must(err)
-		}
-	}
+	served() // the plan comes first
 
 	// Running an image needs privileges, so a member that never starts stands in.
 	join := func(runtimes ...string) {
@@ -155,10 +149,18 @@ func TestDeployImage(t *testing.T) {
 	join("http", "lambda")
 	c.expect(deploy+":1", "absent: cannot run container images")
 	join("http", "lambda", state.ImageRuntime)
-	c.expect(deploy+":1", "already in the cluster", "shop/web:1")
+	c.expect(deploy+":1", "layer 2/2 "+first[1][7:19]+" (10 KiB): uploaded", "shop/web:1")
+	served(first...)
+	for _, n := range c.Nodes {
+		for _, digest := range first {
+			_, err := os.Stat(filepath.Join(n.Config.DataDir, "blobs", "objects", digest[7:9], digest[7:]))
+			c.must(err)
+		}
+	}
+	c.expect(deploy+":1", "nothing has changed", "shop/web:1")
 	dir := t.TempDir()
 	c.must(os.WriteFile(filepath.Join(dir, "covey.yaml"), []byte("name: web\napp: shop\nimage: "+c.repo+":2\n"), 0o600))
-	c.expect("deploy --no-check "+dir, "runtime lambda, because the image has lambda-entrypoint.sh", "changed image: ", "shop/web:2")
+	c.expect("deploy --no-check "+dir, "runtime lambda, because the image has lambda-entrypoint.sh", "web:1@sha256:", "already in the cluster", "shop/web:2")
 	served(second[1])
 	c.expect("function update shop/web --memory 512MiB --no-check", "shop/web:3")
 	c.expect("function show shop/web", c.repo+":2@sha256:", second[1])

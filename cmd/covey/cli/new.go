@@ -23,12 +23,13 @@ type newFlags struct {
 func newCommand(sess *session) *cobra.Command {
 	n := &newFlags{}
 	cmd := &cobra.Command{
-		Use:   "new [APP/]NAME --runtime RUNTIME",
-		Short: "Create a function from a template",
-		Long: `Create a directory with a working function: its code, a covey.yaml, a test and a short
+		Use:   "new [APP/]NAME --template TEMPLATE",
+		Short: "Create a function or an app from a template",
+		Long: `Create a directory with a working function or app: its code, a covey.yaml, a test and a short
 README. Its .covey directory holds the SDK; commit it. Existing files are never overwritten.`,
 		Example: `  covey new --list
   covey new hello --runtime python
+  covey new notes --template app
   covey new shop/resize --runtime go --dir services/resize`,
 		Args: between(0, 1, "a NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -39,9 +40,12 @@ README. Its .covey directory holds the SDK; commit it. Existing files are never 
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&n.runtime, "runtime", "", "runtime of the function ("+strings.Join(scaffold.Names(), ", ")+")")
+	f.StringVar(&n.runtime, "template", "", "what to create ("+strings.Join(scaffold.Names(), ", ")+")")
+	f.StringVar(&n.runtime, "runtime", "", "runtime of the function (another name for --template)")
+	cmd.MarkFlagsMutuallyExclusive("template", "runtime")
 	f.StringVar(&n.dir, "dir", "", "directory to create (default NAME)")
 	f.BoolVar(&n.list, "list", false, "list the available templates")
+	completeFlag(cmd, "template", scaffold.Names()...)
 	completeFlag(cmd, "runtime", scaffold.Names()...)
 	return cmd
 }
@@ -74,7 +78,7 @@ copy. Projects from covey new already have one, and deploying needs none.`,
 // listTemplates prints the available templates.
 func listTemplates(sess *session) error {
 	templates := scaffold.Templates()
-	t := newTable("RUNTIME", "DESCRIPTION", "TEST")
+	t := newTable("TEMPLATE", "DESCRIPTION", "TEST")
 	for _, tmpl := range templates {
 		t.row(tmpl.Runtime, tmpl.Description, strings.Join(tmpl.Test, " "))
 	}
@@ -94,11 +98,11 @@ func createFunction(sess *session, cmd *cobra.Command, n *newFlags, args []strin
 		app = "" // do not write a default or inherited app to covey.yaml
 	}
 	if n.runtime == "" {
-		return usagef("--runtime is required: %s (see covey new --list)", strings.Join(scaffold.Names(), ", "))
+		return usagef("--template is required: %s (see covey new --list)", strings.Join(scaffold.Names(), ", "))
 	}
 	tmpl, err := scaffold.Find(n.runtime)
 	if err != nil {
-		return usagef("--runtime: %w", err)
+		return &usageError{err}
 	}
 	dir := n.dir
 	if dir == "" {

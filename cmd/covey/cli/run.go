@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os/signal"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"runtime"
 	"slices"
@@ -26,6 +26,8 @@ import (
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -33,13 +35,14 @@ import (
 
 // runFlags holds the flags of `covey run`.
 type runFlags struct {
-	awsSDK   bool
-	function functionFlags
-	event    payloadFlags
-	once     bool
-	port     uint16
-	debug    bool
-	proxy    string
+	awsSDK      bool
+	function    functionFlags
+	event       payloadFlags
+	once        bool
+	port        uint16
+	debug       bool
+	proxy       string
+	environment *string
 }
 
 // runCommand is `covey run`.
@@ -47,7 +50,7 @@ func runCommand(sess *session) *cobra.Command {
 	l := &runFlags{}
 	cmd := &cobra.Command{
 		Use:   "run [PATH...]",
-		Short: "Run a function on this machine, without a cluster",
+		Short: "Run an app or a function on this machine, without a cluster",
 		Long: `Build a function and serve it on a loopback address, on a temporary node of its own.
 Covey rebuilds it whenever you save a file. Logs and calls appear on standard error.
 PATH defaults to the current directory.
@@ -56,9 +59,14 @@ Tables, queues and buckets start empty, and are created when the function first 
 Further paths add functions that it can call; flags apply only to the first. The triggers in
 covey.yaml work too, except schedules. Secrets come from environment variables of the same name.
 
+If covey.yaml describes a whole app, all its functions run, with their routes and schedules.
+Covey replaces the functions that change, and each line of the log names its function. It never
+uses the app's connections.
+
 With --once, Covey calls the function with the payload from --data, --file or standard
 input, prints the response and exits. Exit code 8 means that the function failed.`,
-		Example: `  covey run ./hello
+		Example: `  covey run                                   # the app in ./covey.yaml
+  covey run ./hello
   covey run ./hello --port 8080 --env GREETING=hi
   covey run ./checkout ./invoice              # checkout calls invoice
   covey run ./hello --once -d '{"name":"you"}'
@@ -71,27 +79,30 @@ input, prints the response and exits. Exit code 8 means that the function failed
 	f.BoolVar(&l.once, "once", false, "print one result and exit")
 	l.event.register(cmd)
 	proxyFlag(f, &l.proxy)
+	l.environment = environmentFlag(cmd)
 	f.Uint16Var(&l.port, "port", 0, "loopback port to listen on (default any free port)")
 	f.BoolVar(&l.awsSDK, "aws-sdk", false, "provide AWS's SDKs, as covey aws-sdk install does in a cluster")
 	f.BoolVar(&l.debug, "debug", false, "show debug logs of the local node")
 	return cmd
 }
 
-// localFunction is a function under development.
+// localFunction is a function under development, or a whole app if it has no name.
 type localFunction struct {
 	*session
-	flags     *functionFlags
-	path      string
-	app, name string
-	once      bool
-	runner    *localrun.Runner
+	flags             *functionFlags
+	path, environment string
+	app, name         string
+	once              bool
+	runner            *localrun.Runner
 
 	// builds means that the function has a build command, which may write to the source
 	// directory.
 	builds bool
-	// spec and version describe the last deploy.
-	spec    wire.FunctionSpec
-	version uint64
+	// versions holds the live version of each function, and job says whether the only one is a job.
+	versions map[string]uint64
+	job      bool
+	// followed holds the functions whose logs are shown.
+	followed map[string]bool
 }
 
 // errNoStart replaces an error that the function's log already shows.
@@ -113,7 +124,11 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 	// The node ends with its terminal, and still deletes its data.
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 	defer stop()
-	runner, err := localrun.Start(ctx, localrun.Config{EgressProxy: l.proxy, Logger: l.logger(sess), Created: func(source string) {
+	var port uint16
+	if all[0].name == "" { // the node itself serves the routes of an app
+		port = l.port
+	}
+	runner, err := localrun.Start(ctx, localrun.Config{Port: port, EgressProxy: l.proxy, Logger: l.logger(sess), Created: func(source string) {
 		sess.say("created %s; on a cluster, create it or declare it in %s", source, manifest.FileName)
 	}})
 	if err != nil {
@@ -137,7 +152,6 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 	}()
 	for _, w := range slices.Backward(all) { // the first may call the others as it starts
 		w.runner = runner
-		runner.Follow(w.app, w.name, runPrinter{&sess.printer}.localLog())
 		if err := w.start(ctx, watchers); err != nil {
 			return err
 		}
@@ -152,7 +166,7 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) (all []*localFunction, err error) {
 	flags := &l.function
 	for _, path := range paths {
-		src, err := flags.load(path)
+		file, _, err := flags.load(path, *l.environment)
 		if err != nil {
 			return nil, err
 		}
@@ -161,9 +175,14 @@ func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) 
 		if state.CheckFunctionName(state.FunctionName(name)) != nil {
 			name = "function"
 		}
-		w := &localFunction{session: sess, flags: flags, path: path, once: l.once, app: sess.appName, name: cmp.Or(src.Manifest.Name, name)}
-		if src.Manifest.App != "" && !cmd.Flags().Changed("app") {
-			w.app = src.Manifest.App
+		w := &localFunction{session: sess, flags: flags, path: path, environment: *l.environment, once: l.once, app: sess.appName, followed: map[string]bool{}}
+		if file.Name != "" && !cmd.Flags().Changed("app") {
+			w.app = file.Name
+		}
+		if !file.Whole {
+			w.name = cmp.Or(file.Functions[0].Name, name)
+		} else if l.once || len(paths) > 1 {
+			return nil, usagef("%s describes a whole app, which runs alone and without --once", filepath.Join(path, manifest.FileName))
 		}
 		if slices.ContainsFunc(all, func(other *localFunction) bool { return other.app == w.app && other.name == w.name }) {
 			return nil, usagef("two functions are named %s/%s; set name in %s", w.app, w.name, manifest.FileName)
@@ -212,80 +231,114 @@ func (f *localFunction) start(ctx context.Context, watchers *errgroup.Group) err
 	return nil
 }
 
-// update builds the function, and deploys it if anything changed.
-func (f *localFunction) update(ctx context.Context) error {
-	src, err := f.flags.load(f.path)
-	if err != nil {
+// update builds the functions, and deploys what has changed.
+func (f *localFunction) update(ctx context.Context) (err error) {
+	r := &release{session: f.session, deployFlags: &deployFlags{noCheck: f.once, prune: true}, c: f.runner.Client, app: f.app}
+	defer r.close()
+	if r.file, r.sources, err = f.flags.load(f.path, f.environment); err != nil {
 		return err
 	}
-	c, m := f.runner.Client, src.Manifest
-	f.builds = m.Build != ""
-	m.NodeSelector, m.Provisioned, m.Min, m.MaxConcurrency = nil, nil, 0, 0 // they describe the real cluster
-	for name, t := range m.Triggers {
-		if t.Domains, t.Function = nil, ""; t.Schedule == "" {
-			m.Triggers[name] = t
-		} else {
-			delete(m.Triggers, name)
-		}
+	f.builds = false
+	for _, m := range r.file.Functions {
+		m.Name, f.builds, f.job = cmp.Or(f.name, m.Name), f.builds || m.Build != "", m.Job
+		m.NodeSelector, m.Provisioned, m.Min, m.MaxConcurrency, m.Domains = nil, nil, 0, 0, nil // they describe the real cluster
+		f.follow(m.Name)
 	}
-	spec, err := buildAndUpload(ctx, f.session, c, f.app, src, new(deployFlags))
-	if err != nil {
+	if err := r.build(ctx); err != nil {
 		return err
 	}
-	triggers, err := planTriggers(ctx, c, m, f.app, f.name)
-	if err != nil {
+	f.localize(&r.spec)
+	if err := f.provide(ctx, &r.spec); err != nil {
 		return err
 	}
-	if err := triggers.createSources(ctx, c); err != nil {
-		return err
-	}
-	if !reflect.DeepEqual(spec, f.spec) {
-		for _, rule := range permission.List(*cmp.Or(spec.Permissions, new([]string))).Rules() {
-			if rule.App != "" && rule.App != f.app { // only a real cluster knows the grants
-				_ = c.PutGrant(ctx, wire.Grant{App: rule.App, To: f.app, Permissions: permission.All()}) // otherwise the deploy fails
-			}
-		}
-		if err := f.setSecrets(ctx, &spec); err != nil {
-			return err
-		}
-		// On the developer's own machine, listing a private destination approves it.
-		if err := c.PutNetworkRules(ctx, wire.NetworkRules{Private: spec.Network}); err != nil {
-			return err
-		}
-		deployed, err := c.Deploy(ctx, f.app, f.name, wire.DeployRequest{FunctionSpec: spec, NoCheck: f.once})
-		if err != nil {
+	for _, step := range []func(context.Context) error{r.compare, r.stage, r.commit} {
+		if err := step(ctx); err != nil {
 			return withoutLog(err)
 		}
-		if f.version != 0 {
-			_ = c.DeleteVersion(ctx, f.app, f.name, f.version) // only to stop its instances sooner
+	}
+	for name, old := range f.versions {
+		if r.plan.Versions[name] != old {
+			_ = r.c.DeleteVersion(ctx, f.app, name, old) // only to stop its instances sooner
 		}
-		f.spec, f.version = spec, deployed.Number
 	}
-	if f.once && spec.Job { // report its first failure, instead of retrying for a minute
-		_, err = c.PutTrigger(ctx, f.app, f.name, wire.TriggerSpec{Function: f.name, Async: true, Attempts: 1}, 0)
-	}
-	if f.once {
-		return err
-	}
-	if err := triggers.apply(ctx, f.session, c, true); err != nil {
-		f.say("warning: %v", err) // a trigger may need something that only the real cluster has
-	}
+	f.versions = r.plan.Versions
 	return nil
 }
 
-// setSecrets takes the function's secrets from the environment.
-func (f *localFunction) setSecrets(ctx context.Context, spec *wire.FunctionSpec) error {
-	for _, ref := range state.SecretRefs(&clusterpb.VersionConfig{Secrets: spec.Secrets, SecretFiles: spec.SecretFiles}) {
-		variable := regexp.MustCompile(`\W`).ReplaceAllString(ref.Name, "_")
+// follow shows a function's log from now on, unless it does already.
+func (f *localFunction) follow(name string) {
+	if f.followed[name] {
+		return
+	}
+	f.followed[name] = true
+	show := runPrinter{&f.printer}.localLog()
+	f.runner.Follow(f.app, name, func(line executor.LogLine) {
+		if f.name == "" {
+			line.Message = name + ": " + line.Message
+		}
+		show(line)
+	})
+}
+
+// localize removes what only the real cluster has. A laptop must not take events from its servers.
+func (f *localFunction) localize(spec *wire.AppSpec) {
+	spec.Connections = nil
+	for name, t := range spec.Triggers {
+		kind, _ := eventSource(&t)
+		remote := slices.Contains([]string{"kafka", "jetstream", "postgres"}, kind.Name) || strings.HasPrefix(t.Function, "connection/")
+		if t.Function, _, _ = strings.Cut(t.Function, ":"); remote && !f.once {
+			f.say("trigger %s does not run here, because it needs a connection", name)
+		}
+		if t.Domains = nil; remote || f.once || t.Schedule != "" && f.name != "" {
+			delete(spec.Triggers, name)
+		} else {
+			spec.Triggers[name] = t
+		}
+	}
+	maps.DeleteFunc(spec.Sources, func(name string, _ wire.AppSource) bool { return strings.HasPrefix(name, "postgres/") })
+	for name, s := range spec.Sources {
+		s.Connection, s.Remote = "", ""
+		spec.Sources[name] = s
+	}
+	if f.once && f.job { // report its first failure, instead of retrying for a minute
+		spec.Triggers[f.name] = wire.TriggerSpec{Function: f.name, Async: true, Attempts: 1}
+	}
+	if f.name == "" { // keep the sources that the functions have created by using them
+		for _, s := range f.runner.Node.Cluster().View().Sources(state.AppName(f.app), "") {
+			if name := s.GetKind() + "/" + s.GetName(); spec.Sources[name].Given == nil {
+				spec.Sources[name] = wire.AppSource{}
+			}
+		}
+	}
+}
+
+// provide stands in for the operators of a real cluster. It takes the secrets from the
+// environment, and approves the grants and the private destinations that the functions list.
+func (f *localFunction) provide(ctx context.Context, spec *wire.AppSpec) error {
+	c, secrets, private := f.runner.Client, spec.Secrets, []string(nil)
+	for _, fn := range spec.Functions {
+		for _, rule := range permission.List(*cmp.Or(fn.Permissions, new([]string))).Rules() {
+			if rule.App != "" && rule.App != f.app {
+				_ = c.PutGrant(ctx, wire.Grant{App: rule.App, To: f.app, Permissions: permission.All()}) // otherwise the deploy fails
+			}
+		}
+		for _, ref := range state.SecretRefs(&clusterpb.VersionConfig{Secrets: fn.Secrets, SecretFiles: fn.SecretFiles}) {
+			secrets = append(secrets, ref.Name)
+		}
+		private = append(private, slices.DeleteFunc(slices.Clone(fn.Network), func(entry string) bool { return entry == netpolicy.None })...)
+	}
+	for _, name := range secrets {
+		variable := regexp.MustCompile(`\W`).ReplaceAllString(name, "_")
 		value, _ := f.env.LookupEnv(variable)
 		if value == "" {
-			return usagef("the function needs the secret %s; covey run takes it from the environment, so set %s", ref.Name, variable)
-		}
-		if err := f.runner.Client.PutSecret(ctx, f.app, ref.Name, []byte(value)); err != nil {
+			return usagef("the function needs the secret %s; covey run takes it from the environment, so set %s", name, variable)
+		} else if f.runner.Node.Cluster().View().Secret(state.AppName(f.app), name) != nil {
+			continue // a new revision would restart its functions
+		} else if err := c.PutSecret(ctx, f.app, name, []byte(value)); err != nil {
 			return err
 		}
 	}
-	return nil
+	return c.PutNetworkRules(ctx, wire.NetworkRules{Private: slices.Compact(slices.Sorted(slices.Values(private)))})
 }
 
 // withoutLog removes from an error what the function's log already shows.
@@ -309,7 +362,7 @@ func (f *localFunction) call(ctx context.Context, cmd *cobra.Command, event *pay
 	if call.Attributes, err = pairs("--attribute", event.attributes); err != nil {
 		return err
 	}
-	if f.spec.Job {
+	if f.job {
 		return invocationCommands{f.session}.invokeAsync(ctx, f.runner.Client, call, &invokeFlags{wait: true})
 	}
 	_, err = f.runner.Client.InvokeTo(ctx, call, f.env.Stdout)
@@ -318,11 +371,17 @@ func (f *localFunction) call(ctx context.Context, cmd *cobra.Command, event *pay
 
 // serve serves calls until ctx is done.
 func (f *localFunction) serve(ctx context.Context, port uint16) error {
+	f.say("for other covey commands: export COVEY_ADDR=http://%s COVEY_TOKEN=%s", f.runner.Node.APIAddr(), f.runner.Token)
+	if f.name == "" {
+		f.say("app %s is running; press Ctrl-C to stop", f.app)
+		fmt.Fprintf(f.env.Stdout, "http://%s/app/%s\n", f.runner.Node.APIAddr(), f.app)
+		<-ctx.Done()
+		return nil
+	}
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(port))))
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	f.say("for other covey commands: export COVEY_ADDR=http://%s COVEY_TOKEN=%s", f.runner.Node.APIAddr(), f.runner.Token)
 	f.say("%s/%s is running; press Ctrl-C to stop", f.app, f.name)
 	fmt.Fprintf(f.env.Stdout, "http://%s\n", l.Addr())
 	return localrun.NewServer(f.runner, f.app, f.name, runPrinter{&f.printer}.localCall).Serve(ctx, l)
@@ -363,17 +422,21 @@ func (f *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, b
 // rebuild updates the function. On failure it prints the error and keeps serving the
 // previous version.
 func (f *localFunction) rebuild(ctx context.Context) {
-	f.say("rebuilding %s", f.name)
-	begin, previous := time.Now(), f.version
+	f.say("rebuilding %s", cmp.Or(f.name, f.app))
+	begin, previous := time.Now(), f.versions
 	switch err := f.update(ctx); {
 	case ctx.Err() != nil:
-	case err != nil && previous == 0:
+	case err != nil && previous == nil:
 		f.say("%v", err)
+	case err != nil && f.name == "":
+		f.say("%v\nstill serving the previous release", err)
 	case err != nil:
-		f.say("%v\nstill serving version %d", err, previous)
-	case f.version == previous:
-		f.say("version %d is up to date", previous)
+		f.say("%v\nstill serving version %d", err, previous[f.name])
+	case f.name == "":
+		f.say("app %s is up to date after %s", f.app, millis(time.Since(begin)))
+	case f.versions[f.name] == previous[f.name]:
+		f.say("version %d is up to date", previous[f.name])
 	default:
-		f.say("version %d is ready after %s", f.version, millis(time.Since(begin)))
+		f.say("version %d is ready after %s", f.versions[f.name], millis(time.Since(begin)))
 	}
 }

@@ -151,7 +151,7 @@ func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 	s.awaitStderr("rebuilding")
 	// After an error the previous version keeps serving, and the next save recovers.
 	s.save("covey.yaml", "nmae: f\n")
-	s.awaitStderr("covey.yaml:1: unknown key")
+	s.awaitStderr("covey.yaml:1:1: unknown key")
 	s.awaitStderr("still serving version 2")
 	s.awaitResponse("two\n")
 	s.save("covey.yaml", "env: {A: three}\n")

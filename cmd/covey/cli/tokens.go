@@ -74,12 +74,14 @@ An API token (--kind api) grants access to the HTTP API within its scopes:
     admin   do anything
 
 It includes the hash of the cluster's CA, so covey login needs only the token and an address.
+With --only-app 'PREFIX*', a deploy token can create and delete the apps whose names start so.
 
 A join token (--kind join) lets machines join the cluster. An access key (--kind aws-key)
 signs requests from AWS clients. It is printed as shell exports, and its default scope
 is invoke.`,
 		Example: `  covey token create --kind join
   covey token create --scope invoke --only-app shop --ttl 720h
+  covey token create --scope deploy --only-app 'shop-pr-*'
   eval "$(covey token create --kind aws-key)"`,
 		Args: none,
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error { return g.createToken(cmd, c, in) }),
@@ -87,7 +89,7 @@ is invoke.`,
 	f := cmd.Flags()
 	f.StringVar(&in.kind, "kind", wire.KindAPI, "kind of token: api, join or aws-key")
 	f.StringSliceVar(&in.scopes, "scope", nil, "scopes of an API token or access key: read, invoke, deploy, admin")
-	f.StringVar(&in.app, "only-app", "", "restrict the API token or access key to this app")
+	f.StringVar(&in.app, "only-app", "", "restrict the API token or access key to this app, or an API token to the apps PREFIX*")
 	f.DurationVar(&in.ttl, "ttl", 0, "time until it expires (default 90 days, or 1 hour for a join token)")
 	f.BoolVar(&in.forever, "forever", false, "create an API token or access key that never expires")
 	f.IntVar(&in.uses, "uses", 0, "number of nodes that can use the join token (default 1)")

@@ -76,11 +76,12 @@ func (g triggerCommands) kindCommand(k trigger.Kind, create *cobra.Command) *cob
 func (g triggerCommands) createCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [APP/]NAME FUNCTION[:QUALIFIER]", Short: "Create or replace a trigger",
-		Long: "Create or replace a trigger. Name exactly one event source, for example with --queue.\nAny setting that you leave out gets its default. To notify an HTTP or SMTP server instead\nof calling a function, write connection/NAME.",
+		Long: "Create or replace a trigger. Name exactly one event source, for example with --queue.\nAny setting that you leave out gets its default. Instead of a function, the events can\ngo to queue/NAME, topic/NAME, bus/NAME or stream/NAME, or to the HTTP or SMTP server of\nconnection/NAME.",
 		Example: `  covey trigger create pack pack-order --queue orders --batch 10 --on-failure topic/lost
   covey trigger create bill invoice --bus shop --pattern '{"detail-type":["order.placed"]}'
   covey trigger create thumbs resize --bucket photos --suffix .jpg --changes created
   covey trigger create announce connection/chat --topic sales
+  covey trigger create to-warehouse queue/packing --topic sales
   covey trigger create calls report --async --attempts 5`,
 		Args: exactly(2, "NAME and FUNCTION"),
 	}

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -63,36 +62,6 @@ func (w *warmUp) run(ctx context.Context, c *client.Client, app, name, alias str
 			w.out.say("warming up version %d: %s", version, text)
 		}
 	})
-}
-
-// deploy creates a version and moves "live" to it once it is warm. If warming fails,
-// the version remains and "live" does not move.
-func (w *warmUp) deploy(ctx context.Context, c *client.Client, app, name string, in wire.DeployRequest) (*wire.Deployed, error) {
-	before, err := c.Function(ctx, app, name)
-	if errors.Is(err, client.ErrNotFound) {
-		return c.Deploy(ctx, app, name, in) // the first version, which replaces nothing
-	}
-	if err != nil {
-		return nil, err
-	}
-	in.KeepLive = true
-	version, err := c.Deploy(ctx, app, name, in)
-	if err != nil {
-		return nil, err
-	}
-	if err := w.run(ctx, c, app, name, "live", version.Number); err != nil {
-		return nil, fmt.Errorf("version %d is deployed, but live stays at version %d: %w", version.Number, before.Live, err)
-	}
-	var revision uint64
-	for _, alias := range before.Aliases {
-		if alias.Name == "live" {
-			revision = alias.Revision // do not overwrite a concurrent change
-		}
-	}
-	if _, err := c.PutAlias(ctx, app, name, "live", wire.AliasChange{Version: version.Number}, revision); err != nil {
-		return nil, fmt.Errorf("version %d is deployed and warm, but live could not be moved to it: %w", version.Number, err)
-	}
-	return version, nil
 }
 
 // alias warms the versions that a change adds to an alias.

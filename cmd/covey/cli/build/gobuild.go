@@ -53,7 +53,7 @@ func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error)
 	var all []Artifact
 	for _, p := range opts.targets("") {
 		out := filepath.Join(opts.Dir, p.OS+"-"+p.Arch)
-		if err := compile(ctx, t.path, out, p, opts.Output); err != nil {
+		if err := compileCached(ctx, t.path, out, p, opts.Output); err != nil {
 			return nil, err
 		}
 		a, err := inspect(out)
@@ -65,8 +65,33 @@ func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error)
 	return all, nil
 }
 
+// compileCached is compile, but keeps the binary in the build cache, so that Go need not link an
+// unchanged program again. The binary is a copy, because the next build may replace the cached one.
+func compileCached(ctx context.Context, path, out string, p wire.Platform, progress io.Writer) error {
+	absolute, _ := filepath.Abs(path) // it was just read
+	dir, err := cached([]string{"go", absolute, p.OS, p.Arch}, func(dir string) error { return os.Mkdir(dir, 0o700) })
+	if err != nil {
+		return compile(ctx, path, out, p, progress)
+	}
+	kept := filepath.Join(dir, "program")
+	if program, err := os.ReadFile(kept); err == nil {
+		_ = os.WriteFile(out, program, 0o700) // Go replaces it unless its build ID is current
+	}
+	before, _ := os.Stat(out)
+	if err := compile(ctx, path, out, p, progress); err != nil {
+		return err
+	}
+	if after, err := os.Stat(out); err == nil && (before == nil || !os.SameFile(before, after)) {
+		program, _ := os.ReadFile(out)
+		if partial := kept + filepath.Base(filepath.Dir(out)); os.WriteFile(partial, program, 0o700) == nil {
+			_ = os.Rename(partial, kept) // otherwise the next build links again
+		}
+	}
+	return nil
+}
+
 // compile builds a Go main package as a static, stripped and reproducible binary, which
-// starts quickly and runs on any node.
+// starts quickly and runs on any node. It lacks the Git commit, which would change every function with each.
 func compile(ctx context.Context, path, out string, p wire.Platform, progress io.Writer) error {
 	dir, pkg := path, "."
 	if filepath.Ext(path) == ".go" {
@@ -75,7 +100,7 @@ func compile(ctx context.Context, path, out string, p wire.Platform, progress io
 	var output bytes.Buffer
 	run := func(flags ...string) error {
 		output.Reset()
-		cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-trimpath", "-ldflags=-s -w", "-o", out}, flags, []string{pkg})...)
+		cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", out}, flags, []string{pkg})...)
 		cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &output, &output
 		cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0", "GOOS="+p.OS, "GOARCH="+p.Arch)
 		return cmd.Run()

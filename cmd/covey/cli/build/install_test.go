@@ -20,7 +20,7 @@ import (
 // makeFor builds a directory for some nodes, and returns the code and the messages.
 func makeFor(t *testing.T, dir string, nodes ...wire.Platform) (*Code, string) {
 	t.Helper()
-	s, err := Load(dir)
+	s, err := loadOne(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,10 +3,8 @@ package build
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -36,34 +34,38 @@ type Source struct {
 	Dir string
 	// ImageDir replaces Dir as the base of an image's path.
 	ImageDir string
-	// Manifest is the parsed covey.yaml. It is empty if HasManifest is false.
-	Manifest    *manifest.Manifest
-	HasManifest bool
+	// Manifest is empty without a covey.yaml.
+	Manifest *manifest.Manifest
 }
 
-// Load reads a function's manifest, if it has one. The path is empty for an image without files.
-func Load(path string) (*Source, error) {
-	if path == "" {
-		return &Source{Manifest: new(manifest.Manifest)}, nil
-	}
+// Load reads the app or the function at path, which need not have a manifest. The sources are
+// parallel to the app's functions. The path is empty for an image without files, and so may
+// environment be.
+func Load(path, environment string) (*manifest.App, []*Source, error) {
+	dir, app := path, &manifest.App{Functions: []manifest.Function{{Manifest: new(manifest.Manifest)}}}
 	info, err := os.Stat(path)
-	if err != nil {
-		return nil, inputf("read %s: %w", path, err)
-	}
-	s := &Source{Path: path, Dir: path, Manifest: new(manifest.Manifest)}
-	if !info.IsDir() {
-		s.Dir = filepath.Dir(path)
-		return s, nil
-	}
-	m, err := manifest.Load(filepath.Join(path, manifest.FileName))
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return s, nil
+	case path == "":
 	case err != nil:
-		return nil, &InputError{err}
+		return nil, nil, inputf("read %s: %w", path, err)
+	case !info.IsDir():
+		dir = filepath.Dir(path)
+	case exists(filepath.Join(path, manifest.FileName)):
+		if app, err = manifest.LoadApp(path, environment); err != nil {
+			return nil, nil, &InputError{err}
+		}
+		environment = ""
 	}
-	s.Manifest, s.HasManifest = m, true
-	return s, nil
+	if environment != "" {
+		return nil, nil, inputf("--environment needs a %s, and %s has none", manifest.FileName, path)
+	} else if !app.Whole {
+		return app, []*Source{{Path: path, Dir: dir, Manifest: app.Functions[0].Manifest}}, nil
+	}
+	var all []*Source
+	for _, f := range app.Functions {
+		all = append(all, &Source{Path: f.Dir, Dir: f.Dir, Manifest: f.Manifest})
+	}
+	return app, all, nil
 }
 
 // Options control a build. The runtime and the handler come from the manifest, or are

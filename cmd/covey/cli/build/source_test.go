@@ -54,7 +54,7 @@ type flags struct {
 // loadAndMake loads and builds a function.
 func loadAndMake(t *testing.T, path string, opts flags) (*Code, error) {
 	t.Helper()
-	s, err := Load(path)
+	s, err := loadOne(path)
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func TestManifestAndFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = loadAndMake(t, dir, flags{})
-	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), `covey.yaml:1: unknown key "nmae"`) {
+	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), `covey.yaml:1:1: unknown key "nmae"`) {
 		t.Errorf("invalid manifest: %v", err)
 	}
 }
@@ -191,7 +191,7 @@ func TestBuildOutputIsDeployed(t *testing.T) {
 	dir := tree(t, map[string]string{
 		"covey.yaml": "build: mkdir -p out && cp src.txt out/app.wasm && echo built\ncode: out/app.wasm\n", "src.txt": "\x00asm",
 	})
-	s, err := Load(dir)
+	s, err := loadOne(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -274,7 +274,7 @@ func TestGoSourceAndPrebuiltBinaries(t *testing.T) {
 	if err := os.Symlink("/etc/passwd", filepath.Join(dir, "data", "out")); err != nil {
 		t.Fatal(err)
 	}
-	s, err := Load(dir)
+	s, err := loadOne(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -328,4 +328,9 @@ func TestDetectsSDKPrograms(t *testing.T) {
 	if linksModule("/bin/sh", coveyModule) {
 		t.Error("a shell was detected as an SDK program")
 	}
+}
+
+func loadOne(path string) (*Source, error) {
+	_, sources, err := Load(path, "")
+	return append(sources, nil)[0], err
 }

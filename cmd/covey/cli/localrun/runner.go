@@ -28,6 +28,8 @@ const drainTimeout = 5 * time.Second
 
 // Config configures a Runner.
 type Config struct {
+	// Port is the loopback port of the API, or 0 for any.
+	Port uint16
 	// EgressProxy is the optional URL of a proxy for the functions' connections.
 	EgressProxy string
 	// Created is told about each source, as KIND/NAME, that was created on first use.
@@ -55,7 +57,7 @@ func Start(ctx context.Context, local Config) (_ *Runner, err error) {
 	if cfg.DataDir, err = os.MkdirTemp("", "covey-run-"); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
-	cfg.Name, cfg.API, cfg.Peer, cfg.Gossip, cfg.Advertise = "local", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
+	cfg.Name, cfg.API, cfg.Peer, cfg.Gossip, cfg.Advertise = "local", fmt.Sprint("127.0.0.1:", local.Port), "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
 	cfg.Init, cfg.Fast, cfg.UnrestrictedNetwork, cfg.ShutdownDelay, cfg.DrainTimeout = true, true, true, 0, drainTimeout
 	cfg.NormalPriority = true
 	cfg.Program, cfg.EgressProxy, cfg.Logger, cfg.BeforeHostCall = "/proc/self/exe", local.EgressProxy, local.Logger, r.createSource

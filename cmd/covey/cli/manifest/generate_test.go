@@ -17,14 +17,22 @@ import (
 )
 
 const (
-	provisionedHelp = "Instances to keep warm: a number, or a list of windows for certain times of the week."
-	triggersHelp    = "The function's triggers, by name. `covey deploy` creates them and any missing sources that they refer to."
-	permissionsHelp = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app."
-	sourcesHelp     = "Settings of event sources, keyed by KIND/NAME. A deploy creates a missing source, and changes only the settings that are given here."
-	sourceName      = "[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?$"
+	provisionedHelp  = "Instances to keep warm: a number, or a list of windows for certain times of the week."
+	triggersHelp     = "The function's triggers, by name. `covey deploy` creates them and any missing sources that they refer to."
+	permissionsHelp  = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app."
+	sourcesHelp      = "Settings of event sources, keyed by KIND/NAME. The file of one function changes only the settings that it gives. In an app's file, the others get their defaults."
+	functionsHelp    = "The app's functions, by name. Each has the keys of a function, or is only the path of its folder."
+	appTriggersHelp  = "Triggers that name their recipient with `to`. They have the same keys as a function's."
+	connectionsHelp  = "Connections to Kafka, NATS and PostgreSQL, by name. One without a URL, written {}, must already exist."
+	environmentsHelp = "Overrides that --environment NAME selects. Mappings are merged by key, null removes a key, and all else is replaced."
+	sourceName       = "[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?$"
 )
 
 type schema = setting.Schema
+
+func folderSetting() setting.Setting {
+	return setting.Setting{Name: "folder", Value: new(string), Help: "directory in which its paths start; a covey.yaml there is read too, and functions can share it"}
+}
 
 func fileKeys(settings setting.List) setting.List {
 	return slices.DeleteFunc(settings, func(s setting.Setting) bool { return s.NoFile })
@@ -40,7 +48,84 @@ func objectSchema(settings setting.List, keywords schema) schema {
 	return out
 }
 
+// nullable returns a schema that also accepts null for each key of a mapping, and requires none,
+// as the overrides of an environment do.
+func nullable(s schema) schema {
+	out := schema{}
+	for keyword, v := range s {
+		switch inner, _ := v.(schema); keyword {
+		case "properties", "patternProperties":
+			all := schema{}
+			for name, p := range inner {
+				all[name] = schema{"anyOf": []schema{{"type": "null"}, nullable(p.(schema))}}
+			}
+			out[keyword] = all
+		case "additionalProperties":
+			if out[keyword] = v; inner != nil {
+				out[keyword] = schema{"anyOf": []schema{{"type": "null"}, nullable(inner)}}
+			}
+		case "$ref":
+			out[keyword] = v.(string) + "Override"
+		case "dependentRequired", "dependentSchemas":
+		default:
+			if keyword != "oneOf" || s["type"] != "object" {
+				out[keyword] = v
+			}
+		}
+	}
+	return out
+}
+
+// fileSchema describes the file of an app if it has the key functions, and otherwise that of a function.
 func fileSchema() schema {
+	ref := func(name string) schema { return schema{"$ref": "#/$defs/" + name} }
+	function := functionSchema()
+	keys := function["properties"].(schema)
+	defs := schema{"triggers": keys["triggers"], "sources": keys["sources"]}
+	keys["triggers"], keys["sources"] = ref("triggers"), ref("sources")
+	for _, name := range []string{"additionalProperties", "type"} {
+		delete(function, name) // each user of the keys may add some
+	}
+	defs["function"] = function
+	with := func(name string, more schema) schema {
+		return schema{"type": "object", "$ref": "#/$defs/" + name, "properties": more, "unevaluatedProperties": false}
+	}
+	shared := maps.Clone(defs["triggers"].(schema))
+	one := maps.Clone(shared["additionalProperties"].(schema))
+	one["properties"] = objectSchema(append(trigger.AllSettings(), aliasSetting(nil), targetSetting(new(string))), nil)["properties"]
+	shared["description"], shared["additionalProperties"] = appTriggersHelp, one
+	app := objectSchema(new(App).settings(), nil)
+	delete(app, "additionalProperties")
+	folder := settingtest.FileSchema(folderSetting())
+	maps.Copy(app["properties"].(schema), schema{
+		"sources": ref("sources"), "triggers": shared, "defaults": with("function", schema{}),
+		"connections": schema{"description": connectionsHelp, "type": "object", "additionalProperties": objectSchema(connectionSettings(new(wire.ConnectionSpec)), nil)},
+		"functions": schema{"description": functionsHelp, "type": "object", "additionalProperties": schema{
+			"if": schema{"type": "string"}, "else": with("function", schema{"folder": folder}),
+		}},
+	})
+	defs["app"] = app
+	for _, name := range slices.Collect(maps.Keys(defs)) {
+		defs[name+"Override"] = nullable(defs[name].(schema))
+	}
+	functions := defs["appOverride"].(schema)["properties"].(schema)
+	functions["functions"] = schema{"type": "object", "additionalProperties": schema{
+		"if": schema{"type": []string{"string", "null"}}, "else": with("functionOverride", schema{"folder": folder}),
+	}}
+	top := func(name string) schema {
+		return with(name, schema{"environments": schema{"description": environmentsHelp, "type": "object", "additionalProperties": with(name+"Override", schema{})}})
+	}
+	return schema{
+		"$schema":  "https://json-schema.org/draft/2020-12/schema",
+		"$id":      "https://github.com/covey-dev/covey/covey.schema.json",
+		"$comment": "Generated by make generate. DO NOT EDIT.",
+		"title":    FileName,
+		"if":       schema{"required": []string{"functions"}}, "then": top("app"), "else": top("function"),
+		"$defs": defs,
+	}
+}
+
+func functionSchema() schema {
 	var oneKind []schema
 	sources := schema{}
 	for _, k := range trigger.Kinds() {
@@ -53,10 +138,6 @@ func fileSchema() schema {
 	window := windowSettings(new(wire.Provision))
 	empty := schema{"const": []string{}}
 	file := objectSchema(new(Manifest).Settings(), schema{
-		"$schema":           "https://json-schema.org/draft/2020-12/schema",
-		"$id":               "https://github.com/covey-dev/covey/covey.schema.json",
-		"$comment":          "Generated by make generate. DO NOT EDIT.",
-		"title":             FileName,
 		"dependentRequired": map[string][]string{"burst": {"rate"}},
 		"dependentSchemas": schema{"image": schema{"properties": schema{
 			"runtime": schema{"enum": state.ImageRuntimes()}, "code": false, "layers": empty, "include": empty, "exclude": empty,
@@ -95,8 +176,8 @@ const referenceIntro = `<!-- Generated by make generate. DO NOT EDIT. -->
 
 # covey.yaml
 
-A covey.yaml file in a function's directory describes the function and its triggers. Every key is optional, and
-[flags](cli.md#covey-deploy) override the file. Editors can check the file against its [JSON Schema](../../cmd/covey/cli/scaffold/covey.schema.json).
+A covey.yaml file describes [a whole app](#app) if it has the key ` + "`functions`" + `, and otherwise one function with its triggers.
+Every other key is optional, and [flags](cli.md#covey-deploy) override the file of one function. Editors can check the file against its [JSON Schema](../../cmd/covey/cli/scaffold/covey.schema.json).
 
 A duration needs a unit: 500ms, 30s, 1m30s or 24h. A size is a number of bytes or has a unit: 64KiB, 256MiB or 1GiB.
 A list of one item can be written as a plain string. Write json values as YAML.
@@ -125,7 +206,12 @@ func TestGeneratedReference(t *testing.T) {
 		}
 	}
 	b.WriteString(referenceIntro + "\n```yaml\n" + referenceExample + "```\n")
-	section("## Function", "These keys are at the top level. Without `runtime`, Covey detects it from the files.", new(Manifest).Settings())
+	section("## App", "These keys are at the top level of an app's file, beside `sources` and those below. See [apps](../guides/apps.md).", new(App).settings())
+	section("### functions", functionsHelp+" `defaults` has the keys that they share. A function also accepts:", setting.List{folderSetting()})
+	section("### The app's triggers", appTriggersHelp, setting.List{targetSetting(new(string))})
+	section("### connections", connectionsHelp, connectionSettings(new(wire.ConnectionSpec)))
+	b.WriteString("\n## environments\n\n" + environmentsHelp + "\n")
+	section("## Function", "These keys are at the top level of a function's file. Without `runtime`, Covey detects it from the files.", new(Manifest).Settings())
 	b.WriteString("\n## permissions\n\n" + permissionsHelp + " See [permissions](../guides/permissions.md).\n")
 	section("## provisioned", provisionedHelp, windowSettings(new(wire.Provision)))
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -133,33 +132,31 @@ func (m *Manifest) check() error {
 	return nil
 }
 
-// Load reads a manifest. For an invalid file, the error joins one *Problem per mistake.
-func Load(path string) (*Manifest, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("read manifest: %w", err)
-	}
-	return Parse(path, text)
-}
-
 // Problem is one mistake in a manifest. Its text explains the fix.
 type Problem struct {
 	File string
-	Line int // 1-based; 0 if no line applies
-	Text string
+	// Line and Column start at 1. They are 0 if unknown.
+	Line, Column int
+	Text         string
 }
 
-// Error uses the file:line format that editors and terminals recognize.
+// Error uses the file:line:column format that editors and terminals recognize.
 func (p *Problem) Error() string {
 	if p.Line == 0 {
 		return fmt.Sprintf("%s: %s", p.File, p.Text)
 	}
-	return fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Text)
+	if p.Column == 0 {
+		return fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Text)
+	}
+	return fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.Text)
 }
 
-// join combines problems in line order.
+// join combines problems in line order. It drops repetitions, such as those of a mistake in the defaults.
 func join(problems []*Problem) error {
-	slices.SortStableFunc(problems, func(a, b *Problem) int { return a.Line - b.Line })
+	slices.SortStableFunc(problems, func(a, b *Problem) int {
+		return cmp.Or(cmp.Compare(a.File, b.File), a.Line-b.Line, a.Column-b.Column)
+	})
+	problems = slices.CompactFunc(problems, func(a, b *Problem) bool { return *a == *b })
 	errs := make([]error, len(problems))
 	for i, p := range problems {
 		errs[i] = p

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -70,10 +71,11 @@ func TestParse(t *testing.T) {
 	if err := os.WriteFile(path, []byte(whole), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	got, err := Load(path)
+	app, err := LoadApp(filepath.Dir(path), "")
 	if err != nil {
 		t.Fatal(err)
 	}
+	got := app.Functions[0].Manifest
 	want := &Manifest{
 		Name: "resize", App: "shop", Build: "pip install -t vendor -r requirements.txt", Code: "dist",
 		Include: []string{"*.py", "vendor"}, Exclude: []string{"tests/"},
@@ -112,7 +114,7 @@ func TestParse(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if _, err := Load(path + "x"); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := LoadApp(path+"x", ""); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("missing file: %v", err)
 	}
 	if m, err := Parse("f", []byte("# nothing\n")); err != nil || m.Name != "" {
@@ -166,7 +168,7 @@ covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code,
 	if err == nil {
 		t.Fatal("Parse succeeded, want an error")
 	}
-	if diff := cmp.Diff(want, err.Error()); diff != "" {
+	if diff := cmp.Diff(want, lines(err)); diff != "" {
 		t.Error(diff)
 	}
 	problem, ok := errors.AsType[*Problem](err)
@@ -192,7 +194,7 @@ func TestParseRefusesOtherDocuments(t *testing.T) {
 		"concurrency: 0\n":     "1 or greater",
 		"env: &e {A: 1}\nx: 1": "unknown key",
 	} {
-		if _, err := Parse("f", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Parse("f", []byte(text)); err == nil || !strings.Contains(lines(err), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
@@ -233,7 +235,7 @@ covey.yaml:7: trigger d must be a mapping of keys to values
 covey.yaml:8: trigger e f: name "e f": want 1 to 63 letters, digits, '-', '_' or '.', with a letter or digit at both ends
 covey.yaml:10: source queue/orders: ordered: must be true or false
 covey.yaml:11: source orders: the key must be KIND/NAME, such as queue/orders`
-	if err == nil || err.Error() != want {
+	if err == nil || lines(err) != want {
 		t.Errorf("got\n%v\nwant\n%s", err, want)
 	}
 }
@@ -253,7 +255,7 @@ covey.yaml:2: provisioned window: count: must be an integer, 1 or greater
 covey.yaml:3: provisioned window: from and to go together
 covey.yaml:5: provisioned window: unknown key "zones", did you mean "zone"?
 covey.yaml:6: provisioned window must be a mapping of keys to values`
-	if err == nil || err.Error() != want {
+	if err == nil || lines(err) != want {
 		t.Errorf("got\n%v\nwant\n%s", err, want)
 	}
 	m, err := Parse("covey.yaml", []byte("provisioned: 3\nrate: 10\n"))
@@ -291,4 +293,9 @@ func TestTriggersSurviveARoundTripThroughTheAPIType(t *testing.T) {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
+}
+
+// lines returns an error's text without the columns.
+func lines(err error) string {
+	return regexp.MustCompile(`(:\d+):\d+: `).ReplaceAllString(err.Error(), "$1: ")
 }

@@ -22,43 +22,52 @@ import (
 
 // parser collects problems while it fills in a manifest.
 type parser struct {
-	file     string
-	m        Manifest
+	file string
+	// files has the file of each node that comes from another one.
+	files    map[*yaml.Node]string
+	m        *Manifest
 	problems []*Problem
 }
 
 func (p *parser) bad(n *yaml.Node, format string, args ...any) {
-	p.problems = append(p.problems, &Problem{File: p.file, Line: n.Line, Text: fmt.Sprintf(format, args...)})
+	p.problems = append(p.problems, &Problem{File: cmp.Or(p.files[n], p.file), Line: n.Line, Column: n.Column, Text: fmt.Sprintf(format, args...)})
 }
 
-// Parse parses a manifest. name is used in error messages.
+// Parse parses the manifest of one function. name is used in error messages. For an invalid file,
+// the error joins one *Problem per mistake.
 func Parse(name string, text []byte) (*Manifest, error) {
-	p := &parser{file: name}
+	app, err := ParseApp(name, text, "")
+	if err != nil {
+		return nil, err
+	} else if app.Whole {
+		return nil, &Problem{File: name, Text: "describes an app, not one function"}
+	}
+	return app.Functions[0].Manifest, nil
+}
+
+// document returns the top of a file, which is an empty mapping if it has only comments.
+func (p *parser) document(name string, text []byte) (*yaml.Node, error) {
 	var document yaml.Node
 	d := yaml.NewDecoder(bytes.NewReader(text))
-	err := d.Decode(&document)
-	if errors.Is(err, io.EOF) {
-		return &p.m, nil // empty or only comments
-	}
-	if err != nil {
-		return nil, p.syntax(err)
-	}
-	if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
+	if err := d.Decode(&document); errors.Is(err, io.EOF) {
+		return &yaml.Node{Kind: yaml.MappingNode}, nil
+	} else if err != nil {
+		return nil, syntax(name, err)
+	} else if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, &Problem{File: name, Text: "contains more than one YAML document"}
 	}
-	p.function(document.Content[0])
-	if len(p.problems) > 0 {
-		return nil, join(p.problems)
+	for todo := []*yaml.Node{&document}; len(todo) > 0 && name != p.file; todo = append(todo[1:], todo[0].Content...) {
+		p.files[todo[0]] = name
 	}
-	return &p.m, nil
+	return document.Content[0], nil
 }
 
 // syntaxLine matches the YAML library's syntax errors, which are untyped.
 var syntaxLine = regexp.MustCompile(`^yaml: line (\d+): (.*)$`)
 
 // syntax converts a YAML syntax error to a Problem.
-func (p *parser) syntax(err error) error {
-	problem := &Problem{File: p.file, Text: err.Error()}
+func syntax(file string, err error) error {
+	problem := &Problem{File: file, Text: err.Error()}
 	if m := syntaxLine.FindStringSubmatch(err.Error()); m != nil {
 		problem.Line, _ = strconv.Atoi(m[1]) // digits
 		problem.Text = m[2]
@@ -97,10 +106,10 @@ func follow(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// function reads the top level of the file.
-func (p *parser) function(n *yaml.Node) {
-	settings := p.m.Settings()
-	top, _ := p.section(n, "", settings, "permissions", "provisioned", "triggers", "sources")
+// function reads a function. what names it, or is empty at the top level of a file.
+func (p *parser) function(n *yaml.Node, what string) *Manifest {
+	p.m = new(Manifest)
+	top, _ := p.section(n, what, p.m.Settings(), "permissions", "provisioned", "triggers", "sources")
 	if err := p.m.check(); err != nil {
 		p.bad(n, "%v", err)
 	}
@@ -115,12 +124,13 @@ func (p *parser) function(n *yaml.Node) {
 	}
 	if n := top["triggers"]; n != nil {
 		p.m.Triggers = map[string]wire.TriggerSpec{}
-		p.mapping(n, "triggers", p.trigger)
+		p.mapping(n, "triggers", func(key, value *yaml.Node) { p.trigger(key, value, nil) })
 	}
 	if n := top["sources"]; n != nil {
 		p.m.Sources = map[string]Source{}
 		p.mapping(n, "sources", p.source)
 	}
+	return p.m
 }
 
 // permissions reads a list whose items map resources to actions.
@@ -159,18 +169,29 @@ func (p *parser) provisioned(n *yaml.Node) {
 	}
 }
 
-func (p *parser) trigger(key, value *yaml.Node) {
+// trigger reads a trigger. Unless target is nil, the trigger names what it calls, and target gets that.
+func (p *parser) trigger(key, value *yaml.Node, target *string) {
 	var alias string
-	in, ok := p.section(value, "trigger "+key.Value, append(trigger.AllSettings(), aliasSetting(&alias)))
+	settings := append(trigger.AllSettings(), aliasSetting(&alias))
+	if target != nil {
+		settings = append(settings, targetSetting(target))
+	}
+	in, ok := p.section(value, "trigger "+key.Value, settings)
 	if !ok {
 		return
 	}
-	t, err := trigger.Parse("", key.Value, "", in)
+	function := *cmp.Or(target, new(string))
+	t, err := trigger.Parse("", key.Value, function, in)
 	if err := errors.Join(state.CheckSourceName(key.Value), err); err != nil {
 		p.badEntry(key, "trigger", err)
 		return
 	}
-	spec := wire.TriggerSpec{Function: strings.TrimSuffix(":"+alias, ":")}
+	if alias != "" && t.GetFunction() == "" && target != nil {
+		p.bad(key, "trigger %s: alias needs a function under to", key.Value)
+	} else if target != nil && function == "" && t.GetRoute().GetResponse() == nil && t.GetRoute().GetFiles().GetBucket() == "" {
+		p.bad(key, "trigger %s: add to, with the function or the source that gets its events", key.Value)
+	}
+	spec := wire.TriggerSpec{Function: strings.TrimSuffix(function+":"+alias, ":")}
 	trigger.Values(t).CopyTo(&spec)
 	p.m.Triggers[key.Value] = spec
 }

@@ -49,7 +49,7 @@ func TestSchemaAndParserAgree(t *testing.T) {
 		"64MiB", "64 mb", "1g", "0MiB", "64Mib", "64MM", "30s", "1m30s", "500ms", "0s", "0h0m", "1.5s", ".5s", "-5s", "100us", "1d",
 		"../x", "a/../b", "/x", "a/b", "a..b", "ä",
 	}
-	keys := slices.Sorted(maps.Keys(fileSchema()["properties"].(setting.Schema)))
+	keys := slices.Sorted(maps.Keys(functionSchema()["properties"].(setting.Schema)))
 	accepts := func(text string) bool {
 		_, parsed := Parse("f", []byte(text))
 		valid := schema.Validate(document(t, text))

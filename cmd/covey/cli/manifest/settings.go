@@ -58,6 +58,34 @@ func aliasSetting(alias *string) setting.Setting {
 	return setting.Setting{Name: "alias", Value: alias, Default: "live", Help: "alias or version to call"}
 }
 
+// targetSetting is the key of an app's triggers that those of a function lack.
+func targetSetting(target *string) setting.Setting {
+	return setting.Setting{Name: "to", Value: target, Help: "what gets the events: a function's name, queue/NAME, topic/NAME, bus/NAME, stream/NAME or connection/NAME"}
+}
+
+// settings returns the top-level keys of an app's file that are plain values.
+func (a *App) settings() setting.List {
+	own := new(Manifest).Settings()
+	name, _ := own.Find("app")
+	domains, _ := own.Find("domains")
+	name.Value, name.Help = &a.Name, "name of the app"
+	domains.Value, domains.Help = &a.domains, "host names for the routes that have none, of their own or from their function"
+	return setting.List{name, domains, {
+		Name: "secrets", Value: &a.Secrets, Validate: state.CheckSecretName, Help: "secrets that must exist, besides those that functions and connections name",
+	}}
+}
+
+// connectionSettings returns the keys of a connection. The certificates are paths until the parser has read them.
+func connectionSettings(c *wire.ConnectionSpec) setting.List {
+	return setting.List{
+		{Name: "url", Value: &c.URL, Help: "kafka, nats or postgres URL; without it, the connection must already exist"},
+		{Name: "passwordSecret", Value: &c.PasswordSecret, Help: "secret that holds the password, or a NATS token or credentials file"},
+		{Name: "serverCA", Value: &c.CA, Help: "PEM file with the server's CA, in place of the nodes' own"},
+		{Name: "clientCert", Value: &c.Certificate, Help: "PEM file with a client certificate"},
+		{Name: "keySecret", Value: &c.KeySecret, Help: "secret that holds the certificate's key"},
+	}
+}
+
 func windowSettings(w *wire.Provision) setting.List {
 	return setting.List{
 		{Name: "count", Value: &w.Count, Min: 1, Help: "number of instances across the cluster; if windows overlap, the largest applies"},

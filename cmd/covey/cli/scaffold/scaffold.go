@@ -6,6 +6,7 @@
 package scaffold
 
 import (
+	"cmp"
 	"embed"
 	"errors"
 	"fmt"
@@ -38,15 +39,18 @@ func sdkOf(template string) string {
 		return manifest.Go
 	case manifest.NodeJS, "typescript":
 		return manifest.NodeJS
-	case manifest.Python:
+	case manifest.Python, App:
 		return manifest.Python
 	}
 	return ""
 }
 
-// Template is a starting point for a new function.
+// App names the template of a whole app.
+const App = "app"
+
+// Template is a starting point for a new function or app.
 type Template struct {
-	// Runtime is the template's name: a runtime or a language.
+	// Runtime is the template's name: a runtime, a language or [App].
 	Runtime string `json:"runtime"`
 	// Description is a one-line summary.
 	Description string `json:"description"`
@@ -68,6 +72,7 @@ func Templates() []Template {
 		{manifest.HTTP, "a web server that listens on $PORT, in Python", nil, []string{"python3", "-m", "unittest"}},
 		{manifest.Wasm, "a WebAssembly module (WASI), in Go", nil, []string{"go", "test", "./..."}},
 		{manifest.Plugin, "a go-plugin gRPC plugin, in Go", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}},
+		{App, "a whole app in Python: two functions, routes, a queue and a table", nil, []string{"python3", "-m", "unittest"}},
 	}
 }
 
@@ -86,7 +91,7 @@ func Find(runtime string) (Template, error) {
 			return t, nil
 		}
 	}
-	return Template{}, fmt.Errorf("there is no runtime %q%s", runtime, setting.Suggest(runtime, Names()))
+	return Template{}, fmt.Errorf("there is no template %q%s", runtime, setting.Suggest(runtime, Names()))
 }
 
 // Function names the new function.
@@ -115,6 +120,10 @@ var ErrExists = errors.New("already exists and is not empty")
 func (t Template) Make(dir string, f Function) (err error) {
 	if err := state.CheckFunctionName(state.FunctionName(f.Name)); err != nil {
 		return err
+	} else if t.Runtime == App {
+		if f.App = cmp.Or(f.App, f.Name); state.CheckAppName(state.AppName(f.App)) != nil {
+			return state.CheckAppName(state.AppName(f.App))
+		}
 	}
 	entries, err := os.ReadDir(dir)
 	fresh := errors.Is(err, fs.ErrNotExist)

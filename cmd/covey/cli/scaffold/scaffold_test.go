@@ -50,13 +50,15 @@ func TestIntegrationEachTemplatePassesItsOwnTestAndCanBeDeployed(t *testing.T) {
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Fatalf("%v: %v\n%s", tmpl.Test, err, out)
 			}
-			src, err := build.Load(dir)
+			app, sources, err := build.Load(dir, "")
 			if err != nil {
 				t.Fatal(err)
 			}
-			code, err := src.Make(t.Context(), build.Options{Dir: t.TempDir(), Output: io.Discard})
-			if m := src.Manifest; err != nil || m.Name != "Try-it" || m.App != "birds" || code.Runtime != m.Runtime || len(code.Artifacts) != 1 {
-				t.Errorf("covey.yaml says %+v; got %+v, %v", m, code, err)
+			for _, src := range sources {
+				code, err := src.Make(t.Context(), build.Options{Dir: t.TempDir(), Output: io.Discard})
+				if m := src.Manifest; err != nil || m.Name != "Try-it" && !app.Whole || app.Name != "birds" || code.Runtime != m.Runtime || len(code.Artifacts) != 1 {
+					t.Errorf("covey.yaml says %+v; got %+v, %v", m, code, err)
+				}
 			}
 		})
 	}

@@ -1,0 +1,326 @@
+package manifest
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// maxDepth bounds the merging of mappings, which YAML's aliases can nest endlessly.
+const maxDepth = 8
+
+// App is the content of a covey.yaml, in one environment.
+type App struct {
+	// Name is empty if the file names no app.
+	Name string
+	// Whole means that the file lists all functions of the app. Otherwise it describes one.
+	Whole     bool
+	Functions []Function
+	// Shared holds the triggers and sources at the top of a whole app's file. A trigger's Function is complete.
+	Shared      Manifest
+	Connections map[string]wire.ConnectionSpec
+	Secrets     []string
+
+	domains []string
+}
+
+// Function is a function of an [App].
+type Function struct {
+	*Manifest
+	// Dir is the directory that its paths start in.
+	Dir string
+}
+
+// LoadApp reads the covey.yaml in dir, and those in its functions' folders. environment may be
+// empty. For an invalid file, the error joins one *Problem per mistake.
+func LoadApp(dir, environment string) (*App, error) {
+	path := filepath.Join(dir, FileName)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read manifest: %w", err)
+	}
+	return ParseApp(path, text, environment)
+}
+
+// ParseApp is [LoadApp] for the text of the file at path.
+func ParseApp(path string, text []byte, environment string) (*App, error) {
+	p := &parser{file: path, files: map[*yaml.Node]string{}}
+	top, err := p.document(path, text)
+	if err != nil {
+		return nil, err
+	}
+	a, dir := new(App), filepath.Dir(path)
+	top, known := p.inEnvironment(top, environment)
+	if environment != "" && !slices.Contains(known, environment) {
+		return nil, &Problem{File: path, Text: fmt.Sprintf("there is no environment %q%s; add it under environments", environment, setting.Suggest(environment, known))}
+	}
+	if a.Whole = valueOf(top, "functions") != nil; a.Whole {
+		p.app(a, top, dir, environment)
+	} else {
+		a.Functions = []Function{{p.function(top, ""), dir}}
+		a.Name = a.Functions[0].App
+	}
+	if len(p.problems) > 0 {
+		return nil, join(p.problems)
+	}
+	return a, nil
+}
+
+// inEnvironment returns a file's top with the overrides of an environment, and the names of all.
+func (p *parser) inEnvironment(top *yaml.Node, environment string) (_ *yaml.Node, known []string) {
+	all := valueOf(top, "environments")
+	if all == nil {
+		return top, nil
+	}
+	top = p.without(top, "environments")
+	p.mapping(all, "environments", func(key, value *yaml.Node) {
+		if known = append(known, key.Value); value.Kind != yaml.MappingNode {
+			p.bad(value, "environment %s must be a mapping of the values to override; write {} for none", key.Value)
+		} else if key.Value == environment {
+			if functions := valueOf(top, "functions"); functions != nil { // an override may add to a folder's file
+				top = p.merge(top, mappingOf(functions, "functions", p.withFolders(functions)), 0)
+			}
+			top = p.merge(top, value, 0)
+		}
+	})
+	return top, known
+}
+
+// withFolders returns a copy of an app's functions in which each "NAME: PATH" is "NAME: {folder: PATH}".
+func (p *parser) withFolders(functions *yaml.Node) *yaml.Node {
+	out := p.clone(functions)
+	for i := 1; i < len(out.Content) && out.Kind == yaml.MappingNode; i += 2 {
+		if path := follow(out.Content[i]); path.Kind == yaml.ScalarNode {
+			out.Content[i] = mappingOf(path, "folder", path)
+		}
+	}
+	return out
+}
+
+// app reads the file of a whole app.
+func (p *parser) app(a *App, top *yaml.Node, dir, environment string) {
+	keys, _ := p.section(top, "", a.settings(), "defaults", "functions", "sources", "triggers", "connections")
+	defaults := cmp.Or(keys["defaults"], &yaml.Node{Kind: yaml.MappingNode})
+	p.mapping(defaults, "defaults", func(key, _ *yaml.Node) {
+		if slices.Contains([]string{"name", "app", "triggers", "sources"}, key.Value) {
+			p.bad(key, "defaults: functions cannot share %s", key.Value)
+		}
+	})
+	triggers, sources := map[string]string{}, map[string]Source{}
+	claim := func(m *Manifest, at *yaml.Node, owner string) {
+		for _, name := range slices.Sorted(maps.Keys(m.Triggers)) {
+			if other := triggers[name]; other != "" {
+				p.bad(at, "%s has a trigger %s, and so has %s; the triggers of an app need different names", owner, name, other)
+			}
+			triggers[name] = owner
+		}
+		for _, name := range slices.Sorted(maps.Keys(m.Sources)) {
+			if other, s := sources[name], m.Sources[name]; len(other.Given) == 0 {
+				sources[name] = s
+			} else if len(s.Given) > 0 && !reflect.DeepEqual(s.Spec, other.Spec) {
+				p.bad(at, "%s gives %s other settings than it has elsewhere; keep them in one place, and write {} in the others", owner, name)
+			}
+		}
+	}
+	a.Shared.Triggers, a.Shared.Sources, p.m = map[string]wire.TriggerSpec{}, map[string]Source{}, &a.Shared
+	if n := keys["sources"]; n != nil {
+		p.mapping(n, "sources", p.source)
+	}
+	if n := keys["triggers"]; n != nil {
+		p.mapping(n, "triggers", func(key, value *yaml.Node) { p.trigger(key, value, new(string)) })
+	}
+	claim(&a.Shared, top, "the app")
+	if n := keys["functions"]; n != nil {
+		p.mapping(p.withFolders(n), "functions", func(key, value *yaml.Node) {
+			if err := checkName(key.Value); err != nil {
+				p.bad(key, "functions: %v", err)
+			} else if f := p.member(key, value, defaults, dir, environment); f.Manifest != nil {
+				claim(f.Manifest, key, "function "+key.Value)
+				a.Functions = append(a.Functions, f)
+			}
+		})
+	}
+	a.Shared.Sources = sources
+	if n := keys["connections"]; n != nil {
+		a.Connections = map[string]wire.ConnectionSpec{}
+		p.mapping(n, "connections", func(key, value *yaml.Node) { a.Connections[key.Value] = p.connection(key, value, dir) })
+	}
+}
+
+// member reads a function of an app. Its own keys override its folder's file, which overrides the defaults.
+func (p *parser) member(key, n, defaults *yaml.Node, dir, environment string) Function {
+	if folder := valueOf(n, "folder"); folder != nil {
+		if err := cmp.Or(checkString(folder), checkPath(folder.Value)); err != nil {
+			p.bad(folder, "function %s: folder: %v", key.Value, err)
+			return Function{}
+		}
+		dir, n = filepath.Join(dir, filepath.FromSlash(folder.Value)), p.without(n, "folder")
+		own, err := p.folder(dir, environment)
+		if problem, ok := errors.AsType[*Problem](err); ok {
+			p.problems = append(p.problems, problem)
+			return Function{}
+		} else if err != nil {
+			p.bad(folder, "function %s: %v", key.Value, err)
+			return Function{}
+		}
+		n = p.merge(own, n, 0)
+	}
+	m := p.function(p.merge(defaults, n, 0), "function "+key.Value)
+	m.Name = key.Value
+	return Function{m, dir}
+}
+
+// folder returns the top of the file in a function's folder, which need not have one.
+func (p *parser) folder(dir, environment string) (*yaml.Node, error) {
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		return nil, fmt.Errorf("there is no folder %s; for a single file, use code", dir)
+	}
+	text, err := os.ReadFile(filepath.Join(dir, FileName))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	top, err := p.document(filepath.Join(dir, FileName), text)
+	if err == nil {
+		top, _ = p.inEnvironment(top, environment)
+	}
+	return top, err
+}
+
+func (p *parser) connection(key, value *yaml.Node, dir string) (c wire.ConnectionSpec) {
+	found, _ := p.section(value, "connection "+key.Value, connectionSettings(&c))
+	for name, pem := range map[string]*string{"serverCA": &c.CA, "clientCert": &c.Certificate} {
+		if *pem == "" {
+			continue
+		}
+		var err error
+		if err = checkPath(*pem); err == nil {
+			*pem, err = archive.ReadText(os.DirFS(dir), filepath.ToSlash(filepath.Clean(*pem)))
+		}
+		if err != nil || *pem == "" {
+			p.bad(found[name], "connection %s: %s: %v", key.Value, name, cmp.Or(err, fs.ErrNotExist))
+		}
+	}
+	if c.URL == "" && len(found) > 0 {
+		p.bad(key, "connection %s: its settings need a url", key.Value)
+	}
+	return c
+}
+
+// Spec returns what the cluster needs to know, without the functions' code. Each function must have
+// its name by now.
+func (a *App) Spec() (wire.AppSpec, error) {
+	spec := wire.AppSpec{
+		Functions: map[string]wire.AppFunction{}, Triggers: map[string]wire.TriggerSpec{}, Sources: map[string]wire.AppSource{},
+		Connections: a.Connections, Secrets: a.Secrets,
+	}
+	sources := a.Shared.Sources
+	if !a.Whole {
+		spec.Only, sources = a.Functions[0].Name, a.Functions[0].Sources
+	}
+	for name, s := range sources {
+		spec.Sources[name] = wire.AppSource{SourceSpec: s.Spec, Given: s.Given}
+	}
+	maps.Copy(spec.Triggers, a.Shared.Triggers)
+	for _, f := range a.Functions {
+		own := Manifest{Domains: f.Domains, Triggers: map[string]wire.TriggerSpec{}}
+		for name, t := range f.Triggers {
+			t.Function = f.Name + t.Function
+			own.Triggers[name] = t
+		}
+		for name, t := range a.Shared.Triggers { // a default route must not bypass these either
+			if to, _, _ := strings.Cut(t.Function, ":"); to == f.Name {
+				own.Triggers[name] = t
+			}
+		}
+		if err := own.RouteDomains(f.Name); err != nil {
+			return spec, err
+		}
+		for name, t := range own.Triggers {
+			t.Function = cmp.Or(t.Function, f.Name)
+			spec.Triggers[name] = t
+		}
+		spec.Functions[f.Name] = wire.AppFunction{FunctionSpec: f.FunctionSpec}
+	}
+	for name, t := range spec.Triggers {
+		if t.Route != "" && len(t.Domains) == 0 {
+			t.Domains = a.domains
+			spec.Triggers[name] = t
+		}
+	}
+	return spec, nil
+}
+
+// valueOf returns the value of a key, or nil if n is not a mapping that has it.
+func valueOf(n *yaml.Node, key string) *yaml.Node {
+	if i := indexOf(follow(n), key); i >= 0 {
+		return follow(follow(n).Content[i+1])
+	}
+	return nil
+}
+
+func indexOf(n *yaml.Node, key string) int {
+	for i := 0; i+1 < len(n.Content) && n.Kind == yaml.MappingNode; i += 2 {
+		if follow(n.Content[i]).Value == key {
+			return i
+		}
+	}
+	return -1
+}
+
+// mappingOf returns a mapping with one key, at the position of another node.
+func mappingOf(at *yaml.Node, key string, value *yaml.Node) *yaml.Node {
+	name := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: key, Line: at.Line, Column: at.Column}
+	return &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{name, value}, Line: at.Line, Column: at.Column}
+}
+
+func (p *parser) clone(n *yaml.Node) *yaml.Node {
+	out := *follow(n)
+	out.Content, p.files[&out] = slices.Clone(out.Content), p.files[follow(n)]
+	return &out
+}
+
+func (p *parser) without(n *yaml.Node, key string) *yaml.Node {
+	out := p.clone(n)
+	if i := indexOf(out, key); i >= 0 {
+		out.Content = slices.Delete(out.Content, i, i+2)
+	}
+	return out
+}
+
+// merge applies over to base as a merge patch (RFC 7396): mappings are merged by key, null
+// removes a key, and all else is replaced. It changes neither.
+func (p *parser) merge(base, over *yaml.Node, depth int) *yaml.Node {
+	if base, over = follow(base), follow(over); base.Kind != yaml.MappingNode || over.Kind != yaml.MappingNode || depth > maxDepth {
+		return over
+	}
+	out := p.clone(over)
+	out.Content = nil
+	for i := 0; i+1 < len(base.Content); i += 2 {
+		if indexOf(over, follow(base.Content[i]).Value) < 0 {
+			out.Content = append(out.Content, base.Content[i:i+2]...)
+		}
+	}
+	for i := 0; i+1 < len(over.Content); i += 2 {
+		key, value := over.Content[i], follow(over.Content[i+1])
+		switch old := valueOf(base, follow(key).Value); {
+		case old == nil: // a null stays, for the next merge or for an error
+			out.Content = append(out.Content, key, value)
+		case value.ShortTag() != "!!null":
+			out.Content = append(out.Content, key, p.merge(old, value, depth+1))
+		}
+	}
+	return out
+}

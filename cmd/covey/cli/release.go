@@ -1,0 +1,366 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/build"
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/cmd/covey/cli/pull"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// parallelStages is how many functions a release uploads and starts at once.
+const parallelStages = 4
+
+// release takes an app, or one function, from its files to the cluster. Nothing live changes
+// before commit, which is one request.
+type release struct {
+	*session
+	*deployFlags
+	c       *client.Client
+	app     string
+	file    *manifest.App
+	sources []*build.Source
+
+	spec wire.AppSpec
+	plan *wire.Plan
+	code map[string]*packaged // by function
+	dir  string               // holds the packages
+
+	mu     sync.Mutex                // guards spec.Functions, code and staged while functions are processed in parallel
+	staged map[string]*wire.Deployed // by function
+}
+
+// packaged is a function's code, ready for the upload.
+type packaged struct {
+	files []build.Artifact
+	image *pull.Image
+}
+
+func (r *release) close() {
+	for _, code := range r.code {
+		if code.image != nil {
+			code.image.Close()
+		}
+	}
+	if r.dir != "" {
+		_ = os.RemoveAll(r.dir) // it is in the system's temporary directory
+	}
+}
+
+// about returns a session whose messages name a function, if the release has several.
+func (r *release) about(function string) *session {
+	if !r.file.Whole {
+		return r.session
+	}
+	own := *r.session
+	own.env.Stderr = &prefixed{mu: &r.mu, to: r.env.Stderr, prefix: function + ": "}
+	return &own
+}
+
+// prefixed writes whole lines, each with a prefix.
+type prefixed struct {
+	mu      *sync.Mutex
+	to      io.Writer
+	prefix  string
+	partial string
+}
+
+func (p *prefixed) Write(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	lines := strings.Split(p.partial+string(b), "\n")
+	for _, line := range lines[:len(lines)-1] {
+		fmt.Fprintln(p.to, p.prefix+line)
+	}
+	p.partial = lines[len(lines)-1]
+	return len(b), nil
+}
+
+// each calls do for some functions in parallel, and returns the first error.
+func (r *release) each(ctx context.Context, limit int, names []string, do func(context.Context, string) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(limit)
+	for _, name := range names {
+		group.Go(func() error {
+			err := cmp.Or(ctx.Err(), do(ctx, name))
+			if err != nil && r.file.Whole {
+				return fmt.Errorf("function %s: %w", name, err)
+			}
+			return err
+		})
+	}
+	return group.Wait()
+}
+
+// build packages every function, and completes the spec with the digests of the code. Go and the
+// package managers have caches, so an unchanged function costs little more than reading its files.
+func (r *release) build(ctx context.Context) (err error) {
+	if r.spec, err = r.file.Spec(); err != nil {
+		return &usageError{err}
+	} else if r.dir, err = os.MkdirTemp("", "covey-deploy-"); err != nil {
+		return fmt.Errorf("build: %w", err)
+	}
+	r.spec.Prune, r.spec.Force, r.spec.FailOn = r.prune, r.force, r.failOn
+	r.code, r.staged = map[string]*packaged{}, map[string]*wire.Deployed{}
+	sources, platforms := map[string]*build.Source{}, map[string][]wire.Platform{}
+	commands := map[string]*sync.RWMutex{} // a build command may change any file in its directory
+	for _, src := range r.sources {
+		selector := fmt.Sprint(src.Manifest.NodeSelector)
+		if _, known := platforms[selector]; !known {
+			if platforms[selector], err = r.c.Platforms(ctx, src.Manifest.NodeSelector); err != nil {
+				return err
+			}
+		}
+		sources[src.Manifest.Name], commands[src.Dir] = src, new(sync.RWMutex)
+	}
+	return r.each(ctx, max(runtime.NumCPU(), 2), slices.Sorted(maps.Keys(sources)), func(ctx context.Context, name string) error {
+		src := sources[name]
+		turn := commands[src.Dir].RLocker()
+		if src.Manifest.Build != "" {
+			turn = commands[src.Dir]
+		}
+		turn.Lock()
+		defer turn.Unlock()
+		return inputError(r.pack(ctx, src, platforms[fmt.Sprint(src.Manifest.NodeSelector)]))
+	})
+}
+
+func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Platform) error {
+	sess, spec, code := r.about(src.Manifest.Name), src.Manifest.FunctionSpec, new(packaged)
+	dir, err := os.MkdirTemp(r.dir, "")
+	if err != nil {
+		return err
+	}
+	opts := build.Options{Nodes: nodes, Platforms: r.platforms, Output: sess.env.Stderr, Dir: dir}
+	if src.Manifest.Image != "" {
+		// The image is read during the upload, when this step's context has ended.
+		if code.image, err = src.Image(context.WithoutCancel(ctx), opts, r.registry); err != nil {
+			return err
+		}
+		describeImage(sess, code.image, &spec)
+	} else {
+		made, err := src.Make(ctx, opts)
+		if err != nil {
+			return err
+		}
+		spec.Runtime, spec.Handler, spec.Artifacts, code.files = made.Runtime, made.Handler, nil, made.Artifacts
+		for _, file := range made.Artifacts {
+			artifact, err := hashArtifact(file)
+			if spec.Artifacts = append(spec.Artifacts, artifact); err != nil {
+				return err
+			}
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.spec.Functions[src.Manifest.Name], r.code[src.Manifest.Name] = wire.AppFunction{FunctionSpec: spec}, code
+	return nil
+}
+
+func hashArtifact(file build.Artifact) (wire.Artifact, error) {
+	f, err := os.Open(file.Path)
+	if err != nil {
+		return wire.Artifact{}, fmt.Errorf("read code: %w", err)
+	}
+	defer f.Close()
+	sum := sha256.New()
+	size, err := io.Copy(sum, f)
+	return wire.Artifact{OS: file.OS, Arch: file.Arch, Digest: fmt.Sprintf("sha256:%x", sum.Sum(nil)), Size: uint64(size)}, err
+}
+
+// compare gets the plan from the cluster.
+func (r *release) compare(ctx context.Context) (err error) {
+	if r.keepLive { // the triggers and sources stay as they are, so they need not be possible yet
+		r.spec.Triggers, r.spec.Prune = nil, false
+	}
+	if r.plan, err = r.c.PlanRelease(ctx, r.app, r.spec); err != nil {
+		if err = fmt.Errorf("deploy %s: %w", strings.TrimSuffix(r.app+"/"+r.spec.Only, "/"), err); errors.Is(err, client.ErrInvalid) {
+			return &usageError{err}
+		}
+		return err
+	}
+	if r.keepLive {
+		r.plan.Steps, r.plan.Warnings = slices.DeleteFunc(r.plan.Steps, func(s wire.PlanStep) bool { return !r.needsVersion(s) }), nil
+	}
+	return nil
+}
+
+// needsVersion reports whether a step is that of a function that gets a new version.
+func (r *release) needsVersion(s wire.PlanStep) bool {
+	return s.Kind == "function" && s.Action != "removed" && r.plan.Versions[s.Name] == 0
+}
+
+// stage uploads the code that has changed and creates its versions, each once it has started.
+func (r *release) stage(ctx context.Context) error {
+	steps := map[string]wire.PlanStep{}
+	for _, s := range r.plan.Steps {
+		if r.needsVersion(s) {
+			steps[s.Name] = s
+		}
+	}
+	var sent sync.Map // digest → its upload, since functions may share code
+	var needed sync.Once
+	var created []wire.PlanStep
+	err := r.each(ctx, parallelStages, slices.Sorted(maps.Keys(steps)), func(ctx context.Context, name string) error {
+		sess, step := r.about(name), steps[name]
+		r.mu.Lock()
+		code, spec := r.code[name], r.spec.Functions[name].FunctionSpec
+		r.mu.Unlock()
+		if step.Action == "new" || slices.ContainsFunc(step.Changes, func(c wire.Change) bool { return c.Setting == "code" }) || code.image != nil {
+			if err := r.send(ctx, sess, code, &spec, &sent); err != nil {
+				return err
+			}
+		}
+		// With --keep-live, a new function must be callable, and has nothing live to keep.
+		in := wire.DeployRequest{FunctionSpec: spec, KeepLive: r.keepLive, Staged: !r.keepLive, NoCheck: r.noCheck, FailOn: r.failOn}
+		version, err := r.c.Deploy(ctx, r.app, name, in)
+		if e, ok := errors.AsType[*client.Error](err); ok && e.Code == wire.CodeCheckFailed && e.Problem.Detail != "" {
+			// It may read a table as it starts. Otherwise new sources wait for the commit.
+			if needed.Do(func() { created = r.createSources(ctx) }); len(created) > 0 {
+				version, err = r.c.Deploy(ctx, r.app, name, in)
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("deploy %s/%s: %w", r.app, name, err)
+		}
+		if showVersion(sess, version); r.file.Whole {
+			sess.say("version %d is ready", version.Number)
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.staged[name], r.spec.Functions[name] = version, wire.AppFunction{Version: version.Number}
+		return nil
+	})
+	for _, s := range created {
+		if err != nil {
+			_ = r.c.DeleteSource(context.WithoutCancel(ctx), r.app, s.Kind, s.Name, false) // an empty source does no harm
+		}
+	}
+	return err
+}
+
+// send uploads a function's code.
+func (r *release) send(ctx context.Context, sess *session, code *packaged, spec *wire.FunctionSpec, sent *sync.Map) error {
+	if code.image != nil {
+		return uploadImage(ctx, sess, r.c, r.app, code.image)
+	}
+	for i, file := range code.files {
+		once, _ := sent.LoadOrStore(spec.Artifacts[i].Digest, sync.OnceValue(func() error {
+			if r.file.Whole {
+				sess.say("uploading %s", size(spec.Artifacts[i].Size))
+			}
+			_, err := upload(ctx, sess, r.c, r.app, file)
+			return err
+		}))
+		if err := once.(func() error)(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// createSources creates the plan's new built-in sources ahead of the commit, and returns those that it did create.
+func (r *release) createSources(ctx context.Context) (created []wire.PlanStep) {
+	for _, s := range r.plan.Steps {
+		if spec := r.spec.Sources[s.Kind+"/"+s.Name].SourceSpec; s.Action == "new" && trigger.Lookup(s.Kind).HasSource() && spec.Connection == "" {
+			if _, err := r.c.Source(ctx, r.app, s.Kind, s.Name); !errors.Is(err, client.ErrNotFound) {
+				continue // another deploy was faster
+			} else if _, err := r.c.PutSource(ctx, r.app, s.Kind, s.Name, spec, 0); err == nil {
+				created = append(created, s)
+			}
+		}
+	}
+	return created
+}
+
+// warm starts the new versions of the functions that have traffic.
+func (r *release) warm(ctx context.Context) error {
+	var names []string
+	for _, s := range r.plan.Steps {
+		if r.warmUp.wanted() && r.needsVersion(s) && s.Action == "changed" {
+			names = append(names, s.Name)
+		}
+	}
+	return r.each(ctx, parallelStages, names, func(ctx context.Context, name string) error {
+		w := r.warmUp
+		w.out = &r.about(name).printer
+		if err := w.run(ctx, r.c, r.app, name, "live", r.staged[name].Number); err != nil {
+			return fmt.Errorf("version %d is deployed, but live stays as it was: %w", r.staged[name].Number, err)
+		}
+		return nil
+	})
+}
+
+// commit makes the plan live. The steps that delete data must have been confirmed.
+func (r *release) commit(ctx context.Context) error {
+	in := wire.ReleaseRequest{AppSpec: r.spec, Base: r.plan.Base}
+	in.Force, in.FailOn = false, ""
+	for _, s := range r.plan.Steps {
+		if s.Deletes != "" {
+			in.Confirmed = append(in.Confirmed, s.Kind+"/"+s.Name)
+		}
+	}
+	for name, version := range r.plan.Versions {
+		in.Functions[name] = wire.AppFunction{Version: version}
+	}
+	if len(r.plan.Steps) > 0 && r.sources != nil {
+		in.Commit = gitCommit(ctx, r.sources[0].Dir)
+	}
+	done, err := r.c.CreateRelease(ctx, r.app, in)
+	if err != nil {
+		return fmt.Errorf("release %s: %w", r.app, err)
+	}
+	for _, warning := range done.Warnings {
+		if !slices.Contains(r.plan.Warnings, warning) {
+			r.say("warning: %s", warning)
+		}
+	}
+	r.plan.Release, r.plan.Versions, r.plan.Warnings = done.Release, done.Versions, done.Warnings
+	for _, s := range r.plan.Steps {
+		if t := r.spec.Triggers[s.Name]; s.Kind == "trigger" && t.Route != "" {
+			r.say("route %s: serving %s", s.Name, routeAddress(r.c, r.app, t.Route, t.Domains))
+		}
+	}
+	return nil
+}
+
+// gitCommit returns the commit that a directory has checked out, with "-dirty" if it differs from it.
+func gitCommit(ctx context.Context, dir string) string {
+	if dir == "" {
+		return ""
+	}
+	cmd := exec.CommandContext(ctx, "git", "-c", "core.fsmonitor=false", "describe", "--always", "--dirty", "--abbrev=40", "--exclude=*")
+	cmd.Dir = dir
+	out, _ := cmd.Output() // there may be no Git, or no repository
+	return strings.TrimSpace(string(out))
+}
+
+// showPlan prints a plan's steps and warnings, and returns the data that it deletes.
+func showPlan(sess *session, plan *wire.Plan) (deletes []string) {
+	for _, s := range plan.Steps {
+		if sess.say("%s", s.Text); s.Deletes != "" {
+			deletes = append(deletes, s.Deletes)
+		}
+	}
+	for _, warning := range plan.Warnings {
+		sess.say("warning: %s", warning)
+	}
+	return deletes
+}

@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// drawApp draws a valid file from a small set of names, so that one file renames or takes over the
+// parts of another. It also returns the topic of each trigger that has one.
+func drawApp(random *rand.Rand) (file map[string]any, topics map[string]string) {
+	some := func(all ...string) []string {
+		return slices.DeleteFunc(all, func(string) bool { return random.IntN(3) == 0 })
+	}
+	one := func(all ...string) string { return all[random.IntN(len(all))] }
+	functions, sources, triggers, topics := map[string]any{}, map[string]any{}, map[string]any{}, map[string]string{}
+	for _, name := range some("a", "b", "c") {
+		functions[name] = map[string]any{"folder": one("x", "y"), "memory": one("64MiB", "128MiB")}
+	}
+	for _, name := range some("topic/t", "topic/u", "queue/q", "table/k") {
+		if sources[name] = map[string]any{}; name != "queue/q" && random.IntN(2) == 0 {
+			sources[name] = map[string]any{"retention": one("1h", "48h")}
+		}
+	}
+	from := []string{"queue q", "queue r", "topic t", "topic t", "topic u", "route /a", "route /b", "schedule @daily"}
+	random.Shuffle(len(from), func(i, j int) { from[i], from[j] = from[j], from[i] })
+	for i, name := range some("t1", "t2", "t3", "t4") {
+		kind, source, _ := strings.Cut(from[i], " ")
+		targets := slices.Sorted(maps.Keys(functions))
+		if kind != "route" {
+			targets = append(targets, "stream/s")
+		} else if len(targets) == 0 {
+			continue
+		}
+		triggers[name] = map[string]any{kind: source, "to": one(targets...), "disabled": random.IntN(3) == 0}
+		if kind == "topic" {
+			topics[name] = source
+		}
+	}
+	return map[string]any{"functions": functions, "sources": sources, "triggers": triggers}, topics
+}
+
+func TestAnyFileConvergesAndDeletesNoDataUnconfirmed(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, folder := range []string{"x", "y"} {
+		if err := os.Mkdir(filepath.Join(dir, folder), 0o755); err != nil {
+			t.Fatal(err)
+		} else if err := os.WriteFile(filepath.Join(dir, folder, "main.py"), []byte("def handler(e, c): return '"+folder+"'"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	address, token, stop, err := startEvents(filepath.Join(t.TempDir(), "events"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = stop() }()
+	random := rand.New(rand.NewPCG(testenv.Seed(t), 0)) // rapid would count against TestHostedRuntimesStartEarly
+	for app := range testenv.Size(8, 500) {
+		covey := func(out any, args ...string) (string, bool) {
+			var stdout, stderr strings.Builder
+			variables := map[string]string{"COVEY_ADDR": address, "COVEY_TOKEN": token, "COVEY_APP": fmt.Sprint("app", app)}
+			env := Env{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr, LookupEnv: func(name string) (string, bool) { v, ok := variables[name]; return v, ok }}
+			ok := Run(t.Context(), env, append(args, "-o", "json")) == ExitOK
+			if out != nil && (!ok || json.Unmarshal([]byte(stdout.String()), out) != nil) {
+				t.Fatalf("%v: %s%s", args, &stdout, &stderr)
+			}
+			return stderr.String(), ok
+		}
+		// data names what must survive, with its retention: the sources, and the triggers that have a backlog.
+		backlogs := map[string]bool{}
+		data := func() map[string]uint64 {
+			all := map[string]uint64{}
+			var sources []wire.Source
+			var triggers []wire.Trigger
+			for _, kind := range []string{"topic", "queue", "table", "stream"} {
+				covey(&sources, kind, "list")
+				for _, s := range sources {
+					all[kind+"/"+s.Name] = uint64(s.RetentionMS)
+				}
+				sources = nil
+			}
+			covey(&triggers, "trigger", "list")
+			for _, tr := range triggers {
+				if backlogs[tr.Name] {
+					all["trigger/"+tr.Name] = 0
+				}
+			}
+			maps.DeleteFunc(backlogs, func(name string, _ bool) bool { _, kept := all["trigger/"+name]; return !kept })
+			return all
+		}
+		before := data()
+		keeps := func(what string) {
+			after := data()
+			for name, retention := range before {
+				if now, ok := after[name]; !ok || now < retention {
+					t.Fatalf("%s deleted data of %s", what, name)
+				}
+			}
+		}
+		for range 6 {
+			file, topics := drawApp(random)
+			text, _ := json.Marshal(file) // JSON is YAML
+			if err := os.WriteFile(filepath.Join(dir, "covey.yaml"), text, 0o644); err != nil {
+				t.Fatal(err)
+			}
+			var plan wire.Plan
+			said, ok := covey(nil, "deploy", dir)
+			if keeps("a deploy"); !ok && !strings.Contains(said, "--yes") {
+				t.Fatalf("%s: %s", text, said)
+			} else if !ok {
+				covey(new(wire.Plan), "deploy", dir, "--yes")
+			}
+			if covey(&plan, "deploy", dir, "--dry-run"); len(plan.Steps) > 0 {
+				t.Fatalf("%s has not converged: %+v", text, plan.Steps)
+			}
+			for name, topic := range topics {
+				if topic == "t" {
+					_, backlogs[name] = covey(nil, "topic", "publish", "t", "-d", "{}")
+				}
+			}
+			if before = data(); random.IntN(3) == 0 {
+				if said, ok := covey(nil, "rollback"); !ok && !strings.Contains(said, "no earlier release") && !strings.Contains(said, "which has been deleted") {
+					t.Fatalf("rollback: %s", said)
+				}
+				keeps("a rollback")
+			}
+		}
+	}
+}

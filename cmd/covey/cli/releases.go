@@ -1,0 +1,161 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// releaseCommand is `covey release`.
+func releaseCommand(sess *session) *cobra.Command {
+	cmd := group("release", "List the deploys and rollbacks of an app", &cobra.Command{
+		Use: "list", Short: "List an app's last ten releases", Example: "  covey release list --app shop", Args: exactly(0, "no arguments"),
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			all, err := c.Releases(cmd.Context(), sess.appName)
+			if err != nil {
+				return fmt.Errorf("list the releases of %s: %w", sess.appName, err)
+			}
+			t := newTable("RELEASE", "CREATED", "BY", "COMMIT", "CHANGES")
+			for _, r := range all {
+				commit, dirty := strings.CutSuffix(r.Commit, "-dirty")
+				t.row(fmt.Sprint(r.App, "/", r.Number), r.Created, r.By, fmt.Sprintf("%.12s%s", commit, map[bool]string{true: "-dirty"}[dirty]), releaseSummary(r))
+			}
+			return sess.printTable(t, all)
+		}),
+	}, &cobra.Command{
+		Use: "show [APP/]RELEASE", Short: "Show who made a release, and what it changed", Example: "  covey release show shop/12", Args: exactly(1, "RELEASE"),
+		RunE: sess.withName(func(cmd *cobra.Command, c *client.Client, app, number string, _ []string) error {
+			r, err := c.Release(cmd.Context(), app, number)
+			if err != nil {
+				return fmt.Errorf("show release %s/%s: %w", app, number, err)
+			}
+			var versions []string
+			for _, name := range slices.Sorted(maps.Keys(r.Versions)) {
+				versions = append(versions, fmt.Sprint(name, ":", r.Versions[name]))
+			}
+			t := newTable("release", fmt.Sprint(r.App, "/", r.Number))
+			t.row("created", r.Created)
+			t.row("by", r.By)
+			t.row("commit", r.Commit)
+			if r.Restores != 0 {
+				t.row("restores", r.Restores)
+			}
+			t.row("functions", strings.Join(versions, ", "))
+			t.row("triggers", strings.Join(r.Triggers, ", "))
+			for _, change := range r.Changes {
+				action, rest, _ := strings.Cut(change, " ")
+				t.row(action, rest)
+			}
+			return sess.printTable(t, r)
+		}),
+	})
+	cmd.Long = `Each covey deploy that changes something makes a release, and so does each rollback of an app.
+A release records the app's live versions and its triggers. The last ten keep their code.`
+	return cmd
+}
+
+func releaseSummary(r wire.Release) string {
+	switch {
+	case r.Restores != 0:
+		return fmt.Sprint("rollback to ", r.Restores)
+	case len(r.Changes) == 0:
+		return ""
+	}
+	first, _, _ := strings.Cut(r.Changes[0], ": ")
+	if len(r.Changes) > 1 {
+		return fmt.Sprintf("%s, and %d more", first, len(r.Changes)-1)
+	}
+	return first
+}
+
+// rollbackCommand is `covey rollback`.
+func rollbackCommand(sess *session) *cobra.Command {
+	var alias string
+	var in wire.AppRollback
+	cmd := &cobra.Command{
+		Use: "rollback [[APP/]FUNCTION]", Short: "Return an app to its previous release, or a function to its previous version",
+		Long: `Without a function, return the app to its previous release: its versions, routes and other triggers.
+Covey first checks that their secrets and sources exist and that the versions start, and then changes
+all at once. It deletes no data: sources keep their settings, and newer triggers are paused.
+The app is the one that ./covey.yaml names, if there is such a file.
+
+With a function, move only its alias. Its triggers stay as they are.
+
+Another rollback goes further back.`,
+		Example: `  covey rollback --app shop
+  covey rollback --environment staging --to 12 --dry-run
+  covey rollback hello --to 2`,
+		Args: between(0, 1, "at most a FUNCTION"),
+	}
+	environment := environmentFlag(cmd)
+	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if len(args) == 0 && alias != "" {
+			return usagef("--alias needs a function")
+		} else if len(args) == 0 {
+			return rollbackApp(sess, cmd, c, *environment, in)
+		} else if in.DryRun || in.NoCheck || *environment != "" {
+			return usagef("--dry-run, --no-check and --environment apply to an app, so leave out the function")
+		}
+		app, name, err := sess.parseName(args[0])
+		if err != nil {
+			return err
+		}
+		moved, err := c.Rollback(cmd.Context(), app, name, wire.RollbackRequest{Alias: cmp.Or(alias, "live"), Version: in.To})
+		if err != nil {
+			return fmt.Errorf("roll back %s: %w", args[0], err)
+		}
+		if triggers, _ := c.Triggers(cmd.Context(), app, name); len(triggers) > 0 && alias == "" {
+			sess.say("note: its triggers stay as they are; `covey rollback --app %s` also returns those", app)
+		}
+		return aliasCommands{sess}.showAlias(app, name, moved)
+	})
+	cmd.Flags().StringVar(&alias, "alias", "", "the function's alias to move (default live)")
+	cmd.Flags().Uint64Var(&in.To, "to", 0, "release or version to return to (default the previous one)")
+	cmd.Flags().BoolVar(&in.DryRun, "dry-run", false, "print the plan, and change nothing")
+	cmd.Flags().BoolVar(&in.NoCheck, "no-check", false, "do not check that the versions start")
+	return cmd
+}
+
+func rollbackApp(sess *session, cmd *cobra.Command, c *client.Client, environment string, in wire.AppRollback) error {
+	file, _, err := new(functionFlags).load(".", environment)
+	if err != nil && (environment != "" || !flagGiven(cmd, "app")) {
+		return err
+	} else if err == nil && (environment != "" || !cmd.Flags().Changed("app")) { // in a hurry, --app must work in any directory
+		if err := sess.chooseApp(cmd, file); err != nil {
+			return err
+		}
+	}
+	plan, err := c.RollbackApp(cmd.Context(), sess.appName, wire.AppRollback{To: in.To, DryRun: true})
+	if err == nil {
+		showPlan(sess, plan)
+		// With the release named, a repeated request cannot go back twice.
+		if in.To, in.Base = plan.Restores, plan.Base; !in.DryRun {
+			plan, err = c.RollbackApp(cmd.Context(), sess.appName, in)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("roll back %s: %w", sess.appName, err)
+	}
+	return printRelease(sess, plan, " (as release "+strconv.FormatUint(plan.Restores, 10)+")")
+}
+
+// printRelease prints the outcome of a plan that was committed, or only shown.
+func printRelease(sess *session, plan *wire.Plan, remark string) (err error) {
+	switch {
+	case sess.json():
+		return sess.printJSON(plan)
+	case plan.Release != 0:
+		_, err = fmt.Fprintf(sess.env.Stdout, "%s: release %d is live%s\n", plan.App, plan.Release, remark)
+	case len(plan.Steps) > 0:
+		sess.say("nothing was changed; run the command without --dry-run to apply this plan")
+	}
+	return err
+}
