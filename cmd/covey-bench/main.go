@@ -203,6 +203,7 @@ func (b *bench) steps() []step {
 		{name: "calls", run: b.calls},
 		{name: "web", run: b.webApp},
 		{name: "events replicated", run: b.events},
+		{name: "release", run: b.releases},
 		{name: "kafka", run: b.kafka},
 		{name: "failover events", run: b.eventsLeaderKills},
 		{name: "failover control", run: b.leaderKills},
