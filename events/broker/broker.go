@@ -151,7 +151,8 @@ func open(cfg Config) (*Broker, error) {
 	p.Client = newClient((*clusterDialer)(p), p.log)
 	p.admit = cfg.Admit
 	p.server.held = p.held
-	if os.Remove(filepath.Join(cfg.Group.Dir, idleFile)) != nil && m.Applied() > 0 {
+	// Only the mark proves an earlier run. The store may have written nothing before a crash, or be new after a repair.
+	if _, err := os.Stat(cfg.Group.MarkFile); os.Remove(filepath.Join(cfg.Group.Dir, idleFile)) != nil && err == nil {
 		p.held.stopping = time.Now().Add(events.StopTime) // it may have crashed with calls on other nodes
 	}
 	p.clock.observe(m.ClockMs())

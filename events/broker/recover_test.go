@@ -137,3 +137,23 @@ func TestEmptySurvivorBootstrapsAndKeepsAStagedBackup(t *testing.T) {
 		}
 	})
 }
+
+// The store writes late, so it may be empty after a crash. The node's calls may still be running elsewhere.
+func TestACrashIsRecognizedWithAnEmptyStore(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		f := newTestCluster(t, 2, clusterOptions{policy: served})
+		n := f.Nodes()[1]
+		if f.broker(n).MayHaveCalls() {
+			t.Error("a new node has calls")
+		}
+		f.kill(n)
+		dir := cluster.GroupDir(n.Dir(), "events")
+		if err := errors.Join(os.Remove(filepath.Join(dir, "events.db")), os.RemoveAll(filepath.Join(dir, "idle"))); err != nil {
+			t.Fatal(err)
+		}
+		if n.Start(); !f.broker(n).MayHaveCalls() {
+			t.Error("the node assumes that it has stopped its calls")
+		}
+	})
+}
