@@ -75,7 +75,7 @@ func TestAdvisoriesWarnRefuseRescanAndSurviveABackup(t *testing.T) {
 		}
 	}
 	code := folder(t, "run", "", "node_modules/left/package.json", `{"name":"left","version":"1.0.0"}`, "lib/right-2.dist-info/METADATA", "Name: right\nVersion: 2")
-	deploy := "deploy f " + code + " --runtime exec --command cat --no-check"
+	deploy := "deploy f " + code + " --runtime exec --command cat --no-check --redeploy"
 	warns(a, "no advisories for npm, PyPI", deploy)
 	b.expect(false, "could not be checked", "%s --fail-on critical", deploy)
 
