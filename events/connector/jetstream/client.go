@@ -173,8 +173,8 @@ func createQueue(ctx context.Context, js jetstream.JetStream, name string) (jets
 	}
 }
 
-// checkConsumer verifies that a trigger can have its consumer. Until the trigger is stored, that
-// has no final name, so a brief one stands in.
+// checkConsumer verifies that a trigger can have its consumer. Until the trigger is stored, a
+// brief one stands in, so that a dry run leaves nothing behind.
 func (c *client) checkConsumer(ctx context.Context, js jetstream.JetStream, stream jetstream.Stream, f *connector.Feed) error {
 	if err := c.permitted(ctx, js, f); err != nil {
 		return err
@@ -188,13 +188,15 @@ func (c *client) checkConsumer(ctx context.Context, js jetstream.JetStream, stre
 		return connector.Explain(errors.New("it is a work queue, which delivers all its messages"), "set start to all")
 	}
 	config := configOf(f)
-	if f.Begins() && f.Source == nil || f.Named() && f.Trigger.GetBoundUnixMs() == 0 {
+	if f.Begins() && f.Source == nil {
 		_, err = put(ctx, stream.CreateConsumer, config)
 		return err
-	} else if f.Named() || f.Begins() {
+	} else if f.Named() && f.Trigger.GetBoundUnixMs() != 0 || f.Begins() {
 		return nil // only attach knows where it must continue
+	} else if !f.Named() { // the permissions may be for exactly the user's name
+		config.Durable += "_check"
 	}
-	config.Durable, config.InactiveThreshold = config.Durable+"_check", requestTimeout
+	config.InactiveThreshold = requestTimeout
 	if limit := stream.CachedInfo().Config.ConsumerLimits.InactiveThreshold; limit > 0 {
 		config.InactiveThreshold = min(limit, requestTimeout)
 	}
