@@ -1434,7 +1434,7 @@ func (x *Deploy) GetStaged() bool {
 // revision is the number of the release.
 type CommitRelease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Has the app, and what the state cannot know: commit, changes, restores and connections.
+	// Has the app, and what the state cannot know: commit, changes, restores, and what its file declares.
 	Release *Release `protobuf:"bytes,1,opt,name=release,proto3" json:"release,omitempty"`
 	// View.Fingerprint of the app, or only of that function, when the release was planned.
 	Function    string `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`

@@ -293,8 +293,11 @@ type Release struct {
 	Triggers []*Trigger     `protobuf:"bytes,10,rep,name=triggers,proto3" json:"triggers,omitempty"`
 	// The triggers were too large to keep, so no rollback can return here.
 	Incomplete bool `protobuf:"varint,11,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
-	// The connections that the app's file defines.
-	Connections   []string `protobuf:"bytes,12,rep,name=connections,proto3" json:"connections,omitempty"`
+	// The functions that the app's file lists, and the connections that it defines.
+	Declared    []string      `protobuf:"bytes,13,rep,name=declared,proto3" json:"declared,omitempty"`
+	Connections []*Connection `protobuf:"bytes,14,rep,name=connections,proto3" json:"connections,omitempty"`
+	// For a rollback's warnings. It does not restore them.
+	Sources       []*Source `protobuf:"bytes,15,rep,name=sources,proto3" json:"sources,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,18 +409,34 @@ func (x *Release) GetIncomplete() bool {
 	return false
 }
 
-func (x *Release) GetConnections() []string {
+func (x *Release) GetDeclared() []string {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
+}
+
+func (x *Release) GetConnections() []*Connection {
 	if x != nil {
 		return x.Connections
 	}
 	return nil
 }
 
+func (x *Release) GetSources() []*Source {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
 // LiveVersion names a version of a function in a release's app.
 type LiveVersion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Function string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Version  uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Its other aliases, with only their names and versions. They return if the function does.
+	Aliases       []*Alias `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -466,6 +485,13 @@ func (x *LiveVersion) GetVersion() uint64 {
 	return 0
 }
 
+func (x *LiveVersion) GetAliases() []*Alias {
+	if x != nil {
+		return x.Aliases
+	}
+	return nil
+}
+
 var File_cluster_clusterpb_resource_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_resource_proto_rawDesc = "" +
@@ -486,7 +512,7 @@ const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\x04kind\"2\n" +
 	"\x06Sealed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xa4\x03\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\x92\x04\n" +
 	"\aRelease\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12&\n" +
@@ -501,11 +527,14 @@ const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	" \x03(\v2\x19.covey.cluster.v1.TriggerR\btriggers\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\v \x01(\bR\n" +
-	"incomplete\x12 \n" +
-	"\vconnections\x18\f \x03(\tR\vconnections\"C\n" +
+	"incomplete\x12\x1a\n" +
+	"\bdeclared\x18\r \x03(\tR\bdeclared\x12>\n" +
+	"\vconnections\x18\x0e \x03(\v2\x1c.covey.cluster.v1.ConnectionR\vconnections\x122\n" +
+	"\asources\x18\x0f \x03(\v2\x18.covey.cluster.v1.SourceR\asources\"v\n" +
 	"\vLiveVersion\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversionB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
+	"\aversion\x18\x02 \x01(\x04R\aversion\x121\n" +
+	"\aaliases\x18\x03 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliasesB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
 var (
 	file_cluster_clusterpb_resource_proto_rawDescOnce sync.Once
@@ -533,6 +562,7 @@ var file_cluster_clusterpb_resource_proto_goTypes = []any{
 	(*Grant)(nil),       // 9: covey.cluster.v1.Grant
 	(*Backups)(nil),     // 10: covey.cluster.v1.Backups
 	(*Actor)(nil),       // 11: covey.cluster.v1.Actor
+	(*Alias)(nil),       // 12: covey.cluster.v1.Alias
 }
 var file_cluster_clusterpb_resource_proto_depIdxs = []int32{
 	4,  // 0: covey.cluster.v1.Resource.trigger:type_name -> covey.cluster.v1.Trigger
@@ -547,11 +577,14 @@ var file_cluster_clusterpb_resource_proto_depIdxs = []int32{
 	11, // 9: covey.cluster.v1.Release.actor:type_name -> covey.cluster.v1.Actor
 	3,  // 10: covey.cluster.v1.Release.versions:type_name -> covey.cluster.v1.LiveVersion
 	4,  // 11: covey.cluster.v1.Release.triggers:type_name -> covey.cluster.v1.Trigger
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	6,  // 12: covey.cluster.v1.Release.connections:type_name -> covey.cluster.v1.Connection
+	5,  // 13: covey.cluster.v1.Release.sources:type_name -> covey.cluster.v1.Source
+	12, // 14: covey.cluster.v1.LiveVersion.aliases:type_name -> covey.cluster.v1.Alias
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_resource_proto_init() }

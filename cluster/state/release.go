@@ -116,7 +116,7 @@ func (tx txn) commitRelease(op *clusterpb.CommitRelease, actor *clusterpb.Actor,
 	versions := func(removed bool) {
 		for _, v := range op.GetVersions() {
 			if refusal == nil && removed == (v.GetVersion() == 0) {
-				refusal = tx.setLive(VersionKey{App: app, Function: FunctionName(v.GetFunction()), Number: VersionNumber(v.GetVersion())})
+				refusal = tx.setLive(VersionKey{App: app, Function: FunctionName(v.GetFunction()), Number: VersionNumber(v.GetVersion())}, v.GetAliases())
 			}
 		}
 	}
@@ -137,8 +137,8 @@ func (tx txn) commitRelease(op *clusterpb.CommitRelease, actor *clusterpb.Actor,
 	return tx.recordRelease(op.GetRelease(), actor, res)
 }
 
-// setLive points Live at a version, which wakes a dormant function. Number 0 makes it dormant.
-func (tx txn) setLive(key VersionKey) *clusterpb.Refusal {
+// setLive points Live at a version. That wakes a dormant function, with the other aliases. Number 0 makes it dormant.
+func (tx txn) setLive(key VersionKey, others []*clusterpb.Alias) *clusterpb.Refusal {
 	old := tx.StoredFunction(key.FunctionKey())
 	if old == nil {
 		return noFunction(key.FunctionKey())
@@ -159,6 +159,11 @@ func (tx txn) setLive(key VersionKey) *clusterpb.Refusal {
 			return refusal
 		}
 		tx.moveAlias(f, &Alias{Name: Live, Version: key.Number})
+		for _, a := range others {
+			if n := VersionNumber(a.GetVersion()); old.Dormant() && f.Version(n) != nil && isWord(a.GetName(), maxAlias) {
+				tx.moveAlias(f, &Alias{Name: AliasName(a.GetName()), Version: n})
+			}
+		}
 	}
 	tx.setFunction(f)
 	if old.Dormant() && !f.Dormant() {
@@ -181,9 +186,22 @@ func (tx txn) recordRelease(r *clusterpb.Release, actor *clusterpb.Actor, res *c
 	if r.GetRestores() != 0 {
 		r.Previous = tx.Release(app, r.GetRestores()).GetPrevious() // another rollback goes further back
 	}
-	r.Name, r.Actor, r.Versions, r.Triggers = strconv.FormatUint(res.GetRevision(), 10), actor, nil, tx.Triggers(app)
+	r.Name, r.Versions, r.Triggers, r.Sources = strconv.FormatUint(res.GetRevision(), 10), nil, tx.Triggers(app), tx.Sources(app, "")
+	r.Actor = &clusterpb.Actor{Id: actor.GetId(), Description: actor.GetDescription()}
+	if token := tx.Token(TokenID(actor.GetId())); token != nil {
+		r.Actor.Description = printable(token.Description, 80)
+	}
 	for _, f := range tx.Functions(app) {
-		r.Versions = append(r.Versions, &clusterpb.LiveVersion{Function: string(f.Name), Version: uint64(f.Alias(Live).Version)})
+		v := &clusterpb.LiveVersion{Function: string(f.Name), Version: uint64(f.Alias(Live).Version)}
+		for _, a := range f.Aliases {
+			if a.Name != Live {
+				v.Aliases = append(v.Aliases, &clusterpb.Alias{Name: string(a.Name), Version: uint64(a.Version)})
+			}
+		}
+		r.Versions = append(r.Versions, v)
+	}
+	if proto.Size(r) > maxReleaseBytes/2 {
+		r.Sources = nil
 	}
 	if r.Incomplete = proto.Size(r) > maxReleaseBytes-64; r.Incomplete {
 		r.Versions, r.Triggers = nil, nil
@@ -210,6 +228,9 @@ func (v *View) Pinned(key FunctionKey) (numbers []VersionNumber) {
 		}
 		if i, ok := slices.BinarySearchFunc(r.GetVersions(), key.Name, byName); ok {
 			numbers = append(numbers, VersionNumber(r.GetVersions()[i].GetVersion()))
+			for _, a := range r.GetVersions()[i].GetAliases() {
+				numbers = append(numbers, VersionNumber(a.GetVersion()))
+			}
 		}
 	}
 	return numbers

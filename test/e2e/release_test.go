@@ -73,15 +73,26 @@ func (c *cluster) sellsInTwoEnvironments(t *testing.T) {
 	}
 	o.expect(true, `"seed"`, `invoke shop/report -d {"time":"2026-12-24T02:00:00Z"}`)
 	o.expect(true, "shop: release 1 is live", "deploy %s", shop) // each language builds the same bytes again
+
+	// A failed start creates no source, unless the function has asked for it.
+	app := func(code string) string {
+		return folder(t, "covey.yaml", "app: early\nsources: {table/users: {}, queue/other: {}}\nfunctions: {f: {}}", "main.py", "import covey\nhandler = print\n"+code)
+	}
+	o.expect(false, "ZeroDivisionError", "deploy %s", app("1/0"))
+	o.expect(false, "", "table show early/users")
+	o.expect(false, "ZeroDivisionError", "deploy %s", app("covey.table('users').put('a', 1)\n1/0"))
+	o.expect(true, "1", "item get early/users a")
+	o.expect(false, "", "queue show early/other")
 }
 
 func (c *cluster) previewsStayUnderTheirPrefix(t *testing.T) {
 	o := operator{t, c.nodes[1].dir}
 	token := func(app string) string {
-		return "--token-file " + folder(t, "token", o.do("token create --scope deploy --only-app %s", app)) + "/token"
+		return "--token-file " + folder(t, "token", o.do("token create --scope deploy --description pipeline --only-app %s", app)) + "/token"
 	}
 	previews := token("pr-*")
 	o.do("deploy %s %s", generation(t, "pr-7", 1), previews)
+	o.expect(true, "pipeline", "release list --app pr-7")
 	if apps := o.do("app list %s", previews); !strings.Contains(apps, "pr-7") || strings.Contains(apps, "shop") {
 		t.Errorf("the token sees %s", apps)
 	}
@@ -95,6 +106,30 @@ func (c *cluster) previewsStayUnderTheirPrefix(t *testing.T) {
 	if apps := o.do("app list"); strings.Contains(apps, "pr-7") {
 		t.Errorf("the app has stayed: %s", apps)
 	}
+}
+
+// releasesKeepPositions uses an app of its own, and the stream ORDERS.
+func releasesKeepPositions(o operator, bus *engine, password string) {
+	o.do("secret set filed/GOOD --from-file %s", password)
+	o.do("app limits filed --private-network 127.0.0.1")
+	dir := folder(o.t, "covey.yaml", `app: filed
+functions: {}
+sources: {queue/copies: {}}
+connections: {bus: {url: "nats+tls://ann@`+bus.addr+`", passwordSecret: GOOD, serverCA: ca.pem}}
+triggers: {copy: {jetstream: bus/ORDERS, to: queue/copies}}
+environments:
+  named: {triggers: {copy: {group: mine}}}
+  moved: {connections: {bus: {url: "nats+tls://ann@`+bus.addr+`/"}}}
+  bare: {connections: null, triggers: null}
+`)
+	shell(o.t, `cp "$1/ca.pem" "$2"`, bus.dir, dir)
+	o.do("deploy %s", dir)
+	o.expect(false, "trigger/copy has not processed", "deploy %s --environment named", dir)
+	o.expect(false, "the positions of trigger/copy", "deploy %s --environment moved", dir)
+	o.do("deploy %s --environment bare --yes", dir)
+	o.do("rollback --app filed")
+	o.expect(true, "bus/ORDERS", "trigger list --app filed")
+	o.do("app delete filed --yes")
 }
 
 // generation returns the folder of an app whose code, routes, functions and consumer all have the number n.

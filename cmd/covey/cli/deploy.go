@@ -152,6 +152,9 @@ func (r *release) deploy(ctx context.Context) error {
 	} else if err := r.compare(ctx); err != nil {
 		return err
 	}
+	if r.file.Whole && len(r.plan.Steps) > 0 {
+		r.say("plan for app %s:", r.app)
+	}
 	deletes := showPlan(r.session, r.plan)
 	if len(r.plan.Steps) == 0 {
 		r.say("nothing has changed")
@@ -285,6 +288,9 @@ func (s *session) chooseApp(cmd *cobra.Command, file *manifest.App) error {
 			parts = append(parts, by+" names app "+names[by])
 		}
 		return usagef("%s; keep one of them, or set app under environments in %s and pass --environment", strings.Join(parts, ", but "), manifest.FileName)
+	}
+	if len(names) == 0 && flagGiven(cmd, "environment") {
+		return usagef("this environment names no app; pass --app, or set app in it")
 	}
 	s.appName = cmp.Or(file.Name, s.appName)
 	return nil

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -40,8 +41,10 @@ type release struct {
 
 	spec wire.AppSpec
 	plan *wire.Plan
-	code map[string]*packaged // by function
-	dir  string               // holds the packages
+	// steps is the whole plan, even with --keep-live.
+	steps []wire.PlanStep
+	code  map[string]*packaged // by function
+	dir   string               // holds the packages
 
 	mu     sync.Mutex                // guards spec.Functions, code and staged while functions are processed in parallel
 	staged map[string]*wire.Deployed // by function
@@ -196,8 +199,8 @@ func (r *release) compare(ctx context.Context) (err error) {
 		}
 		return err
 	}
-	if r.keepLive {
-		r.plan.Steps, r.plan.Warnings = slices.DeleteFunc(r.plan.Steps, func(s wire.PlanStep) bool { return !r.needsVersion(s) }), nil
+	if r.steps = r.plan.Steps; r.keepLive {
+		r.plan.Steps, r.plan.Warnings = slices.DeleteFunc(slices.Clone(r.plan.Steps), func(s wire.PlanStep) bool { return !r.needsVersion(s) }), nil
 	}
 	return nil
 }
@@ -216,9 +219,7 @@ func (r *release) stage(ctx context.Context) error {
 		}
 	}
 	var sent sync.Map // digest → its upload, since functions may share code
-	var needed sync.Once
-	var created []wire.PlanStep
-	err := r.each(ctx, parallelStages, slices.Sorted(maps.Keys(steps)), func(ctx context.Context, name string) error {
+	return r.each(ctx, parallelStages, slices.Sorted(maps.Keys(steps)), func(ctx context.Context, name string) error {
 		sess, step := r.about(name), steps[name]
 		r.mu.Lock()
 		code, spec := r.code[name], r.spec.Functions[name].FunctionSpec
@@ -231,11 +232,8 @@ func (r *release) stage(ctx context.Context) error {
 		// With --keep-live, a new function must be callable, and has nothing live to keep.
 		in := wire.DeployRequest{FunctionSpec: spec, KeepLive: r.keepLive, Staged: !r.keepLive, NoCheck: r.noCheck, FailOn: r.failOn}
 		version, err := r.c.Deploy(ctx, r.app, name, in)
-		if e, ok := errors.AsType[*client.Error](err); ok && e.Code == wire.CodeCheckFailed && e.Problem.Detail != "" {
-			// It may read a table as it starts. Otherwise new sources wait for the commit.
-			if needed.Do(func() { created = r.createSources(ctx) }); len(created) > 0 {
-				version, err = r.c.Deploy(ctx, r.app, name, in)
-			}
+		for tried := map[string]bool{}; r.createMissing(ctx, err, tried); {
+			version, err = r.c.Deploy(ctx, r.app, name, in)
 		}
 		if err != nil {
 			return fmt.Errorf("deploy %s/%s: %w", r.app, name, err)
@@ -248,12 +246,6 @@ func (r *release) stage(ctx context.Context) error {
 		r.staged[name], r.spec.Functions[name] = version, wire.AppFunction{Version: version.Number}
 		return nil
 	})
-	for _, s := range created {
-		if err != nil {
-			_ = r.c.DeleteSource(context.WithoutCancel(ctx), r.app, s.Kind, s.Name, false) // an empty source does no harm
-		}
-	}
-	return err
 }
 
 // send uploads a function's code.
@@ -276,18 +268,24 @@ func (r *release) send(ctx context.Context, sess *session, code *packaged, spec 
 	return nil
 }
 
-// createSources creates the plan's new built-in sources ahead of the commit, and returns those that it did create.
-func (r *release) createSources(ctx context.Context) (created []wire.PlanStep) {
-	for _, s := range r.plan.Steps {
-		if spec := r.spec.Sources[s.Kind+"/"+s.Name].SourceSpec; s.Action == "new" && trigger.Lookup(s.Kind).HasSource() && spec.Connection == "" {
-			if _, err := r.c.Source(ctx, r.app, s.Kind, s.Name); !errors.Is(err, client.ErrNotFound) {
-				continue // another deploy was faster
-			} else if _, err := r.c.PutSource(ctx, r.app, s.Kind, s.Name, spec, 0); err == nil {
-				created = append(created, s)
+// createMissing creates the plan's new sources that a failed start names, because a function may use one as it
+// starts. They stay even if the deploy fails, since they may have data by then. It reports whether to try again.
+func (r *release) createMissing(ctx context.Context, failure error, tried map[string]bool) (again bool) {
+	e, ok := errors.AsType[*client.Error](failure)
+	for _, s := range r.steps {
+		name := s.Kind + "/" + s.Name
+		spec, named := r.spec.Sources[name].SourceSpec, regexp.MustCompile(`\b`+s.Kind+`[ /"]+(`+r.app+`/)?`+regexp.QuoteMeta(s.Name)+`\b`)
+		if !ok || e.Code != wire.CodeCheckFailed || s.Action != "new" || !trigger.Lookup(s.Kind).HasSource() || spec.Connection != "" || tried[name] || !named.MatchString(e.Problem.Detail) {
+			continue
+		}
+		again, tried[name] = true, true
+		if _, err := r.c.Source(ctx, r.app, s.Kind, s.Name); errors.Is(err, client.ErrNotFound) { // or another function was faster
+			if _, err := r.c.PutSource(ctx, r.app, s.Kind, s.Name, spec, 0); err == nil {
+				r.say("created %s already, because a function needs it to start", name)
 			}
 		}
 	}
-	return created
+	return again
 }
 
 // warm starts the new versions of the functions that have traffic.

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -19,6 +21,9 @@ func releaseCommand(sess *session) *cobra.Command {
 	cmd := group("release", "List the deploys and rollbacks of an app", &cobra.Command{
 		Use: "list", Short: "List an app's last ten releases", Example: "  covey release list --app shop", Args: exactly(0, "no arguments"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if err := sess.appHere(cmd, ""); err != nil {
+				return err
+			}
 			all, err := c.Releases(cmd.Context(), sess.appName)
 			if err != nil {
 				return fmt.Errorf("list the releases of %s: %w", sess.appName, err)
@@ -32,7 +37,14 @@ func releaseCommand(sess *session) *cobra.Command {
 		}),
 	}, &cobra.Command{
 		Use: "show [APP/]RELEASE", Short: "Show who made a release, and what it changed", Example: "  covey release show shop/12", Args: exactly(1, "RELEASE"),
-		RunE: sess.withName(func(cmd *cobra.Command, c *client.Client, app, number string, _ []string) error {
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if err := sess.appHere(cmd, ""); err != nil && !strings.Contains(args[0], "/") {
+				return err
+			}
+			app, number, err := sess.parseName(args[0])
+			if err != nil {
+				return err
+			}
 			r, err := c.Release(cmd.Context(), app, number)
 			if err != nil {
 				return fmt.Errorf("show release %s/%s: %w", app, number, err)
@@ -58,7 +70,8 @@ func releaseCommand(sess *session) *cobra.Command {
 		}),
 	})
 	cmd.Long = `Each covey deploy that changes something makes a release, and so does each rollback of an app.
-A release records the app's live versions and its triggers. The last ten keep their code.`
+A release records the app's live versions and its triggers. The last ten keep their code.
+The app is the one that ./covey.yaml names, if there is such a file.`
 	return cmd
 }
 
@@ -124,14 +137,23 @@ Another rollback goes further back.`,
 	return cmd
 }
 
-func rollbackApp(sess *session, cmd *cobra.Command, c *client.Client, environment string, in wire.AppRollback) error {
+// appHere makes the app of ./covey.yaml the session's, if there is such a file. In a hurry, --app works in any directory.
+func (s *session) appHere(cmd *cobra.Command, environment string) error {
+	if environment == "" && cmd.Flags().Changed("app") {
+		return nil
+	}
 	file, _, err := new(functionFlags).load(".", environment)
-	if err != nil && (environment != "" || !flagGiven(cmd, "app")) {
+	if err != nil {
 		return err
-	} else if err == nil && (environment != "" || !cmd.Flags().Changed("app")) { // in a hurry, --app must work in any directory
-		if err := sess.chooseApp(cmd, file); err != nil {
-			return err
-		}
+	}
+	return s.chooseApp(cmd, file)
+}
+
+func rollbackApp(sess *session, cmd *cobra.Command, c *client.Client, environment string, in wire.AppRollback) error {
+	if _, err := os.Stat(manifest.FileName); err != nil && !flagGiven(cmd, "app") {
+		return usagef("there is no %s here; name a function, or an app with --app", manifest.FileName)
+	} else if err := sess.appHere(cmd, environment); err != nil {
+		return err
 	}
 	plan, err := c.RollbackApp(cmd.Context(), sess.appName, wire.AppRollback{To: in.To, DryRun: true})
 	if err == nil {
@@ -154,6 +176,8 @@ func printRelease(sess *session, plan *wire.Plan, remark string) (err error) {
 		return sess.printJSON(plan)
 	case plan.Release != 0:
 		_, err = fmt.Fprintf(sess.env.Stdout, "%s: release %d is live%s\n", plan.App, plan.Release, remark)
+	case len(plan.Steps) == 0 && plan.Restores != 0:
+		sess.say("the app is already as in release %d", plan.Restores)
 	case len(plan.Steps) > 0:
 		sess.say("nothing was changed; run the command without --dry-run to apply this plan")
 	}

@@ -52,7 +52,7 @@ func (s *Releases) newPlanner(c *rest.Request, only string) (*planner, error) {
 		return nil, rest.BadRequest(err.Error())
 	}
 	p.op = &clusterpb.CommitRelease{
-		Release:  &clusterpb.Release{App: string(p.app), Connections: view.CurrentRelease(p.app).GetConnections()},
+		Release:  &clusterpb.Release{App: string(p.app), Declared: view.CurrentRelease(p.app).GetDeclared(), Connections: view.CurrentRelease(p.app).GetConnections()},
 		Function: only, Fingerprint: view.Fingerprint(p.app, state.FunctionName(only)),
 	}
 	p.out = Plan{App: string(p.app), Steps: []PlanStep{}, Base: strconv.FormatUint(p.op.GetFingerprint(), 16), Versions: map[string]uint64{}}
@@ -165,11 +165,12 @@ func (p *planner) deploy(spec *AppSpec) error {
 		case spec.Only != "" && !spec.Prune:
 			p.out.Warnings = append(p.out.Warnings, "trigger "+t.GetName()+" is not in covey.yaml; use --prune to delete it")
 		default:
-			p.remove(state.Named[*clusterpb.Trigger](p.app, t.GetName()), "trigger", p.backlog(events.KindTrigger, t.GetName()))
+			p.remove(state.Named[*clusterpb.Trigger](p.app, t.GetName()), "trigger", p.unprocessed(t))
 		}
 	}
 	if spec.Only == "" {
 		p.removeRest(spec, used)
+		p.op.Release.Declared = slices.Sorted(maps.Keys(spec.Functions))
 	}
 	return p.verify()
 }
@@ -181,7 +182,9 @@ func (p *planner) removeRest(spec *AppSpec, used map[string]bool) {
 			continue
 		}
 		deletes := p.backlog(events.KindAsync, string(f.Name))
-		if !slices.Contains(p.view.Pinned(f.Key()), f.Alias(state.Live).Version) { // no rollback could bring it back
+		if !slices.Contains(p.view.CurrentRelease(p.app).GetDeclared(), string(f.Name)) { // the file may be meant for another app
+			deletes = strings.TrimSuffix("function "+f.Key().String()+", which was deployed on its own, and "+deletes, ", and ")
+		} else if !slices.Contains(p.view.Pinned(f.Key()), f.Alias(state.Live).Version) { // no rollback could bring it back
 			deletes = strings.TrimSuffix("the code of function "+string(f.Name)+", which no release has, and "+deletes, ", and ")
 		}
 		p.removeFunction(f, deletes)
@@ -191,9 +194,9 @@ func (p *planner) removeRest(spec *AppSpec, used map[string]bool) {
 			p.remove(&clusterpb.Source{Kind: s.GetKind(), App: s.GetApp(), Name: s.GetName()}, s.GetKind(), name+" with all that it holds")
 		}
 	}
-	for _, name := range p.view.CurrentRelease(p.app).GetConnections() {
-		if _, kept := spec.Connections[name]; !kept && p.view.Connection(p.app, name) != nil {
-			p.remove(state.Named[*clusterpb.Connection](p.app, name), "connection", "")
+	for _, c := range p.view.CurrentRelease(p.app).GetConnections() {
+		if _, kept := spec.Connections[c.GetName()]; !kept && p.view.Connection(p.app, c.GetName()) != nil {
+			p.remove(state.Named[*clusterpb.Connection](p.app, c.GetName()), "connection", "")
 		}
 	}
 }
@@ -201,6 +204,25 @@ func (p *planner) removeRest(spec *AppSpec, used map[string]bool) {
 func (p *planner) removeFunction(f *state.Function, deletes string) {
 	p.op.Versions = append(p.op.Versions, &clusterpb.LiveVersion{Function: string(f.Name)})
 	p.step(PlanStep{Action: "removed", Kind: "function", Name: string(f.Name), Deletes: deletes}, "")
+}
+
+// unprocessed describes what is lost with a trigger. One with a subscription can get an event at any
+// moment, so an empty backlog proves nothing.
+func (p *planner) unprocessed(t *clusterpb.Trigger) string {
+	_, remote := state.RemoteOf(t)
+	backlog := p.backlog(events.KindTrigger, t.GetName())
+	if kind := t.GetSource().GetKind(); backlog == "" && (remote != nil || kind != "" && kind != string(state.QueueSource)) {
+		return "any events that trigger/" + t.GetName() + " has not processed yet"
+	}
+	return backlog
+}
+
+// leavesServer reports whether t gives up the position that old has on the server of a connection.
+func (p *planner) leavesServer(old, t *clusterpb.Trigger) bool {
+	_, from := state.RemoteOf(old)
+	_, to := state.RemoteOf(t)
+	backed := p.view.Source(state.SourceKey{Kind: state.StreamSource, App: p.app, Name: old.GetSource().GetName()}).GetConnection() != ""
+	return from != nil && !proto.Equal(from, to) || backed && old.GetSource().GetKind() == string(state.StreamSource) && !proto.Equal(old.GetSource(), t.GetSource())
 }
 
 // backlog describes the events that wait for a trigger or for a function's asynchronous calls,
@@ -255,18 +277,34 @@ func (p *planner) connections(spec *AppSpec) {
 			p.bad("connection %s: an HTTP or SMTP URL is a secret; run `covey connection create %s/%[1]s URL`, and write %[1]s: {}", name, p.app)
 		}
 		p.needSecrets(in.PasswordSecret, in.KeySecret)
-		p.op.Release.Connections = append(p.op.Release.Connections, name)
-		texts := func(c *clusterpb.Connection) map[string]string {
-			return map[string]string{
-				"url": c.GetUrl(), "passwordSecret": c.GetPasswordSecret(), "keySecret": c.GetKeySecret(),
-				"serverCA": shortHash(c.GetCa()), "clientCert": shortHash(c.GetCertificate()),
-			}
-		}
-		if changed := diff(texts(old), texts(c)); len(changed) > 0 {
-			p.put(c, old.GetRevision())
-			p.step(PlanStep{Action: actionOf(old != nil), Kind: "connection", Name: name, Changes: changed}, "")
+		p.op.Release.Connections = append(p.op.Release.Connections, c)
+		p.connection(c)
+	}
+}
+
+func connectionChanges(before, after *clusterpb.Connection) []wire.Change {
+	texts := func(c *clusterpb.Connection) map[string]string {
+		return map[string]string{
+			"url": c.GetUrl(), "passwordSecret": c.GetPasswordSecret(), "keySecret": c.GetKeySecret(),
+			"serverCA": shortHash(c.GetCa()), "clientCert": shortHash(c.GetCertificate()),
 		}
 	}
+	return diff(texts(before), texts(after))
+}
+
+// connection plans that a connection to an engine is as given.
+func (p *planner) connection(c *clusterpb.Connection) {
+	old := p.view.Connection(p.app, c.GetName())
+	step := PlanStep{Action: actionOf(old != nil), Kind: "connection", Name: c.GetName()}
+	if old != nil {
+		if step.Changes = connectionChanges(old, c); len(step.Changes) == 0 {
+			return
+		} else if users := p.view.ConnectionUsers(old); len(users) > 0 && old.GetUrl() != c.GetUrl() {
+			step.Deletes = "the positions of " + strings.Join(users, ", ") + ", unless the new URL leads to the same data"
+		}
+	}
+	p.put(proto.CloneOf(c), old.GetRevision())
+	p.step(step, c.GetUrl())
 }
 
 // sources plans the sources that spec lists or that its triggers use, and returns their names.
@@ -358,7 +396,7 @@ func (p *planner) function(name string, in AppFunction, spec *AppSpec) {
 func (p *planner) useVersion(name string, number uint64) {
 	v := p.version(name, number)
 	if v == nil {
-		p.fail(rest.NotFound(fmt.Sprintf("version %d of %s/%s has been deleted; deploy its code again", number, p.app, name)))
+		p.fail(rest.NotFound(fmt.Sprintf("version %d of %s/%s has been deleted; deploy the files of that release instead", number, p.app, name)))
 		return
 	}
 	p.out.Versions[name] = number
@@ -409,7 +447,10 @@ func (p *planner) trigger(t *clusterpb.Trigger) {
 		}
 		step.Changes = settingChanges(trigger.Values(old), trigger.Values(t))
 		if from, to := trigger.Target(old), trigger.Target(t); from != to {
-			step.Changes = append(step.Changes, wire.Change{Setting: "function", From: from, To: to})
+			step.Changes = append(step.Changes, wire.Change{Setting: "to", From: from, To: to})
+		}
+		if p.leavesServer(old, t) {
+			step.Deletes = p.unprocessed(old)
 		}
 	}
 	assigned, err := p.Triggers.Domains.missingFor(p.c, p.view, t)
@@ -430,10 +471,16 @@ func (p *planner) trigger(t *clusterpb.Trigger) {
 	p.step(step, strings.TrimSuffix(fmt.Sprint(from.Name, " ", from.Get(), " -> ", trigger.Target(t)), " -> "))
 }
 
-// rollback plans the return to a release, or with 0 to the one before the current one.
+// rollback plans the return to a release, or with 0 to the state before the last change.
 func (p *planner) rollback(number uint64) error {
 	current := p.view.CurrentRelease(p.app)
 	to := p.view.Release(p.app, cmp.Or(number, current.GetPrevious()))
+	if number == 0 && slices.ContainsFunc(current.GetVersions(), func(v *clusterpb.LiveVersion) bool {
+		f := p.view.Function(p.app, state.FunctionName(v.GetFunction()))
+		return f != nil && (uint64(f.Alias(state.Live).Version) != v.GetVersion() || f.Alias(state.Live).Other != 0)
+	}) {
+		to = current // a command has changed a function since, and that is what the user wants to undo
+	}
 	switch {
 	case to == nil && number == 0:
 		return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf("app %s has no earlier release to return to; see `covey release list`", p.app))
@@ -448,7 +495,12 @@ func (p *planner) rollback(number uint64) error {
 	for _, v := range to.GetVersions() {
 		needed[v.GetFunction()] = true
 		p.useVersion(v.GetFunction(), v.GetVersion())
+		if n := len(p.op.GetVersions()); n > 0 && p.op.Versions[n-1].GetFunction() == v.GetFunction() {
+			p.op.Versions[n-1].Aliases = v.GetAliases()
+		}
 	}
+	p.op.Release.Declared = slices.Compact(slices.Sorted(slices.Values(slices.Concat(to.GetDeclared(), current.GetDeclared()))))
+	p.keepData(to)
 	for _, t := range to.GetTriggers() {
 		for _, name := range trigger.SourcesOf(t) {
 			if kind, short, _ := strings.Cut(name, "/"); p.view.Source(state.SourceKey{Kind: state.SourceKind(kind), App: p.app, Name: short}) == nil {
@@ -482,7 +534,35 @@ func (p *planner) rollback(number uint64) error {
 			p.removeFunction(f, "")
 		}
 	}
+	for _, step := range p.out.Steps {
+		if step.Deletes != "" {
+			p.bad("the rollback would delete %s, whose position on the server has changed; deploy the files of release %s instead", step.Deletes, to.GetName())
+		}
+	}
 	return p.verify()
+}
+
+// keepData brings back the connections that a release had, and warns about the settings that stay as they are.
+func (p *planner) keepData(to *clusterpb.Release) {
+	stays := func(name string, changes []wire.Change) {
+		for _, c := range changes {
+			p.out.Warnings = append(p.out.Warnings, fmt.Sprintf("%s keeps its %s of %s; release %s had %s", name, c.Setting, cmp.Or(c.To, "none"), to.GetName(), cmp.Or(c.From, "none")))
+		}
+	}
+	for _, c := range to.GetConnections() {
+		if now := p.view.Connection(p.app, c.GetName()); now != nil {
+			stays("connection/"+c.GetName(), connectionChanges(c, now))
+			continue
+		}
+		p.needSecrets(c.GetPasswordSecret(), c.GetKeySecret())
+		p.op.Release.Connections = append(slices.Clip(p.op.Release.Connections), c)
+		p.connection(c)
+	}
+	for _, s := range to.GetSources() {
+		if now := p.view.Source(state.SourceKeyOf(s)); now != nil {
+			stays(s.GetKind()+"/"+s.GetName(), settingChanges(trigger.SourceValues(s), trigger.SourceValues(now)))
+		}
+	}
 }
 
 // rivals reports whether two triggers consume the same queue, which only one may.
@@ -522,12 +602,28 @@ func (p *planner) verify() error {
 		case r.GetConnection() != nil:
 			if err := engines.Check(p.c.R.Context(), r.GetConnection()); err != nil {
 				p.bad("connection %s: %v", r.GetConnection().GetName(), err)
+			} else {
+				p.checkUsers(r.GetConnection().GetName())
 			}
 		case r.GetSource() != nil || r.GetTrigger() != nil && !r.GetTrigger().GetDisabled():
 			p.fail(p.Triggers.checkFeed(p.c, p.after, r.GetTrigger(), r.GetSource()))
 		}
 	}
 	return p.err()
+}
+
+// checkUsers asks a connection's server about the sources and triggers that the plan leaves as they are.
+func (p *planner) checkUsers(connection string) {
+	for _, s := range p.view.Sources(p.app, "") {
+		if s.GetConnection() == connection && p.after.Source(state.SourceKeyOf(s)) == s {
+			p.fail(p.Triggers.checkFeed(p.c, p.after, nil, s))
+		}
+	}
+	for _, t := range p.view.Triggers(p.app) {
+		if _, from := state.RemoteOf(t); from.GetConnection() == connection && p.after.Trigger(p.app, t.GetName()) == t && !t.GetDisabled() {
+			p.fail(p.Triggers.checkFeed(p.c, p.after, unstamped(t), nil))
+		}
+	}
 }
 
 // settingChanges lists the settings that differ. The lists need not have the same ones.

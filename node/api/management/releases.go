@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -283,8 +284,15 @@ func (s *Releases) commit(p *planner) error {
 		}
 		return err
 	}
+	// The leader releases what servers keep, but it cannot once the connection has gone too.
+	unlinks := slices.ContainsFunc(p.op.GetDeletes(), func(del *clusterpb.Delete) bool { return del.GetResource().GetConnection() != nil })
 	for _, del := range p.op.GetDeletes() {
-		if key, inner := state.SourceKeyOf(del.GetResource().GetSource()), propose; key.Kind == state.PostgresSource {
+		key, inner := state.SourceKeyOf(del.GetResource().GetSource()), propose
+		if t := del.GetResource().GetTrigger(); t != nil && unlinks {
+			propose = func() error {
+				return deleteAndRelease(c, engines, p.view, events.Name(events.KindTrigger, t.GetApp(), t.GetName()), inner)
+			}
+		} else if p.view.Source(key).GetConnection() != "" {
 			propose = func() error { return deleteAndRelease(c, engines, p.view, key.String(), inner) }
 		}
 	}
