@@ -111,10 +111,14 @@ func TestOnlyAnEventsOwnFailureDeadLettersIt(t *testing.T) {
 				b.fail = func(txn *eventspb.Txn) error { txn.Appends = nil; return nil } // the fake would deliver a dead letter
 				b.fakeBroker.mu.Unlock()
 				b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
-					if strings.Contains(string(req.Body), "b") {
-						return c.result, c.err
+					switch {
+					case !strings.Contains(string(req.Body), "b"):
+						return &plugins.Result{}, nil
+					case c.err != nil:
+						return nil, c.err
 					}
-					return &plugins.Result{}, nil
+					own := *c.result // the dispatcher releases it, and the cases run in parallel
+					return &own, nil
 				}
 				settles, err := b.d.Process(t.Context(), w)
 				var calls, verdicts []string
