@@ -272,8 +272,11 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 		req.RequestID = CallID(b.queue, req.RequestID)
 	}
 	var fence uint64
+	for _, t := range b.tasks { // a part of a failed batch must not get a lower token than the whole had
+		fence = max(fence, t.GetLease().GetFence())
+	}
 	for _, d := range deliveries {
-		req.Exclusive, fence = req.Exclusive || d.GetLease().GetExclusive(), max(fence, d.GetLease().GetFence())
+		req.Exclusive = req.Exclusive || d.GetLease().GetExclusive()
 		req.Depth = max(req.Depth, depthOf(d.GetMessage()))
 		req.Earlier = max(req.Earlier, d.GetLease().GetAttempt()-1)
 	}

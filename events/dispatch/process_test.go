@@ -79,6 +79,27 @@ func engineTasks(ids string, attempt uint32, age time.Duration) *events.Work {
 	return w
 }
 
+func TestPartsOfABatchKeepItsFencingToken(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		w := engineTasks("ab", 1, 0)
+		w.Tasks[0].Lease.Fence, w.Tasks[1].Lease.Fence = 7, 8
+		b.fakeBroker.mu.Lock()
+		b.rules[w.Queue] = &Rule{App: "default", Function: "f", Retry: DefaultRetry(), Payload: joinIDs("")}
+		b.fakeBroker.mu.Unlock()
+		var got []string
+		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+			result := new(plugins.Result)
+			if got = append(got, string(req.Body)+req.Attributes.Get(attrFence)); len(req.Body) > 1 {
+				result.Status = 400
+			}
+			return result, nil
+		}
+		if _, err := b.d.Process(t.Context(), w); err != nil || strings.Join(got, " ") != "ab8 a8 b8" {
+			t.Errorf("got the calls %v, %v", got, err)
+		}
+	})
+}
+
 func TestOnlyAnEventsOwnFailureDeadLettersIt(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	failure := &plugins.Result{FunctionError: &plugins.FunctionError{Type: "Bad"}}
