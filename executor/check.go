@@ -43,6 +43,7 @@ func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duratio
 
 func (e *Executor) checkOnce(ctx context.Context, spec Spec, memoryWait time.Duration) error {
 	spec.check, spec.Min, spec.Max, spec.Queue = e.serial.Add(1), 0, 1, 1
+	spec.StopTimeout = min(spec.StopTimeout, drainGrace) // it has accepted no work, and the deploy waits
 	for {
 		p, err := e.pool(&spec)
 		if err != nil {

@@ -162,6 +162,8 @@ type Spec struct {
 	Runtime string
 	// Handler names the entry point within the code, for runtimes that need it.
 	Handler string
+	// Entrypoint, if set, replaces the ENTRYPOINT and CMD of an image.
+	Entrypoint string
 	// Digest identifies the code for Config.Code.
 	Digest string
 	// Image is true if Digest identifies the configuration of a container image, whose
@@ -173,6 +175,8 @@ type Spec struct {
 
 	// Memory is each instance's limit in bytes.
 	Memory int64
+	// Scratch is the size of each instance's disk for temporary files, or 0 for none.
+	Scratch int64
 	// Timeout bounds one call from its start in an instance to its last byte.
 	Timeout time.Duration
 	// IdleTTL is how long an idle instance is kept.
@@ -180,6 +184,8 @@ type Spec struct {
 	// StartTimeout bounds the time from exec to READY, including the function's
 	// initialisation; 0 means Config.StartTimeout.
 	StartTimeout time.Duration
+	// StopTimeout is how long a stopping instance may take to exit; 0 means one second.
+	StopTimeout time.Duration
 
 	// Concurrency is the number of concurrent calls per instance. With 0, it follows the
 	// memory and CPU time that calls use.

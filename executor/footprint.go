@@ -131,6 +131,10 @@ func (f *footprint) computing(r reading, busy int) bool {
 	return r.CPU-f.last.CPU > cpuBacklog*time.Duration(busy)
 }
 
+// usualDescriptors is how many descriptors a process can count on. The node's own limit may lower
+// the sandbox's.
+const usualDescriptors = 8192
+
 // fits returns how many calls fit into half of the instance's free memory, connections and
 // descriptors, if r is the use of the given number of calls. The other half absorbs calls that need
 // more than their predecessors. A call needs at least minMemory.
@@ -139,7 +143,7 @@ func (f *footprint) fits(r reading, calls int, minMemory int64) int {
 	return int(min(
 		(f.limit-f.base.Peak)/2/max((r.Peak-f.base.Peak+hiddenMemory)/n, minMemory, 1),
 		network.MaxFlows/2*n/int64(max(r.flows-f.base.flows, 1)),
-		sandbox.DefaultNoFile/2*n/int64(max(r.descriptors-f.base.descriptors, 1)),
+		usualDescriptors/2*n/int64(max(r.descriptors-f.base.descriptors, 1)),
 		maxAutoConcurrency,
 	))
 }

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,12 +88,12 @@ type stopMode int
 const (
 	// stopNow kills the process immediately.
 	stopNow stopMode = iota
-	// stopGraceful gives an idle process drainGrace to exit.
+	// stopGraceful gives an idle process its Spec.StopTimeout to exit.
 	stopGraceful
 )
 
 const (
-	// drainGrace is the timeout for a graceful shutdown.
+	// drainGrace is the default of Spec.StopTimeout.
 	drainGrace = time.Second
 	// disconnectGrace is how long to wait for an exit code after a process disconnects,
 	// before killing it. On a busy node, an exiting process can wait long for a CPU.
@@ -303,7 +304,7 @@ func (in *instance) finish(how stopMode, why string) {
 		grace = disconnectGrace // it exited or disconnected on its own
 	case how == stopGraceful:
 		in.plane.Drain()
-		grace = drainGrace
+		grace = cmp.Or(in.spec.StopTimeout, drainGrace)
 	}
 	if grace > 0 {
 		timer := time.NewTimer(grace)

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 )
 
 // runtimeGo runs a static binary directly: one built with the Go SDK, or a stock gRPC
@@ -69,7 +71,7 @@ func (l *processLauncher) compile(ctx context.Context, spec *Spec) error {
 
 // function describes the version to package runtimes.
 func (s *Spec) function() runtimes.Function {
-	return runtimes.Function{App: s.App, Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Layers: s.Layers, SDK: s.SDK, Memory: s.Memory}
+	return runtimes.Function{App: s.App, Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Layers: s.Layers, SDK: s.SDK, Memory: s.Memory, Scratch: s.Scratch}
 }
 
 // launch has go-plugin start the instance's process and negotiate its protocol. From
@@ -185,6 +187,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, mounts []sa
 		Stdout:   stdout,
 		Stderr:   stderr,
 		Memory:   in.spec.Memory,
+		Scratch:  in.spec.Scratch,
 		MinLevel: in.spec.MinLevel,
 		Network:  new(in.networkOwner()),
 	})
@@ -206,7 +209,11 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(in.log.adopt(StreamStdout, h.Stdout, filter), in.log.adopt(StreamStderr, h.Stderr, nil)); err != nil {
+	if h.Image != nil && len(mounts) > 0 {
+		uid, gid := container.Owner(h.Image.User, h.Process.Open)
+		err = h.Process.GiveSecrets(mounts, uid, gid)
+	}
+	if err := errors.Join(err, in.log.adopt(StreamStdout, h.Stdout, filter), in.log.adopt(StreamStderr, h.Stderr, nil)); err != nil {
 		h.Process.Kill()
 		h.Release()
 		return nil, errors.Join(err, h.Conn.Close())
@@ -218,7 +225,11 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
 		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, maxAutoConcurrency)),
 	}
-	for _, pair := range functionEnvironment(in, h.Image) {
+	env := functionEnvironment(in, h.Image)
+	if !l.sandbox.ShowsMemoryLimit() && (spec.Image || spec.Runtime == plugins.RuntimeHTTP || spec.Runtime == "exec" || spec.Runtime == "plugin") {
+		env = withHeapFlags(env, spec.Memory) // the other runtimes pass flags themselves
+	}
+	for _, pair := range env {
 		name, value, _ := strings.Cut(pair, "=")
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
 	}
@@ -226,6 +237,20 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		setup.Env = append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: h.SDK})
 	}
 	return &spawned{process: h.Process, conn: h.Conn, setup: setup, release: h.Release, fetch: h.Fetched, spawn: h.Spawned}, nil
+}
+
+// withHeapFlags adds the variables that tell programs their memory limit. The function's own
+// options come last, so they win.
+func withHeapFlags(env []string, memory int64) []string {
+	for name, value := range stdio.HeapVariables(memory) {
+		i := slices.IndexFunc(env, func(pair string) bool { return strings.HasPrefix(pair, name+"=") })
+		if i < 0 {
+			env = append(env, name+"="+value)
+		} else if strings.HasSuffix(name, "_OPTIONS") {
+			env[i] = name + "=" + value + " " + env[i][len(name)+1:]
+		}
+	}
+	return env
 }
 
 // limitsMemory reports whether the sandbox enforces memory limits.
@@ -252,7 +277,10 @@ func functionEnvironment(in *instance, img *image.Image) []string {
 				defaults[name] = value
 			}
 		}
-		config, _ := json.Marshal(container.Config{Entrypoint: img.Entrypoint, Cmd: img.Cmd, WorkingDir: img.WorkingDir, User: img.User, Ports: img.Ports})
+		config, _ := json.Marshal(container.Config{
+			Entrypoint: img.Entrypoint, Cmd: img.Cmd, WorkingDir: img.WorkingDir,
+			User: img.User, Ports: img.Ports, Volumes: img.Volumes, StopSignal: img.StopSignal, OwnEntrypoint: spec.Entrypoint,
+		})
 		ours[container.Variable] = string(config)
 	}
 	maps.Copy(defaults, in.attached.Env)

@@ -181,3 +181,12 @@ func TestDrainLeavesNoRealProcess(t *testing.T) {
 		t.Errorf("%d processes before, want 3", len(pids))
 	}
 }
+
+func TestHeapFlagsYieldToTheFunctionsOwn(t *testing.T) {
+	t.Parallel()
+	got := withHeapFlags([]string{"NODE_OPTIONS=--max-old-space-size=99", "DOTNET_GCHeapHardLimit=1"}, 256<<20)
+	want := "NODE_OPTIONS=--max-old-space-size=192 --max-old-space-size=99;DOTNET_GCHeapHardLimit=1;JAVA_TOOL_OPTIONS=-XX:MaxRAM=268435456 -XX:MaxRAMPercentage=50"
+	if strings.Join(got, ";") != want {
+		t.Errorf("got %q", got)
+	}
+}

@@ -779,7 +779,13 @@ type VersionConfig struct {
 	// What the version may do. If it is absent, the version may use its own app.
 	Permissions *Permissions `protobuf:"bytes,130,opt,name=permissions,proto3" json:"permissions,omitempty"`
 	// The version runs only asynchronously, for up to a day, on the node that leased the call.
-	Job           bool `protobuf:"varint,180,opt,name=job,proto3" json:"job,omitempty"`
+	Job bool `protobuf:"varint,180,opt,name=job,proto3" json:"job,omitempty"`
+	// Time from the request to stop until the kill; 0 means the default.
+	StopTimeoutMs uint64 `protobuf:"varint,300,opt,name=stop_timeout_ms,json=stopTimeoutMs,proto3" json:"stop_timeout_ms,omitempty"`
+	// Replaces an image's ENTRYPOINT and CMD.
+	Entrypoint string `protobuf:"bytes,301,opt,name=entrypoint,proto3" json:"entrypoint,omitempty"`
+	// Size of each instance's disk for temporary files; 0 keeps them in memory.
+	ScratchBytes  uint64 `protobuf:"varint,302,opt,name=scratch_bytes,json=scratchBytes,proto3" json:"scratch_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1015,6 +1021,27 @@ func (x *VersionConfig) GetJob() bool {
 		return x.Job
 	}
 	return false
+}
+
+func (x *VersionConfig) GetStopTimeoutMs() uint64 {
+	if x != nil {
+		return x.StopTimeoutMs
+	}
+	return 0
+}
+
+func (x *VersionConfig) GetEntrypoint() string {
+	if x != nil {
+		return x.Entrypoint
+	}
+	return ""
+}
+
+func (x *VersionConfig) GetScratchBytes() uint64 {
+	if x != nil {
+		return x.ScratchBytes
+	}
+	return 0
 }
 
 // Permissions holds rules in the notation of internal/permission.
@@ -2911,7 +2938,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
 	"\x05Layer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\xf4\t\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xe4\n" +
+	"\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -2947,7 +2975,12 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\anetwork\x18< \x03(\tR\anetwork\x12-\n" +
 	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x12@\n" +
 	"\vpermissions\x18\x82\x01 \x01(\v2\x1d.covey.cluster.v1.PermissionsR\vpermissions\x12\x11\n" +
-	"\x03job\x18\xb4\x01 \x01(\bR\x03job\x1a9\n" +
+	"\x03job\x18\xb4\x01 \x01(\bR\x03job\x12'\n" +
+	"\x0fstop_timeout_ms\x18\xac\x02 \x01(\x04R\rstopTimeoutMs\x12\x1f\n" +
+	"\n" +
+	"entrypoint\x18\xad\x02 \x01(\tR\n" +
+	"entrypoint\x12$\n" +
+	"\rscratch_bytes\x18\xae\x02 \x01(\x04R\fscratchBytes\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +

@@ -46,6 +46,9 @@ const (
 	maxQueue       = 1_000_000
 	maxIdleTTL     = 24 * time.Hour
 	maxStart       = 300 * time.Second
+	maxStop        = 300 * time.Second
+	minScratch     = 16 << 20
+	maxScratch     = 1 << 40
 )
 
 // Defaults that WithDefaults fills in.
@@ -56,6 +59,9 @@ const (
 	DefaultQueue      = 10_000 // limits on time and bytes usually apply first
 	DefaultIdleTTL    = 600 * time.Second
 )
+
+// DefaultStopTimeout is Docker's. It applies to versions that set none.
+const DefaultStopTimeout = 10 * time.Second
 
 // DefaultStartTimeout returns how long a runtime's instances may take to start. Web
 // frameworks and the JVM were not written with cold starts in mind.
@@ -125,6 +131,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 		"min is %d, more than max, which is %d", cfg.GetMin(), cfg.GetMax())
 	p.duration("idle-ttl", cfg.GetIdleTtlMs(), maxIdleTTL)
 	p.duration("start-timeout", cfg.GetStartTimeoutMs(), maxStart)
+	p.machine(cfg)
 	p.guarantees(cfg)
 	p.nodeLabels("node_selector", cfg.GetNodeSelector())
 	p.network("--network", cfg.GetNetwork())
@@ -134,6 +141,20 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.artifacts(cfg.GetArtifacts())
 	p.images(cfg)
 	return p.err()
+}
+
+// machine validates the optional settings of an instance's process and files.
+func (p *problems) machine(cfg *clusterpb.VersionConfig) {
+	if ms := cfg.GetStopTimeoutMs(); ms != 0 {
+		p.duration("stop-timeout", ms, maxStop)
+	}
+	size := cfg.GetScratchBytes()
+	p.check(size == 0 || size >= minScratch && size <= maxScratch,
+		"scratch is %d bytes; --scratch must be between %dMiB and %dGiB, with the unit", size, minScratch>>20, maxScratch>>30)
+	p.text("entrypoint", cfg.GetEntrypoint())
+	if artifacts := cfg.GetArtifacts(); cfg.GetEntrypoint() != "" && len(artifacts) > 0 {
+		p.check(artifacts[0].GetImage() != nil, "entrypoint applies only to an image; set command instead")
+	}
 }
 
 // job validates the settings whose limits depend on whether the version is a job.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +25,9 @@ type Image struct {
 
 	Entrypoint, Cmd, Env []string
 	WorkingDir, User     string
-	Ports                []int // exposed TCP ports, sorted
+	Ports                []int    // exposed TCP ports, sorted
+	Volumes              []string // sorted
+	StopSignal           string
 
 	release func()
 }
@@ -56,6 +59,8 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 		Config struct {
 			Entrypoint, Cmd, Env []string
 			WorkingDir, User     string
+			Volumes              map[string]struct{}
+			StopSignal           string
 			ExposedPorts         map[string]struct{}
 		}
 		RootFS struct {
@@ -66,7 +71,8 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 		return img, nil, fmt.Errorf("%w: parse its config: %w", ErrInvalid, err)
 	}
 	c := file.Config
-	settings := strings.Join(slices.Concat(c.Entrypoint, c.Cmd, c.Env, []string{c.WorkingDir, c.User}), " ")
+	volumes := slices.Sorted(maps.Keys(c.Volumes))
+	settings := strings.Join(slices.Concat(c.Entrypoint, c.Cmd, c.Env, volumes, []string{c.WorkingDir, c.User, c.StopSignal}), " ")
 	if len(settings) > maxSettingBytes {
 		return img, nil, fmt.Errorf("%w: its ENV, ENTRYPOINT and CMD are larger than %d KiB in all", ErrInvalid, maxSettingBytes>>10)
 	}
@@ -74,6 +80,7 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 		return img, nil, fmt.Errorf("%w: its ENV, ENTRYPOINT, CMD, WORKDIR or USER has a zero byte", ErrInvalid)
 	}
 	img = Image{Entrypoint: slices.Clip(c.Entrypoint), Cmd: slices.Clip(c.Cmd), Env: slices.Clip(c.Env), WorkingDir: c.WorkingDir, User: c.User}
+	img.Volumes, img.StopSignal = volumes, c.StopSignal
 	for exposed := range c.ExposedPorts {
 		if port, err := strconv.ParseUint(strings.TrimSuffix(exposed, "/tcp"), 10, 16); err == nil && port > 0 {
 			img.Ports = append(img.Ports, int(port))

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
 	"github.com/covey-dev/covey/plugins/runtime/python"
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 )
 
 // Source describes how to detect and start a runtime.
@@ -47,6 +48,8 @@ type Source struct {
 	Interpreters []string
 	// Command returns the argv that runs the Files unpacked in dir.
 	Command func(interpreter, dir string) []string
+	// HeapFlag is copied to [Runtime.HeapFlag].
+	HeapFlag func(memory int64) string
 	// Compile, if set, returns an argv that precompiles the files in dir in place.
 	Compile func(interpreter, dir string) []string
 	// Probe returns an argv that prints the version and exits with 0 if the interpreter
@@ -193,7 +196,7 @@ func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
 		version, err := run(ctx, c.Sandbox, src.Probe(path))
 		if err == nil {
 			c.compile(ctx, src, path, dir)
-			return &Runtime{Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: src.Prepares, Version: version}, nil
+			return &Runtime{Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: src.Prepares, HeapFlag: src.HeapFlag, Version: version}, nil
 		}
 		failure = fmt.Errorf("%s is not supported: %w", path, err)
 	}
@@ -202,7 +205,7 @@ func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
 
 // try starts a runtime as an instance would, without giving it a function.
 func (c *DetectConfig) try(ctx context.Context, rt *Runtime, root *sandbox.Image) error {
-	b, err := startRuntime(ctx, c.Sandbox, rt, "probe", root)
+	b, err := startRuntime(ctx, c.Sandbox, rt, sandbox.Spec{Instance: "probe", Image: root})
 	if errors.Is(err, fs.ErrPermission) && rt.Program != nil && root == nil {
 		return fmt.Errorf("%w; make the covey binary executable for all users (chmod 755)", err)
 	} else if err != nil {
@@ -294,6 +297,9 @@ type Runtime struct {
 	Path string
 	// Args is the whole argument vector.
 	Args []string
+	// HeapFlag, if set, returns an argument for a process with that memory limit. The limit must
+	// then be known when the process starts.
+	HeapFlag func(memory int64) string
 	// Files is an optional directory that the program needs to read.
 	Files string
 	// Prepares is true if the runtime can precompile code.
@@ -349,7 +355,7 @@ func Sources() []Source {
 		},
 		{
 			Name: "nodejs", Prepares: true, Files: nodejs.Files(), Link: nodejs.Link, Interpreters: nodejs.Interpreters(),
-			Command: nodejs.Command, Probe: nodejs.Probe,
+			Command: nodejs.Command, Probe: nodejs.Probe, HeapFlag: stdio.NodeHeapFlag,
 		},
 		{Name: "exec", Native: true, Images: true, Arguments: []string{"covey", "runtime", "exec"}},
 		{Name: "http", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "runtime", "http"}},

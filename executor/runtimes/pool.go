@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // Config configures a Pool.
@@ -70,7 +71,10 @@ func New(cfg Config) (*Pool, error) {
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	for i := range cfg.Runtimes {
 		rt := &cfg.Runtimes[i]
-		p.warmPools[rt.Name] = &warmPool{pool: p, rt: rt, wake: make(chan struct{}, 1)}
+		p.warmPools[rt.Name] = &warmPool{pool: p, rt: rt, wake: make(chan struct{}, 1), sizes: []int64{0}}
+		if rt.HeapFlag != nil {
+			p.warmPools[rt.Name].sizes[0] = usualMemory
+		}
 	}
 	var err error
 	if p.images, err = image.Open(image.Config{Dir: filepath.Join(cfg.DataDir, "layers"), Blob: cfg.Code, Logger: p.log}); err != nil {
@@ -141,6 +145,8 @@ type Function struct {
 	SDK string
 	// Memory is the limit in bytes.
 	Memory int64
+	// Scratch is the size of a disk for temporary files, or 0.
+	Scratch int64
 	// Mounts are added to those of the code.
 	Mounts []sandbox.Mount
 }
@@ -172,7 +178,12 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 			h.Release()
 		}
 	}()
-	mounts := append([]sandbox.Mount{{Source: t.path, Target: sandbox.TaskDir}}, f.Mounts...)
+	// A web app may write to its folder, as in an image, if the node has overlays.
+	writable := f.Runtime == plugins.RuntimeHTTP && p.Has(ForImage(f.Runtime))
+	if writable {
+		h.Code = sandbox.TaskDir
+	}
+	mounts := append([]sandbox.Mount{{Source: t.path, Target: sandbox.TaskDir, Writable: writable}}, f.Mounts...)
 	if opt := filepath.Join(t.path, "opt"); isDir(opt) { // the function's layers
 		mounts = append(mounts, sandbox.Mount{Source: opt, Target: sandbox.OptDir})
 	}
@@ -198,18 +209,18 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 		}
 	}
 	h.Fetched = time.Since(begun)
-	if err := p.spawn(ctx, h, s, nil, mounts, f.Memory); err != nil {
+	if err := p.spawn(ctx, h, s, sandbox.Spec{Mounts: mounts, Memory: f.Memory, Scratch: f.Scratch}); err != nil {
 		return nil, err
 	}
 	return h, nil
 }
 
-// spawn gives h its process. root may be nil.
-func (p *Pool) spawn(ctx context.Context, h *Host, s *warmPool, root *sandbox.Image, mounts []sandbox.Mount, memory int64) (err error) {
+// spawn gives h a process with the image, mounts and limits of spec.
+func (p *Pool) spawn(ctx context.Context, h *Host, s *warmPool, spec sandbox.Spec) (err error) {
 	begun := time.Now()
 	var b *prewarmed
 	for range maxDead {
-		if b, err = p.processFor(ctx, s, root, mounts, memory); !errors.Is(err, os.ErrProcessDone) {
+		if b, err = p.processFor(ctx, s, spec); !errors.Is(err, os.ErrProcessDone) {
 			break
 		}
 	}
@@ -219,24 +230,23 @@ func (p *Pool) spawn(ctx context.Context, h *Host, s *warmPool, root *sandbox.Im
 	return err
 }
 
-// processFor returns a process with the root, the mounts and the memory limit. It is a
-// prewarmed one if the sandbox can mount into a running process.
-func (p *Pool) processFor(ctx context.Context, s *warmPool, root *sandbox.Image, mounts []sandbox.Mount, memory int64) (b *prewarmed, err error) {
-	late := p.cfg.Sandbox.CanMount()
-	if !late {
-		b, err = p.start(ctx, s.rt, root, mounts...)
-	} else if b = s.take(); b == nil {
-		b, err = p.start(ctx, s.rt, nil)
+// processFor returns a process for spawn. It is a prewarmed one if the sandbox can
+// mount all that it needs into a running process.
+func (p *Pool) processFor(ctx context.Context, s *warmPool, spec sandbox.Spec) (b *prewarmed, err error) {
+	if !p.cfg.Sandbox.CanMount() || spec.Scratch > 0 {
+		return p.start(ctx, s.rt, spec)
 	}
-	if err != nil {
-		return nil, err
+	if b = s.take(spec.Memory); b == nil {
+		if b, err = p.start(ctx, s.rt, sandbox.Spec{Memory: spec.Memory}); err != nil {
+			return nil, err
+		}
 	}
-	switch err = b.process.Limit(memory); {
-	case err != nil || !late:
-	case root != nil:
-		err = b.process.EnterImage(root, mounts...)
+	switch err = b.process.Limit(spec.Memory); {
+	case err != nil:
+	case spec.Image != nil:
+		err = b.process.EnterImage(spec.Image, spec.Mounts...)
 	default:
-		err = b.process.Mount(mounts...)
+		err = b.process.Mount(spec.Mounts...)
 	}
 	if err != nil {
 		b.discard()

@@ -118,7 +118,7 @@ func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (_ string, err e
 		}
 	}()
 	defer p.cfg.Sandbox.Extend(prepareMemory)()
-	b, err := p.start(ctx, rt, nil)
+	b, err := p.start(ctx, rt, sandbox.Spec{})
 	if err != nil {
 		return "", err
 	}

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/initproc"
 	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -18,6 +21,9 @@ const (
 	// warmPoolSize is the number of prewarmed processes per runtime in use. An idle
 	// Python process takes about 8 MiB. Larger bursts start processes on demand.
 	warmPoolSize = 2
+	// maxSizes is for how many memory limits a runtime with a HeapFlag is prewarmed. usualMemory,
+	// the default of functions, is one of them until others have displaced it.
+	maxSizes, usualMemory = 4, 256 << 20
 	// refillAfter delays the refill after a process is taken, so that it does not
 	// compete with the cold start.
 	refillAfter = 25 * time.Millisecond
@@ -28,19 +34,20 @@ const (
 // prewarmed is a runtime process that has no function yet.
 type prewarmed struct {
 	process        *sandbox.Process
+	memory         int64 // the limit that it was started for, or 0
 	conn           *net.UnixConn
 	stdout, stderr *os.File // read ends
 }
 
-// start starts a runtime process. It can read the mounts' sources, as well as the runtime's
-// files. root may be nil.
-func (p *Pool) start(ctx context.Context, rt *Runtime, root *sandbox.Image, mounts ...sandbox.Mount) (*prewarmed, error) {
-	return startRuntime(ctx, p.cfg.Sandbox, rt, fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1)), root, mounts...)
+// start starts a runtime process with the image, mounts and limits of spec, which may all be empty.
+func (p *Pool) start(ctx context.Context, rt *Runtime, spec sandbox.Spec) (*prewarmed, error) {
+	spec.Instance = fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1))
+	return startRuntime(ctx, p.cfg.Sandbox, rt, spec)
 }
 
-func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name string, root *sandbox.Image, mounts ...sandbox.Mount) (_ *prewarmed, err error) {
-	b := &prewarmed{}
-	var theirs [3]*os.File
+func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec sandbox.Spec) (_ *prewarmed, err error) {
+	b := &prewarmed{memory: spec.Memory}
+	var theirs [5]*os.File
 	defer func() {
 		for _, f := range theirs {
 			if f != nil {
@@ -60,14 +67,25 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name s
 	if b.stderr, theirs[2], err = os.Pipe(); err != nil {
 		return nil, fmt.Errorf("create stderr pipe: %w", err)
 	}
-	spec := sandbox.Spec{
-		Instance: name, Code: rt.Program, Path: rt.Path, Args: rt.Args, Env: plugins.Environment(), DirEnv: plugins.SocketDirKey,
-		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], Mounts: mounts, ReadProc: rt.Native,
-		Image: root, AwaitsImage: rt.inImage && root == nil,
+	spec.Code, spec.Path, spec.Args, spec.Env, spec.DirEnv = rt.Program, rt.Path, rt.Args, plugins.Environment(), plugins.SocketDirKey
+	spec.Files, spec.Stdout, spec.Stderr = []*os.File{theirs[0]}, theirs[1], theirs[2]
+	spec.ReadProc, spec.AwaitsImage = rt.Native, rt.inImage && spec.Image == nil
+	if rt.HeapFlag != nil && spec.Memory > 0 {
+		spec.Args = slices.Insert(slices.Clone(rt.Args), 1, rt.HeapFlag(spec.Memory))
+	}
+	if rt.Name == ForImage(plugins.RuntimeHTTP) {
+		ends, err := socketPair()
+		if err != nil {
+			return nil, fmt.Errorf("connect the runtime to process 1: %w", err)
+		}
+		theirs[3], theirs[4] = ends[0], ends[1]
+		spec.Files, spec.Init, spec.Env = append(spec.Files, ends[0]), ends[1], append(spec.Env, initproc.Variable+"=1")
 	}
 	if !rt.inImage {
-		for _, m := range mounts {
-			spec.ReadPaths = append(spec.ReadPaths, m.Source)
+		for _, m := range spec.Mounts {
+			if !box.CanMount() { // the process is then told the source's path
+				spec.ReadPaths = append(spec.ReadPaths, m.Source)
+			}
 		}
 		if rt.Files != "" {
 			spec.ReadPaths = append(spec.ReadPaths, rt.Files)
@@ -82,6 +100,19 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name s
 		return nil, fmt.Errorf("start runtime %s: %w", rt.Name, err)
 	}
 	return b, nil
+}
+
+// socketPair returns two connected stream sockets in blocking mode.
+func socketPair() ([2]*os.File, error) {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return [2]*os.File{}, err
+	}
+	syscall.CloseOnExec(fds[0])
+	syscall.CloseOnExec(fds[1])
+	return [2]*os.File{os.NewFile(uintptr(fds[0]), "runtime"), os.NewFile(uintptr(fds[1]), "init")}, nil
 }
 
 // DefaultEnvironment returns the variables that a function has unless it sets them itself.
@@ -130,6 +161,7 @@ type warmPool struct {
 	mu     sync.Mutex
 	wanted bool
 	ready  []*prewarmed
+	sizes  []int64   // the memory limits to prewarm for, latest first; only 0 without a HeapFlag
 	taken  time.Time // time of the last take
 	failed bool      // the last start failed and was logged
 }
@@ -147,21 +179,44 @@ func (p *warmPool) want(wanted bool) {
 
 func (p *warmPool) notify() { wake.Up(p.wake) }
 
-// take returns a prewarmed process, or nil.
-func (p *warmPool) take() *prewarmed {
+// take returns a prewarmed process that suits a memory limit, or nil.
+func (p *warmPool) take(memory int64) *prewarmed {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.taken = time.Now()
 	defer p.notify()
-	for len(p.ready) > 0 {
-		b := p.ready[0] // the oldest is the most likely to be ready
-		p.ready = p.ready[1:]
-		if !b.dead() {
-			return b
-		}
-		p.pool.work.Go(b.discard)
+	if p.rt.HeapFlag == nil {
+		memory = 0
 	}
-	return nil
+	p.sizes = slices.Insert(slices.DeleteFunc(p.sizes, func(size int64) bool { return size == memory }), 0, memory)
+	p.sizes = p.sizes[:min(len(p.sizes), maxSizes)]
+	var found *prewarmed
+	p.ready = slices.DeleteFunc(p.ready, func(b *prewarmed) bool {
+		if b.dead() || !slices.Contains(p.sizes, b.memory) {
+			p.pool.work.Go(b.discard)
+			return true
+		}
+		if found == nil && b.memory == memory { // the oldest is the most likely to be ready
+			found = b
+		}
+		return b == found
+	})
+	return found
+}
+
+// missingLocked returns the memory limit of the next process to start. The pool is full with one
+// for each of its sizes, and warmPoolSize for the latest.
+func (p *warmPool) missingLocked() (memory int64, missing bool) {
+	have := map[int64]int{}
+	for _, b := range p.ready {
+		have[b.memory]++
+	}
+	for _, size := range p.sizes {
+		if have[size] == 0 {
+			return size, true
+		}
+	}
+	return p.sizes[0], have[p.sizes[0]] < warmPoolSize
 }
 
 // maintain keeps the pool full while prewarming is enabled and empty otherwise, until
@@ -199,7 +254,7 @@ func (p *warmPool) next() (wait time.Duration, idle bool) {
 		p.ready = nil
 		return 0, true
 	}
-	if len(p.ready) >= warmPoolSize {
+	if _, missing := p.missingLocked(); !missing {
 		return 0, true
 	}
 	if len(p.ready) == 0 {
@@ -210,7 +265,10 @@ func (p *warmPool) next() (wait time.Duration, idle bool) {
 
 // add starts a process and returns the delay before the next.
 func (p *warmPool) add(ctx context.Context) time.Duration {
-	b, err := p.pool.start(ctx, p.rt, nil)
+	p.mu.Lock()
+	memory, _ := p.missingLocked()
+	p.mu.Unlock()
+	b, err := p.pool.start(ctx, p.rt, sandbox.Spec{Memory: memory})
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {

@@ -56,7 +56,7 @@ func BenchmarkMount(b *testing.B) {
 	if !s.CanMount() {
 		b.Skip("directories cannot be shown to a running instance here")
 	}
-	places := []Mount{{b.TempDir(), TaskDir}, {b.TempDir(), CacheDir}}
+	places := []Mount{{Source: b.TempDir(), Target: TaskDir}, {Source: b.TempDir(), Target: CacheDir}}
 	for _, c := range []struct {
 		name string
 		show func(p *Process) error

@@ -20,6 +20,9 @@ import (
 type cgroupTree struct {
 	version int
 	dirs    map[string]string // controller → the daemon's directory; v2: "" → directory
+	// cpuset is the daemon's own cgroup of that controller under version 1, which instances stay
+	// in. Java ignores all limits unless it is mounted.
+	cpuset string
 }
 
 // v1Controllers lists the hierarchies joined under version 1. Each adds about 50 µs to
@@ -70,6 +73,10 @@ func openCgroups(parent, name string) (cgroupTree, error) {
 			base = filepath.Join(m.root, parent)
 		}
 		for _, controller := range m.controllers {
+			if controller == "cpuset" {
+				tree.cpuset = m.dir
+				continue
+			}
 			dir := filepath.Join(base, name)
 			if err := os.MkdirAll(dir, 0o755); err != nil {
 				errs = append(errs, err)
@@ -124,11 +131,8 @@ func parseCgroupMounts(mountinfo, own string) []cgroupMount {
 		case "cgroup":
 			m.version = 1
 			for _, option := range strings.Split(kind[2], ",") {
-				for _, c := range v1Controllers {
-					if option == c {
-						m.controllers = append(m.controllers, c)
-						key = c
-					}
+				if option == "cpuset" || slices.Contains(v1Controllers, option) {
+					m.controllers, key = append(m.controllers, option), option
 				}
 			}
 		}

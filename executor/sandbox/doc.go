@@ -38,14 +38,14 @@
 //	set death signal         die with the daemon
 //	join cgroup and network  privileged steps come first
 //	send sockets             for the gateway (network.go)
-//	mount /proc, /tmp, Dir   /proc is masked (proc.go)
+//	mount /proc, /tmp, Dir   /proc is masked (proc.go), /sys is a copy (sys.go)
 //	rlimits, non-dumpable    pid 1 cannot be traced
 //	fork ─┬─ pid 1: reap children, report pid 2's exit status, exit
 //	      └─ pid 2: setsid, setuid, no_new_privs, seccomp, exec
 //
-// The function never runs as pid 1, which ignores signals with default actions and has
+// The function never runs as this pid 1, which ignores signals with default actions and has
 // to reap orphans. When pid 1 exits, the kernel kills the rest of the namespace before
-// notifying the parent. Kill and Done rely on that.
+// notifying the parent. Kill and Done rely on that. An image can have a nested pid 1 (init.go).
 //
 // Most of this happens in advance. Each jail has a parked shim that waits just before
 // the exec (park.go), so Start costs only one message and the exec. BenchmarkStart

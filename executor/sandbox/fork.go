@@ -169,13 +169,9 @@ func (s *Sandbox) fork(p *Process, pl *plan) error {
 	for i, f := range pl.files {
 		attr.Files[i] = f.Fd()
 	}
-	shim := filepath.Join(s.runDir, shimFile)
-	if s.mode.template {
-		shim = templateShim
-	}
 	s.launch.do(func() {
 		if err = s.makeTargets(pl); err == nil {
-			p.shim, err = syscall.ForkExec(shim, []string{shimFile}, attr)
+			p.shim, err = syscall.ForkExec(s.shimPath(), []string{shimFile}, attr)
 		}
 	})
 	if err != nil {
@@ -196,6 +192,14 @@ func (s *Sandbox) fork(p *Process, pl *plan) error {
 	}
 	p.shimPoll = os.NewFile(uintptr(p.shimFD), "pidfd")
 	return nil
+}
+
+// shimPath returns the shim's path for the launcher thread.
+func (s *Sandbox) shimPath() string {
+	if s.mode.template {
+		return templateShim
+	}
+	return filepath.Join(s.runDir, shimFile)
 }
 
 // scriptFile returns a memfd containing text, at offset 0.
@@ -225,8 +229,8 @@ func (s *Sandbox) forkAttr(pl *plan, pidFD *int) *syscall.SysProcAttr {
 		}
 		// The shim would otherwise lose its capabilities in the exec. See mapSelf for its ids.
 		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_SETPCAP}
-		for c := uintptr(0); c <= unix.CAP_CHECKPOINT_RESTORE && pl.spec.container(); c++ {
-			attr.AmbientCaps = append(attr.AmbientCaps, c) // as root of its namespace
+		for c := uintptr(0); c <= unix.CAP_CHECKPOINT_RESTORE && (pl.spec.container() || pl.spec.layered() != ""); c++ {
+			attr.AmbientCaps = append(attr.AmbientCaps, c) // an overlay acts with those of its creator
 		}
 	}
 	if pl.cgroup != nil && pl.cgroup.version == 2 {

@@ -15,7 +15,7 @@ import (
 )
 
 // An instance with an image starts like any other, and then moves into an overlayfs: the
-// image's layers below, and a directory in its tmpfs on top. The steps use only mount(2)
+// image's layers below, and a writable one on top (layer.go). The steps use only mount(2)
 // and paths, because Linux 6.1 has nothing newer for overlayfs.
 //
 // Images expect to be root and to switch to users of their own. If the daemon is root, the
@@ -33,8 +33,6 @@ const (
 
 	// layersDir is where the layers are while the overlay is mounted.
 	layersDir = CacheDir
-	// overlayDir holds the overlay's directories.
-	overlayDir = sharedMemory + "/.overlay"
 )
 
 // imageCapabilities are Docker's defaults, without those for raw sockets, devices, chroot,
@@ -46,11 +44,13 @@ const imageCapabilities = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix
 // can shows only when it is tried.
 func (s *Sandbox) checkImage(spec *Spec) error {
 	switch {
+	case !spec.container() && spec.Init != nil:
+		return errors.New("only an image can have Init")
 	case !spec.container():
 		return nil
 	case !s.mode.ownNetwork():
 		return fmt.Errorf("an image needs its own namespaces: %s", s.networkProblem)
-	case spec.AwaitsImage && !s.mode.template:
+	case spec.AwaitsImage && (!s.mode.template || spec.Scratch > 0):
 		return fmt.Errorf("wait for an image: %w", errors.ErrUnsupported)
 	case spec.Image != nil && len(spec.ReadPaths)+len(spec.WritePaths) > 0:
 		return errors.New("an image cannot be combined with ReadPaths or WritePaths")
@@ -83,15 +83,14 @@ func (p *Process) EnterImage(image *Image, mounts ...Mount) error {
 		return err
 	}
 	defer layers.Close()
-	pl := p.sandbox.planFor(p.jail, &Spec{Image: image, Mounts: mounts})
-	pl.script = newLocalScript()
+	pl := p.latePlan(&Spec{Image: image, Mounts: mounts})
 	pl.mapLayers(int(layers.Fd()), int(users.Fd()))
 	pl.enterImage()
 	return p.sandbox.nsThread.run(p, pl.script.run)
 }
 
 func openLayers(image *Image) (*os.File, error) {
-	return openTree(image.Dir, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	return openTree(image.Dir, readOnly)
 }
 
 // unshareUsers adds the steps with which pid 2 creates its user namespace, and then waits
@@ -112,8 +111,7 @@ func (p *plan) mapUsers() error {
 	if p.slot >= imageRanges {
 		return ErrNoUID
 	}
-	first := firstImageID + (p.slotOffset+p.slot)%imageRanges*imageUsers
-	ids := fmt.Sprintf("0 %d 1\n1 %d %d\n", p.uid, first+1, imageUsers-1)
+	ids := fmt.Sprintf("0 %d 1\n1 %d %d\n", p.uid, p.hostID(1), imageUsers-1)
 	s.sys("wait for user namespace", unix.SYS_WAIT4, 2, 0, unix.WUNTRACED, 0)
 	s.writeFile("/proc/2/uid_map", 0, ids)
 	s.writeFile("/proc/2/gid_map", 0, ids)
@@ -133,6 +131,14 @@ func (p *plan) mapUsers() error {
 	return nil
 }
 
+// hostID returns the machine's id for a user or group of the image.
+func (p *plan) hostID(id uint32) uint32 {
+	if id == 0 {
+		return p.uid
+	}
+	return firstImageID + (p.slotOffset+p.slot)%imageRanges*imageUsers + id%imageUsers
+}
+
 // mapLayers adds the steps that attach a mount from openLayers with the ids of a user namespace.
 func (p *plan) mapLayers(layers, users int) {
 	s := p.script
@@ -143,16 +149,17 @@ func (p *plan) mapLayers(layers, users int) {
 
 // enterImage adds the steps that replace the root with the overlay. They run with
 // privileges, so they must follow none of the image's symlinks. Every path that they use is
-// therefore created in the upper directory first, where it hides whatever the image has there.
+// therefore created in the upper directory first, where it hides whatever the image has there,
+// except for a directory's content, owner and mode.
 func (p *plan) enterImage() {
 	s := p.script
-	const root, upper, work, empty = overlayDir + "/root", overlayDir + "/upper", overlayDir + "/work", overlayDir + "/empty"
-	owner, options := uintptr(p.uid), ""
-	if !p.mode.uids {
-		owner, options = 0, ",userxattr"
+	const root, empty = overlayDir + "/root", overlayDir + "/empty"
+	own := func(path string, uid, gid uint32) {
+		if p.mode.uids {
+			s.sys("own "+path, unix.SYS_FCHOWNAT, atCWD, s.str(upperDir+path), uintptr(p.hostID(uid)), uintptr(p.hostID(gid)), 0)
+		}
 	}
-	own := func(path string) { s.sys("own "+path, unix.SYS_FCHOWNAT, atCWD, s.str(upper+path), owner, owner, 0) }
-	carried := []string{"/dev", "/proc"}
+	carried := []string{"/dev", "/proc", "/sys"}
 	if !strings.HasPrefix(p.dir, "/dev/") {
 		carried = append(carried, p.dir)
 	}
@@ -163,33 +170,58 @@ func (p *plan) enterImage() {
 	places.mkdir(append([]string{"/etc", "/tmp"}, carried...)...)
 	dirs := slices.Compact(slices.Sorted(slices.Values(append(places.dirs, ""))))
 
-	s.sys("make "+overlayDir, unix.SYS_MKDIRAT, atCWD, s.str(overlayDir), 0o700)
-	s.mkdirs("", []string{root, work, empty})
-	for _, dir := range dirs {
-		s.sys("make "+dir, unix.SYS_MKDIRAT, atCWD, s.str(upper+dir), 0o755)
-		own(dir)
-	}
-	for _, dir := range dirs {
-		if dir == "/tmp" || dir == "/var/tmp" {
-			s.sys("share "+dir, unix.SYS_FCHMODAT, atCWD, s.str(upper+dir), 0o1777)
+	p.openUpper()
+	s.mkdirs("", []string{root, workDir, empty})
+	for i, st := range p.spec.Image.directories(dirs) {
+		s.sys("make "+dirs[i], unix.SYS_MKDIRAT, atCWD, s.str(upperDir+dirs[i]), 0o755)
+		if own(dirs[i], st.Uid, st.Gid); st.Mode&0o7777 != 0o755 {
+			s.sys("set the mode of "+dirs[i], unix.SYS_FCHMODAT, atCWD, s.str(upperDir+dirs[i]), uintptr(st.Mode&0o7777))
 		}
 	}
 	content := p.identity()
 	for _, name := range []string{"hostname", "hosts", "resolv.conf"} {
-		s.writeFile(upper+"/etc/"+name, 0o644, content[name])
-		own("/etc/" + name)
+		s.writeFile(upperDir+"/etc/"+name, 0o644, content[name])
+		own("/etc/"+name, 0, 0)
 	}
 	lower := strings.Join(append(slices.Clone(p.spec.Image.Layers), empty), ":")
 	s.sys("enter layers", unix.SYS_CHDIR, s.str(layersDir))
-	s.sys("mount overlay", unix.SYS_MOUNT, s.str("overlay"), s.str(root), s.str("overlay"), unix.MS_NOSUID|unix.MS_NODEV,
-		s.str("lowerdir="+lower+",upperdir="+upper+",workdir="+work+options))
+	p.mountOverlay(lower, root)
 	// The overlay moves out of /dev, which would otherwise carry a second mount of it.
 	s.sys("drop layers", unix.SYS_UMOUNT2, s.str(layersDir), unix.MNT_DETACH)
 	s.sys("move overlay", unix.SYS_MOUNT, s.str(root), s.str(layersDir), 0, unix.MS_MOVE, 0)
+	p.closeUpper()
 	for _, path := range carried {
 		s.sys("carry "+path, unix.SYS_MOUNT, s.str(path), s.str(filepath.Join(layersDir, path)), 0, unix.MS_BIND|unix.MS_REC, 0)
 	}
 	s.pivot(layersDir)
+}
+
+// directories returns the owners and modes of some of the image's directories, or the usual ones
+// for those that it lacks. The root is "", and each parent must come before its children.
+func (image *Image) directories(dirs []string) []unix.Stat_t {
+	found := make([]unix.Stat_t, len(dirs))
+	layersOf := map[string][]string{} // those in which a path is a directory, so no symlink is followed
+	for i, dir := range dirs {
+		if found[i].Mode = 0o755; dir == "/tmp" || dir == "/var/tmp" {
+			found[i].Mode = 0o1777
+		}
+		layers := image.Layers
+		if dir != "" {
+			layers = layersOf[dir[:strings.LastIndexByte(dir, '/')]]
+		}
+		for _, layer := range layers {
+			var st unix.Stat_t
+			if unix.Lstat(filepath.Join(image.Dir, layer, dir), &st) != nil {
+				continue
+			} else if st.Mode&unix.S_IFMT != unix.S_IFDIR {
+				break // it hides the layers below
+			}
+			if layersOf[dir] = append(layersOf[dir], layer); len(layersOf[dir]) == 1 {
+				found[i] = st
+			}
+		}
+	}
+	return found
 }
 
 // pretendedCalls change users and owners. They succeed without effect for an image that

@@ -66,6 +66,8 @@ func childContainer() {
 // testImageIsAPrivateRoot checks what images expect, and what they must not get.
 func testImageIsAPrivateRoot(t *testing.T) {
 	forEachMode(t, namespaced, func(t *testing.T, s *Sandbox) {
+		testWritableMount(t, s)
+		testNestedInit(t, s)
 		image := testImage
 		secret, release, err := s.StageSecrets(map[string][]byte{"key": []byte("hush")})
 		if err != nil {

@@ -26,6 +26,7 @@ const (
 	rootDir  = ".root" // an empty directory to build roots on
 	tempDir  = ".tmp"  // see Sandbox.TempDir
 	codeDir  = ".code" // see Sandbox.CodeDir
+	sysDir   = ".sys"  // what instances see as /sys
 	noteFile = ".note" // a copy of leftoverFile
 	lockFile = ".lock" // holds the daemon's pid, and is locked while it runs
 )

@@ -22,7 +22,7 @@ func (s *Sandbox) CanMount() bool { return s.mode.template }
 // os.ErrProcessDone if the instance has exited, and errors.ErrUnsupported if CanMount
 // is false.
 func (p *Process) Mount(mounts ...Mount) error {
-	return p.mount(mounts, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	return p.mount(mounts, readOnly)
 }
 
 // MountWritable is like Mount, but changes the directory's owner to the instance's user
@@ -55,6 +55,9 @@ func (p *Process) mount(mounts []Mount, attrs uint64) error {
 	if !s.mode.template {
 		return fmt.Errorf("mount directories: %w", errors.ErrUnsupported)
 	}
+	if err := p.ownSecrets(mounts); err != nil {
+		return err
+	}
 	trees := make([]*os.File, 0, len(mounts))
 	defer func() {
 		for _, tree := range trees {
@@ -65,11 +68,17 @@ func (p *Process) mount(mounts []Mount, attrs uint64) error {
 		if !filepath.IsAbs(mount.Source) {
 			return fmt.Errorf("mount %s: not an absolute path", mount.Source)
 		}
-		tree, err := openTree(mount.Source, attrs)
+		tree, err := s.openMount(mount, p.jail.slot, attrs)
 		if err != nil {
 			return fmt.Errorf("mount %s: %w", mount.Source, err)
 		}
 		trees = append(trees, tree)
+	}
+	finish := func() error { return nil }
+	if spec := (&Spec{Mounts: mounts}); spec.layered() != "" {
+		pl := p.latePlan(spec)
+		pl.addLayer()
+		finish = pl.script.run
 	}
 	return s.nsThread.run(p, func() error {
 		for i, mount := range mounts {
@@ -78,8 +87,18 @@ func (p *Process) mount(mounts []Mount, attrs uint64) error {
 				return fmt.Errorf("mount %s at %s: %w", mount.Source, mount.Target, os.NewSyscallError("move_mount", err))
 			}
 		}
-		return nil
+		return finish()
 	})
+}
+
+// latePlan returns a plan for adding spec's overlay to the running instance.
+func (p *Process) latePlan(spec *Spec) *plan {
+	p.mu.Lock()
+	spec.TmpSize, p.layer = p.tmpSize, spec.layered()
+	p.mu.Unlock()
+	pl := p.sandbox.planFor(p.jail, spec)
+	pl.script = newLocalScript()
+	return pl
 }
 
 // Limit sets a running instance's memory limit in bytes; 0 leaves it unchanged. It
@@ -89,7 +108,23 @@ func (p *Process) Limit(memory int64) error {
 	if err := p.jail.cgroup.limitMemory(memory); err != nil {
 		return fmt.Errorf("limit memory to %d bytes: %w", memory, err)
 	}
-	return nil
+	return p.growTmp(memory)
+}
+
+// growTmp lets a /tmp of the default size hold as much as the instance's memory.
+func (p *Process) growTmp(memory int64) error {
+	p.mu.Lock()
+	grow := p.tmpSize == defaultTmp && memory > defaultTmp && p.sandbox.mode.template
+	if grow {
+		p.tmpSize = memory
+	}
+	p.mu.Unlock()
+	if !grow {
+		return nil
+	}
+	return p.sandbox.nsThread.run(p, func() error {
+		return os.NewSyscallError("resize /tmp", unix.Mount("", sharedMemory, "", unix.MS_REMOUNT|unix.MS_NOSUID|unix.MS_NODEV, fmt.Sprint("size=", memory)))
+	})
 }
 
 // nsThread is a thread that enters instances' mount namespaces. If an instance exits

@@ -25,8 +25,9 @@ type rootLayout struct {
 	nodes     []string // host device nodes
 	keys      []string // directories within binds that hold private keys
 	proc      procMasks
+	cpuset    string      // see cgroupTree
 	links     [][2]string // symlinks: target, path
-	overrides [][2]string // directories that cover one within binds: source, path
+	overrides [][2]string // directories that appear at another path: source, path
 }
 
 // visibleDirs returns the host directories that instances see, if they exist.
@@ -53,7 +54,7 @@ var (
 // includes an empty runDir in which to mount the private directory.
 func hostLayout(runDir string, links [][2]string) rootLayout {
 	l := rootLayout{proc: hostProcMasks()}
-	l.mkdir("/proc", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir)
+	l.mkdir("/proc", "/sys", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir)
 	if !inTmp(runDir) {
 		l.mkdir(runDir)
 	}
@@ -163,10 +164,10 @@ func (l *rootLayout) build(s *script, root string) {
 	s.sys("mount root", unix.SYS_MOUNT, s.str("tmpfs"), s.str(root), s.str("tmpfs"), unix.MS_NOSUID, s.str("mode=755,size=4m"))
 	s.mkdirs(root, l.dirs)
 	for _, path := range l.binds {
-		s.bind(path, root+path, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+		s.bind(path, root+path, readOnly)
 	}
 	for _, dir := range l.overrides {
-		s.bind(dir[0], root+dir[1], unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+		s.bind(dir[0], root+dir[1], readOnly)
 	}
 	for _, link := range l.links {
 		s.sys("link "+link[1], unix.SYS_SYMLINKAT, s.str(link[0]), atCWD, s.str(root+link[1]))
@@ -185,7 +186,7 @@ func (l *rootLayout) hideKeys(s *script, root string) {
 // unprivileged user.
 func (l *rootLayout) bindFiles(s *script, root string) {
 	for _, path := range l.files {
-		s.bind(path, root+path, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+		s.bind(path, root+path, readOnly)
 	}
 	for _, node := range l.nodes {
 		s.bind(node, root+node, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NOEXEC)
@@ -267,6 +268,9 @@ func (s *script) mountTmpfs(target, options string) {
 func (s *script) moveMount(name string, fd int, target string) {
 	s.sys(name, unix.SYS_MOVE_MOUNT, uintptr(fd), s.str(""), atCWD, s.str(target), unix.MOVE_MOUNT_F_EMPTY_PATH)
 }
+
+// readOnly holds the attributes of most mounts.
+const readOnly = unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV
 
 // atCWD is AT_FDCWD as a uintptr.
 const atCWD = ^uintptr(0) - 99

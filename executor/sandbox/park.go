@@ -3,6 +3,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -29,7 +30,7 @@ var errParkedGone = errors.New("the parked shim is gone")
 
 // parkable reports whether a parked shim can run spec, whose defaults must be set.
 func parkable(spec *Spec) bool {
-	return spec.Pids == defaultPids && spec.NoFile == DefaultNoFile && spec.TmpSize == defaultTmp &&
+	return spec.Pids == defaultPids && spec.NoFile == DefaultNoFile && spec.TmpSize == max(defaultTmp, spec.Memory) && spec.Scratch == 0 &&
 		len(spec.ReadPaths)+len(spec.WritePaths)+len(spec.Mounts) == 0 && len(spec.Files) <= parkedFiles && !spec.container()
 }
 
@@ -98,7 +99,7 @@ func (s *Sandbox) execParked(p *Process, spec *Spec, probe bool) error {
 	if p.link != nil && spec.Network != nil {
 		p.link.Assign(*spec.Network)
 	}
-	err := p.jail.cgroup.limit(spec.Memory, spec.Pids)
+	err := cmp.Or(p.jail.cgroup.limit(spec.Memory, spec.Pids), p.growTmp(spec.Memory))
 	var script *script
 	if err == nil {
 		script, err = s.send(p, report, spec, probe)
@@ -106,7 +107,7 @@ func (s *Sandbox) execParked(p *Process, spec *Spec, probe bool) error {
 	if err == nil {
 		err = p.await(report, script)
 	}
-	if errors.Is(err, unix.ECONNRESET) {
+	if errors.Is(err, unix.ECONNRESET) || errors.Is(err, os.ErrProcessDone) {
 		err = errParkedGone // it died before reading the request
 	}
 	if err != nil {

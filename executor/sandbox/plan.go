@@ -29,6 +29,9 @@ type plan struct {
 	cgroup  *cgroup
 	network *os.File         // namespace to join
 	sockets []network.Socket // to open there for the gateway
+	disk    *os.File         // see Spec.Scratch
+
+	openMount func(m Mount, slot uint32, attrs uint64) (*os.File, error)
 
 	slot, slotOffset uint32 // select the ids of an image's users
 	normalPriority   bool   // see Config.NormalPriority
@@ -165,15 +168,17 @@ func (p *plan) namespaces() error {
 	if p.sockets != nil {
 		p.sendSockets()
 	}
+	mount := p.buildRoot
 	if p.mode.template {
-		if err := p.attach(); err != nil {
-			return err
-		}
-	} else {
-		p.buildRoot()
+		mount = p.attach
+	}
+	if err := mount(); err != nil {
+		return err
 	}
 	p.writeIdentity()
-	if p.spec.Image != nil && !p.mode.uids { // otherwise see mapUsers
+	if p.spec.Image == nil {
+		p.addLayer()
+	} else if !p.mode.uids { // otherwise see mapUsers
 		p.enterImage()
 	}
 	s.sys("set host name", unix.SYS_SETHOSTNAME, s.str(hostname), uintptr(len(hostname)))
@@ -258,6 +263,9 @@ func (p *plan) confineAndExec() error {
 	s.sys("set stdin", unix.SYS_DUP3, uintptr(p.null), 0, 0)
 	s.sys("set umask", unix.SYS_UMASK, 0o022)
 	s.defaultSignals()
+	if p.spec.Init != nil {
+		defer p.forkInit()() // the child's steps come after the exec
+	}
 	switch {
 	case p.spec.container():
 		if p.mode.uids {
@@ -342,7 +350,7 @@ func (p *plan) landlockRules() landlockRules {
 		r.read = append(r.read, "/etc/"+name)
 	}
 	r.read = append(r.read, "/proc/cpuinfo", "/proc/meminfo", "/proc/stat", "/proc/loadavg", "/proc/uptime", "/proc/sys",
-		"/sys/kernel/mm/transparent_hugepage")
+		"/sys/kernel/mm/transparent_hugepage", "/sys/devices/system/cpu/online", "/sys/devices/system/cpu/possible", "/sys/devices/system/cpu/present")
 	if p.spec.ReadProc {
 		r.read = append(r.read, "/proc")
 	}

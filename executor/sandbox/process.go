@@ -30,6 +30,8 @@ type Process struct {
 	pid      int      // the main process
 	received int      // number of the first descriptor that a parked shim will receive
 
+	scratch int64 // bytes of its disk
+
 	done chan struct{} // closed when no process is left and state is set
 	gone chan struct{} // closed when the jail has been released
 
@@ -37,6 +39,9 @@ type Process struct {
 	state  State
 	reaped bool // the pids may have been reused
 	report int  // the daemon's end of the socket to a parked shim, or -1
+
+	tmpSize int64  // see Spec.TmpSize
+	layer   string // where it has an overlay whose changes are in memory, or ""
 
 	files    int64     // latest result of fileBytes
 	filesDue time.Time // when to measure again
@@ -216,6 +221,7 @@ func (p *Process) release() {
 		p.link.Close()
 	}
 	s.jailPool.discard(p.jail)
+	s.scratch.Add(-p.scratch)
 	s.mu.Lock()
 	delete(s.processes, p)
 	s.mu.Unlock()

@@ -38,13 +38,19 @@ func (p *plan) attach() error {
 		s.moveMount("mount "+v.path, p.own(tree), v.path)
 	}
 	for _, m := range p.spec.Mounts {
-		tree, err := openTree(m.Source, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
-		if err != nil {
+		if err := p.attachMount("", m); err != nil {
 			return err
 		}
-		s.moveMount("mount "+m.Target, p.own(tree), m.Target)
 	}
-	return nil
+	return p.mountCgroups("")
+}
+
+func (p *plan) attachMount(root string, m Mount) error {
+	tree, err := p.openMount(m, p.slot, readOnly)
+	if err == nil {
+		p.script.moveMount("mount "+m.Target, p.own(tree), root+m.Target)
+	}
+	return err
 }
 
 // bindMount is a host path mounted at the same path in the instance.
@@ -58,7 +64,7 @@ func (p *plan) bindMounts() []bindMount {
 	var all []bindMount
 	for _, path := range p.spec.ReadPaths {
 		if !p.layout.visible(path) {
-			all = append(all, bindMount{path, unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV})
+			all = append(all, bindMount{path, readOnly})
 		}
 	}
 	for _, path := range p.spec.WritePaths {
@@ -68,7 +74,7 @@ func (p *plan) bindMounts() []bindMount {
 }
 
 // buildRoot builds the root from scratch in the instance's mount namespace.
-func (p *plan) buildRoot() {
+func (p *plan) buildRoot() error {
 	s := p.script
 	layout := *p.layout
 	layout.dirs = slices.Clip(layout.dirs)
@@ -96,13 +102,21 @@ func (p *plan) buildRoot() {
 		s.bind(v.path, p.root+v.path, v.attrs)
 	}
 	for _, m := range p.spec.Mounts {
-		s.bind(m.Source, p.root+m.Target, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+		if !m.Writable || !p.mode.uids {
+			s.bind(m.Source, p.root+m.Target, readOnly)
+		} else if err := p.attachMount(p.root, m); err != nil {
+			return err
+		}
+	}
+	if err := p.mountCgroups(p.root); err != nil {
+		return err
 	}
 	if p.spec.Image != nil && !p.mode.uids { // otherwise see mapLayers
 		s.bind(p.spec.Image.Dir, p.root+layersDir, unix.MOUNT_ATTR_RDONLY)
 	}
 	s.pivot(p.root)
 	s.sys("protect root", unix.SYS_MOUNT_SETATTR, atCWD, s.str("/"), 0, s.words(unix.MOUNT_ATTR_RDONLY, 0, 0, 0), 32)
+	return nil
 }
 
 // mountTmp mounts the private /tmp, binds it at /dev/shm and recreates the mount points
@@ -111,6 +125,9 @@ func (p *plan) mountTmp(root string) {
 	s := p.script
 	s.mountTmpfs(root+"/tmp", "mode=1777,size="+strconv.FormatInt(p.spec.TmpSize, 10))
 	s.sys("mount shared memory", unix.SYS_MOUNT, s.str(root+"/tmp"), s.str(root+sharedMemory), 0, unix.MS_BIND, 0)
+	if p.disk != nil {
+		p.mountScratch(root)
+	}
 	var places rootLayout
 	paths := append(slices.Clone(p.spec.ReadPaths), p.spec.WritePaths...)
 	for _, path := range append([]string{p.dir}, paths...) {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -41,6 +42,8 @@ type Sandbox struct {
 	// networkProblem is why the mode has no network namespaces.
 	networkProblem string
 	total          total
+	ownerMaps      ownerMaps
+	scratch        atomic.Int64 // bytes of all scratch disks
 
 	mu        sync.Mutex
 	processes map[*Process]struct{}
@@ -185,6 +188,12 @@ func (s *Sandbox) tryMode(m mode, shim []byte) error {
 			return err
 		}
 	}
+	if sys := filepath.Join(s.runDir, sysDir); m.namespaces {
+		if err := s.tree.copySys(sys); err != nil {
+			return err
+		}
+		s.layout.overrides, s.layout.cpuset = append(s.layout.overrides, [2]string{sys, "/sys"}), s.tree.cpuset
+	}
 	scratch := filepath.Join(s.runDir, rootDir)
 	launch, err := startLauncher(func() error {
 		if m.template {
@@ -248,6 +257,7 @@ func (s *Sandbox) Close() error {
 	s.mu.Unlock()
 	s.running.Wait()
 	s.dropMode()
+	s.ownerMaps.close()
 	s.tree.remove()
 	s.dropLeftovers()
 	return s.null.Close()
@@ -306,7 +316,7 @@ func (s *Sandbox) start(spec *Spec, probe bool) (*Process, error) {
 }
 
 func (s *Sandbox) newProcess(b *jail) *Process {
-	return &Process{sandbox: s, jail: b, done: make(chan struct{}), gone: make(chan struct{}), exit: -1, report: -1}
+	return &Process{sandbox: s, jail: b, done: make(chan struct{}), gone: make(chan struct{}), exit: -1, report: -1, tmpSize: defaultTmp}
 }
 
 // startIn starts an instance with a new shim. On success the Process owns the jail; on
@@ -326,8 +336,17 @@ func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err erro
 			return nil, err
 		}
 	}
+	if err := p.ownSecrets(spec.Mounts); err != nil {
+		return nil, err
+	}
 	pl := s.planFor(b, spec)
 	defer pl.close()
+	if p.tmpSize = spec.TmpSize; spec.Scratch == 0 {
+		p.layer = spec.layered()
+	} else if pl.disk, err = p.openScratch(spec.Scratch); err != nil {
+		return nil, err
+	}
+	defer pl.disk.Close() // it may be nil
 	pl.probe = probe
 	if err := s.run(p, pl); err != nil {
 		return nil, err
@@ -340,7 +359,7 @@ func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	pl := &plan{
 		mode: s.mode, spec: spec, dir: b.dir, uid: s.slots.uid(b.slot), layout: &s.layout,
 		filter: s.filter, cgroup: b.cgroup, network: b.net, slot: b.slot, slotOffset: s.slots.offset,
-		normalPriority: s.cfg.NormalPriority,
+		normalPriority: s.cfg.NormalPriority, openMount: s.openMount,
 	}
 	if spec.container() && !s.mode.uids {
 		pl.filter = filterProgram(pretendedCalls...)
@@ -393,7 +412,7 @@ func (s *Sandbox) check(spec *Spec) error {
 			break
 		}
 	}
-	if spec.Memory < 0 || spec.Pids < 0 || spec.NoFile < 0 || spec.TmpSize < 0 {
+	if spec.Memory < 0 || spec.Pids < 0 || spec.NoFile < 0 || spec.TmpSize < 0 || spec.Scratch < 0 {
 		errs = append(errs, errors.New("negative limit"))
 	}
 	return errors.Join(errs...)
@@ -410,7 +429,7 @@ const (
 func setDefaults(spec *Spec) {
 	orDefault(&spec.Pids, defaultPids)
 	orDefault(&spec.NoFile, DefaultNoFile)
-	orDefault(&spec.TmpSize, defaultTmp)
+	orDefault(&spec.TmpSize, max(defaultTmp, spec.Memory))
 }
 
 func orDefault[T comparable](v *T, value T) {

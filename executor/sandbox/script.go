@@ -18,7 +18,7 @@ const (
 	scriptSize   = 4 << 20
 	scriptHeader = 64
 	stepSize     = 80
-	stepsMax     = 512
+	stepsMax     = 768
 	dataOffset   = scriptHeader + stepsMax*stepSize
 	// execScriptBase is where a parked shim loads its second script. See park.go.
 	execScriptBase = scriptBase + scriptSize/2

@@ -26,8 +26,8 @@ const (
 )
 
 // DefaultNoFile is how many descriptors a process may have open, unless the daemon's own limit
-// is lower. Hundreds of calls may share them.
-const DefaultNoFile = 8192
+// is lower. That is six for each call at the highest concurrency.
+const DefaultNoFile = 1 << 16
 
 // DescriptorsPerInstance is how many of the daemon's descriptors an instance takes: its data plane,
 // two output pipes, a pidfd, the pipe for its exit status, and five for its network.
@@ -47,6 +47,9 @@ type Mount struct {
 	Source string
 	// Target is one of the mount points above, and must not be mounted yet.
 	Target string
+	// Writable gives the directory a private layer for changes, within TmpSize or Scratch. It needs
+	// the same of the machine as an image does. At most one mount may have it.
+	Writable bool
 }
 
 // Image is the file system of a container image.
@@ -78,6 +81,9 @@ type Spec struct {
 	// AwaitsImage starts the instance for an image that Process.EnterImage will give it.
 	// It requires CanMount.
 	AwaitsImage bool
+	// Init, if set, gives an image's first process a child that waits on this socket to become
+	// process 1 of a nested PID namespace. See package initproc.
+	Init *os.File
 
 	// Args includes argv[0]. The default is just the instance name.
 	Args []string
@@ -100,9 +106,12 @@ type Spec struct {
 	Pids int
 	// NoFile limits open descriptors; 0 means DefaultNoFile.
 	NoFile int
-	// TmpSize limits the private /tmp in bytes; 0 means 512 MiB. Files there count
-	// towards Memory.
+	// TmpSize limits the private /tmp in bytes; 0 means Memory, but at least 512 MiB. Files there
+	// count towards Memory.
 	TmpSize int64
+	// Scratch, if set, is the size of a disk that holds /tmp and the writable layer instead. It
+	// requires root.
+	Scratch int64
 
 	// Network is assigned to the instance's link before the program starts. If it is nil,
 	// the link refuses everything until the caller assigns it.

@@ -143,3 +143,12 @@ func (*Process) Expect(int64) {}
 
 // DivideWeight does nothing.
 func (*Process) DivideWeight(int) {}
+
+// ShowsMemoryLimit returns false.
+func (*Sandbox) ShowsMemoryLimit() bool { return false }
+
+// GiveSecrets returns ErrUnsupported.
+func (*Process) GiveSecrets([]Mount, int, int) error { return ErrUnsupported }
+
+// Open returns ErrUnsupported.
+func (*Process) Open(string) (*os.File, error) { return nil, ErrUnsupported }

@@ -64,9 +64,11 @@ func (p *Process) fileBytes(pids []int, now time.Time) (int64, error) {
 	}
 	var tmp, st unix.Stat_t
 	var space unix.Statfs_t
-	if path := fmt.Sprintf("/proc/%d/root"+sharedMemory, p.pid); p.sandbox.mode.namespaces && unix.Stat(path, &tmp) == nil && unix.Statfs(path, &space) == nil {
-		const inodeSize = 1 << 10
-		sum += int64(space.Blocks-space.Bfree)*space.Bsize + int64(space.Files-space.Ffree)*inodeSize
+	for _, dir := range []string{p.layer, sharedMemory} { // an overlay reports on its upper file system
+		if path := fmt.Sprintf("/proc/%d/root%s", p.pid, dir); dir != "" && p.sandbox.mode.namespaces && unix.Stat(path, &tmp) == nil && unix.Statfs(path, &space) == nil {
+			const inodeSize = 1 << 10
+			sum += int64(space.Blocks-space.Bfree)*space.Bsize + int64(space.Files-space.Ffree)*inodeSize
+		}
 	}
 	seen := map[[2]uint64]bool{}
 	for _, pid := range pids {

@@ -40,7 +40,7 @@ func Check(r io.ReaderAt, size int64, limits Limits) error {
 }
 
 // Unpack extracts an archive into dir, which must not exist. Directories get mode 0755,
-// executables 0555 and other files 0444, all owned by the current user.
+// executables 0755 and other files 0644, all owned by the current user.
 // Nothing is synced. On any error, including cancellation, dir is removed.
 //
 // Errors caused by the archive wrap ErrNotZip, errdefs.ErrTooLarge or ErrRefused.
@@ -299,9 +299,9 @@ func (f plannedFile) write(ctx context.Context, root *os.Root, left *int64, buff
 			return readError(err)
 		}
 	}
-	mode := fs.FileMode(0o444)
+	mode := fs.FileMode(0o644)
 	if f.exec {
-		mode = 0o555
+		mode = 0o755
 	}
 	return out.Chmod(mode) // regardless of the umask
 }

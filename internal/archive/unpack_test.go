@@ -85,7 +85,7 @@ func TestPackUnpackRoundTrip(t *testing.T) {
 			name := path.Join(rapid.SliceOfN(word, 1, 3).Draw(rt, "name")...)
 			root[name] = &fstest.MapFile{
 				Data: []byte(rapid.String().Draw(rt, "content")),
-				Mode: rapid.SampledFrom([]fs.FileMode{0o444, 0o555}).Draw(rt, "mode"),
+				Mode: rapid.SampledFrom([]fs.FileMode{0o644, 0o755}).Draw(rt, "mode"),
 			}
 		}
 		for name := range root {
@@ -211,7 +211,7 @@ func TestUnpackAcceptsThirdPartyArchives(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]fs.FileMode{
-		"lib/Same": 0o444, "lib/same": 0o555, "unknown": 0o555, "stored": 0o444,
+		"lib/Same": 0o644, "lib/same": 0o755, "unknown": 0o755, "stored": 0o644,
 		"empty": fs.ModeDir | 0o755, "lib": fs.ModeDir | 0o755, ".": fs.ModeDir | 0o755, "gone": fs.ModeSymlink | 0o777,
 	} {
 		info, err := os.Lstat(filepath.Join(dir, name))

@@ -3154,6 +3154,9 @@ components:
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
+        entrypoint:
+          description: Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
+          type: string
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         handler:
           description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
@@ -3203,6 +3206,10 @@ components:
           type: array
         rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
         runtime: {description: '`runtime` of the function.', type: string}
+        scratch_bytes:
+          description: Disk space for each instance's temporary files, which otherwise count as its memory.
+          minimum: 0
+          type: integer
         secret_files:
           description: '`secrets` to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME.'
           items: {type: string}
@@ -3213,6 +3220,10 @@ components:
           type: array
         start_timeout_ms:
           description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+          minimum: 0
+          type: integer
+        stop_timeout_ms:
+          description: 'Time that an instance gets to exit before it is killed: up to 5m (default 10s).'
           minimum: 0
           type: integer
         timeout_ms:
@@ -3675,6 +3686,9 @@ components:
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
+        entrypoint:
+          description: Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
+          type: string
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         fail_on:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, which applies in addition to the app''s.'
@@ -3731,6 +3745,10 @@ components:
           type: array
         rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
         runtime: {description: '`runtime` of the function.', type: string}
+        scratch_bytes:
+          description: Disk space for each instance's temporary files, which otherwise count as its memory.
+          minimum: 0
+          type: integer
         secret_files:
           description: '`secrets` to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME.'
           items: {type: string}
@@ -3744,6 +3762,10 @@ components:
           type: boolean
         start_timeout_ms:
           description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+          minimum: 0
+          type: integer
+        stop_timeout_ms:
+          description: 'Time that an instance gets to exit before it is killed: up to 5m (default 10s).'
           minimum: 0
           type: integer
         timeout_ms:
@@ -3861,6 +3883,9 @@ components:
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
+        entrypoint:
+          description: Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
+          type: string
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         handler:
           description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
@@ -3910,6 +3935,10 @@ components:
           type: array
         rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
         runtime: {description: '`runtime` of the function.', type: string}
+        scratch_bytes:
+          description: Disk space for each instance's temporary files, which otherwise count as its memory.
+          minimum: 0
+          type: integer
         secret_files:
           description: '`secrets` to provide as files in memory; the path is in NAME_FILE, or in VARIABLE for VARIABLE=NAME.'
           items: {type: string}
@@ -3920,6 +3949,10 @@ components:
           type: array
         start_timeout_ms:
           description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+          minimum: 0
+          type: integer
+        stop_timeout_ms:
+          description: 'Time that an instance gets to exit before it is killed: up to 5m (default 10s).'
           minimum: 0
           type: integer
         timeout_ms:

@@ -29,6 +29,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "labels", Value: &c.Labels, Help: "labels for your own use"},
 		{Name: "runtime", Value: &c.Runtime, Help: "runtime of the function"},
 		{Name: "handler", Value: &c.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs"},
+		{Name: "entrypoint", Value: &c.Entrypoint, Help: "program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments"},
 		{
 			// c holds the variables only in sealed form.
 			Name: "env", Value: new(map[string]string), Validate: checkVariable, Help: "environment variables",
@@ -43,9 +44,11 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		},
 
 		{Name: "memory", Value: (*setting.Bytes)(&c.MemoryBytes), Min: state.MinMemory, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
+		{Name: "scratch", Value: (*setting.Bytes)(&c.ScratchBytes), Help: "disk space for each instance's temporary files, which otherwise count as its memory"},
 		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: uint64(state.MaxJobTimeout.Milliseconds()), Help: "maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h)"},
 		{Name: "job", Value: &c.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
 		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Help: "maximum time for an instance to start (default 10s, or 30s for http and lambda)"},
+		{Name: "stopTimeout", Value: (*setting.Millis)(&c.StopTimeoutMs), Help: "time that an instance gets to exit before it is killed: up to 5m (default 10s)"},
 		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Default: setting.Millis(state.DefaultIdleTTL.Milliseconds()).String(), Help: "how long an idle instance is kept"},
 		{Name: "idempotent", Value: &c.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
 

@@ -1,6 +1,7 @@
 package invoke
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -124,6 +125,9 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Timeout:      ver.Timeout(),
 		IdleTTL:      time.Duration(c.GetIdleTtlMs()) * time.Millisecond,
 		StartTimeout: time.Duration(c.GetStartTimeoutMs()) * time.Millisecond,
+		StopTimeout:  cmp.Or(time.Duration(c.GetStopTimeoutMs())*time.Millisecond, state.DefaultStopTimeout),
+		Entrypoint:   c.GetEntrypoint(),
+		Scratch:      int64(c.GetScratchBytes()),
 		Concurrency:  int(c.GetConcurrency()),
 		Source:       ver,
 		Revision:     view.SecretsRevision(ver),

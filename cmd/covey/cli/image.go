@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
@@ -49,6 +50,10 @@ func uploadImage(ctx context.Context, sess *session, c *client.Client, app strin
 func describeImage(sess *session, image *pull.Image, spec *wire.FunctionSpec) {
 	for _, a := range image.Artifacts {
 		sess.say("image %s for %s/%s", a.Image.Reference, a.OS, a.Arch)
+	}
+	if len(image.Volumes) > 0 {
+		sess.say("warning: the image declares VOLUME %.200q, but Covey has no volumes: each instance has its own files, and loses them when it stops. "+
+			"Keep data in tables, buckets or PostgreSQL", strings.Join(image.Volumes, " "))
 	}
 	spec.Artifacts = image.Artifacts
 	if spec.Runtime == "" {

@@ -15,6 +15,8 @@ type FunctionSpec struct {
 	Runtime string `json:"runtime,omitempty"`
 	// Entry point: module.function for python and lambda, file.export for nodejs.
 	Handler string `json:"handler,omitempty"`
+	// Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
+	Entrypoint string `json:"entrypoint,omitempty"`
 	// Environment variables.
 	Env map[string]string `json:"env,omitempty"`
 	// Secrets of the app to set as variables, each as NAME or VARIABLE=NAME.
@@ -25,12 +27,16 @@ type FunctionSpec struct {
 	Network []string `json:"network,omitempty"`
 	// Memory limit of each instance (default 256MiB; at least 16MiB).
 	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
+	// Disk space for each instance's temporary files, which otherwise count as its memory.
+	ScratchBytes uint64 `json:"scratch_bytes,omitempty"`
 	// Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
 	// Run every call in the background, in an instance of its own, for up to 24 hours.
 	Job bool `json:"job,omitempty"`
 	// Maximum time for an instance to start (default 10s, or 30s for http and lambda).
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
+	// Time that an instance gets to exit before it is killed: up to 5m (default 10s).
+	StopTimeoutMS uint64 `json:"stop_timeout_ms,omitempty"`
 	// How long an idle instance is kept (default 10m).
 	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
 	// Allow a call to be retried when its outcome is unknown.

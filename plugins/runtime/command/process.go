@@ -1,10 +1,16 @@
 package command
 
 import (
+	"cmp"
 	"errors"
+	"net"
+	"os"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/covey-dev/covey/internal/initproc"
+	"github.com/covey-dev/covey/plugins/runtime/container"
 )
 
 // processSet counts the processes running this instance's calls. The zero value is
@@ -18,12 +24,15 @@ type processSet struct {
 type process struct {
 	processSet *processSet
 	pid        int
+	stop       syscall.Signal // see executable
+	nested     bool           // it is process 1 of its own PID namespace
 	status     syscall.WaitStatus
 	usage      syscall.Rusage
 
 	mu        sync.Mutex
 	reaped    bool // the pid may have been reused
 	killTimer *time.Timer
+	stopping  bool // its group may outlive it
 }
 
 // start runs the program in a new process group, with files as stdin, stdout and
@@ -39,7 +48,28 @@ func (f *processSet) start(program *executable, env []string, files []uintptr) (
 		f.leave()
 		return nil, err
 	}
-	return &process{processSet: f, pid: pid}, nil
+	return &process{processSet: f, pid: pid, stop: program.stop}, nil
+}
+
+// startServer is start for a web server. If the sandbox has prepared a process 1 for the
+// image, the server takes its place.
+func (f *processSet) startServer(program *executable, env []string, image *container.Config) (*process, error) {
+	if image == nil || os.Getenv(initproc.Variable) == "" {
+		return f.start(program, env, []uintptr{0, 1, 2})
+	}
+	file := os.NewFile(initproc.Descriptor, "init")
+	defer file.Close()
+	conn, err := net.FileConn(file)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	request := initproc.Program{Path: program.path, Dir: program.dir, Args: program.args, Env: env}
+	request.UID, request.GID, request.Groups = image.IDs()
+	f.mu.Lock()
+	f.running++
+	f.mu.Unlock()
+	return &process{processSet: f, pid: initproc.Pid, stop: program.stop, nested: true}, request.Start(conn.(*net.UnixConn))
 }
 
 func (f *processSet) leave() {
@@ -52,6 +82,11 @@ func (f *processSet) leave() {
 func (p *process) wait() {
 	awaitExit(p)
 	p.mu.Lock()
+	if p.stopping {
+		p.mu.Unlock()
+		p.awaitGroup()
+		return
+	}
 	// The pid cannot be reused before it is reaped, so this signals the right group.
 	_ = syscall.Kill(-p.pid, syscall.SIGKILL)
 	if p.killTimer != nil {
@@ -63,6 +98,19 @@ func (p *process) wait() {
 	p.mu.Unlock()
 	p.processSet.leave()
 	p.reapGroup()
+}
+
+// awaitGroup waits for the rest of a stopping server's group. A shell or npm exits at once,
+// while the server that it has started may still be finishing its work.
+func (p *process) awaitGroup() {
+	p.mu.Lock()
+	if !p.reaped {
+		p.reapLocked()
+	}
+	p.mu.Unlock()
+	for err := error(nil); err == nil || errors.Is(err, syscall.EINTR); {
+		_, err = syscall.Wait4(-p.pid, nil, 0, nil)
+	}
 }
 
 func (p *process) reapLocked() {
@@ -90,9 +138,23 @@ func (p *process) reapGroup() {
 	}
 }
 
-// terminate sends SIGTERM, followed by SIGKILL after the grace period.
+// askToStop sends a server its stop signal. As in Docker, process 1 is the only one to get it.
+// The node kills the instance after its stop timeout.
+func (p *process) askToStop() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	target := -p.pid
+	if p.nested {
+		target = p.pid
+	}
+	if p.stopping = true; !p.reaped {
+		_ = syscall.Kill(target, cmp.Or(p.stop, syscall.SIGTERM)) // it may have just exited
+	}
+}
+
+// terminate sends the stop signal, followed by SIGKILL after the grace period.
 func (p *process) terminate() {
-	p.signal(syscall.SIGTERM)
+	p.signal(cmp.Or(p.stop, syscall.SIGTERM))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.reaped {

@@ -21,6 +21,7 @@ type executable struct {
 	path string
 	args []string // including argv[0]
 	dir  string
+	stop syscall.Signal // asks it to exit; 0 means SIGTERM
 }
 
 // startError explains why the program, which exists, could not be executed.
@@ -42,7 +43,7 @@ const maxListed = 30
 func resolve(setup *covey.Setup, image *container.Config) (*executable, error) {
 	if image != nil {
 		path, args, err := image.Enter(setup)
-		return &executable{path: path, args: args, dir: setup.Code}, err
+		return &executable{path: path, args: args, dir: setup.Code, stop: image.Signal()}, err
 	}
 	if err := usePackages(setup); err != nil {
 		return nil, err

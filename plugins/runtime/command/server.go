@@ -62,7 +62,7 @@ func ServerMain() {
 	s := &server{host: host{api: startAPI()}, dead: make(chan struct{})}
 	covey.ServeRuntime(s.load, covey.OnShutdown(func() {
 		s.stopping.Store(true)
-		s.process.terminate()
+		s.process.askToStop()
 		<-s.dead
 	}))
 }
@@ -99,7 +99,7 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	s.setup, s.env = setup, stdio.Base(os.Environ(), setup, envHealth)
 	s.api.register(ctx, anyCall)
 	// The handshake is done, so the server can write straight to the instance's log.
-	if s.process, err = s.running.start(s.program, s.apiEnv(""), []uintptr{0, 1, 2}); err != nil {
+	if s.process, err = s.running.startServer(s.program, s.apiEnv(""), image); err != nil {
 		return nil, s.program.startError(err)
 	}
 	// These goroutines run until the server or this process exits.
@@ -129,7 +129,7 @@ func setServerEnv(setup *covey.Setup, port string) {
 		envPort:                        port,
 		"FUNCTIONS_CUSTOMHANDLER_PORT": port, // Azure Functions
 		"PYTHONUNBUFFERED":             "1",
-		// The JVM cannot see the instance's limit, and would exceed it before it collects garbage.
+		// The JVM would take only a quarter of the instance's memory for its heap.
 		"JAVA_TOOL_OPTIONS": fmt.Sprintf("-XX:MaxRAM=%d -XX:MaxRAMPercentage=50", setup.Memory),
 	} {
 		if setup.Env.Get(name) == "" {

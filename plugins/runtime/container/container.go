@@ -17,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -34,6 +36,16 @@ type Config struct {
 	WorkingDir, User string
 	// Ports lists the exposed TCP ports in ascending order.
 	Ports []int
+	// Volumes lists directories that must exist.
+	Volumes []string
+	// StopSignal is a name or number, or "" for SIGTERM.
+	StopSignal string
+	// OwnEntrypoint is the function's command line that replaces Entrypoint and Cmd, or "".
+	OwnEntrypoint string
+
+	// Enter sets these.
+	signal syscall.Signal
+	user   user
 }
 
 // From returns the configuration of the function's image and removes it from setup. It
@@ -52,6 +64,12 @@ func From(setup *covey.Setup) (*Config, error) {
 // program to start. A handler replaces Cmd. Enter sets setup.Code to the working directory,
 // and adds HOME unless the function has it.
 func (c *Config) Enter(setup *covey.Setup) (path string, args []string, err error) {
+	if c.OwnEntrypoint != "" {
+		c.Cmd = nil
+		if c.Entrypoint, err = stdio.Words(c.OwnEntrypoint); err != nil {
+			return "", nil, covey.Errorf("BadHandler", "entrypoint %q: %v", c.OwnEntrypoint, err)
+		}
+	}
 	if setup.Handler != "" {
 		if c.Cmd, err = stdio.Words(setup.Handler); err != nil {
 			return "", nil, covey.Errorf("BadHandler", "handler %q: %v", setup.Handler, err)
@@ -60,12 +78,23 @@ func (c *Config) Enter(setup *covey.Setup) (path string, args []string, err erro
 	if args = slices.Concat(c.Entrypoint, c.Cmd); len(args) == 0 {
 		return "", nil, covey.Errorf("NoProgram", "the image has no ENTRYPOINT or CMD; name its program with --handler")
 	}
+	if c.signal = parseSignal(cmp.Or(c.StopSignal, "TERM")); c.signal == 0 {
+		return "", nil, covey.Errorf("BadImage", "the image's STOPSIGNAL %q is not a signal", c.StopSignal)
+	}
+	for _, dir := range c.Volumes {
+		if err := os.MkdirAll("/"+dir, 0o755); err != nil && !errors.Is(err, syscall.EROFS) {
+			return "", nil, covey.Errorf("BadImage", "create the image's VOLUME: %v", err)
+		}
+	}
 	setup.Code = cmp.Or(c.WorkingDir, "/")
 	if err := cmp.Or(os.MkdirAll(setup.Code, 0o755), os.Chdir(setup.Code)); err != nil {
 		return "", nil, covey.Errorf("BadImage", "enter the image's working directory: %v", err)
 	}
-	u, err := lookUp(c.User, readTable("/etc/passwd"), readTable("/etc/group"))
-	if err == nil && (u.uid != 0 || u.gid != 0) {
+	u, err := findUser(c.User, func(path string) (*os.File, error) {
+		return os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may be a FIFO
+	})
+	u.groups = slices.Compact(slices.Sorted(slices.Values(append(u.groups, u.gid))))
+	if c.user = u; err == nil {
 		err = cmp.Or(syscall.Setgroups(u.groups), syscall.Setgid(u.gid), syscall.Setuid(u.uid))
 	}
 	if err != nil {
@@ -83,6 +112,38 @@ func (c *Config) Enter(setup *covey.Setup) (path string, args []string, err erro
 	return path, args, nil
 }
 
+// Signal returns the signal that asks the program to stop. Call it after Enter.
+func (c *Config) Signal() syscall.Signal { return c.signal }
+
+// IDs returns the program's user and groups. Call it after Enter.
+func (c *Config) IDs() (uid, gid int, groups []int) { return c.user.uid, c.user.gid, c.user.groups }
+
+// parseSignal accepts what Docker does, such as 3, QUIT, SIGQUIT and SIGRTMIN+3. Otherwise it returns 0.
+func parseSignal(text string) syscall.Signal {
+	const rtMin, rtMax = 34, 64
+	name, base := strings.TrimPrefix(strings.ToUpper(text), "SIG"), 0
+	for prefix, number := range map[string]int{"RTMIN": rtMin, "RTMAX": rtMax} {
+		if offset, ok := strings.CutPrefix(name, prefix); ok {
+			name, base = cmp.Or(offset, "0"), number
+		}
+	}
+	if n, err := strconv.Atoi(name); err == nil && base+n > 0 && base+n <= rtMax {
+		return syscall.Signal(base + n)
+	}
+	return unix.SignalNum("SIG" + name)
+}
+
+// Owner returns the ids of an image's USER, or root's if the image does not know it. open must
+// not block.
+func Owner(name string, open func(path string) (*os.File, error)) (uid, gid int) {
+	u, _ := findUser(name, open) // Enter reports the error
+	return u.uid, u.gid
+}
+
+func findUser(name string, open func(path string) (*os.File, error)) (user, error) {
+	return lookUp(name, readTable(open("/etc/passwd")), readTable(open("/etc/group")))
+}
+
 // user is an account in an image.
 type user struct {
 	uid, gid int
@@ -95,8 +156,7 @@ const maxTable = 1 << 20
 
 // readTable returns the rows of a colon-separated file that have at least four fields. An image
 // need not have the file.
-func readTable(path string) (rows [][]string) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may be a FIFO
+func readTable(f *os.File, err error) (rows [][]string) {
 	if err != nil {
 		return nil
 	}

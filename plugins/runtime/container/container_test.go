@@ -37,3 +37,12 @@ func TestUsersResolveAsInDocker(t *testing.T) {
 		}
 	}
 }
+
+func TestStopSignalsAreParsedAsDockerDoes(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]int{"SIGQUIT": 3, "quit": 3, "9": 9, "SIGRTMIN+3": 37, "RTMAX-1": 63, "RTMIN": 34, "0": 0, "65": 0, "SIGNONE": 0} {
+		if got := parseSignal(text); int(got) != want {
+			t.Errorf("%s: got %d, want %d", text, got, want)
+		}
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/plugins/runtime/container"
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -91,7 +92,7 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 	case python:
 		err = p.python(s)
 	case nodejs:
-		err = p.node()
+		err = p.node(s)
 	case java:
 		err = p.java(s)
 	case ruby:
@@ -270,7 +271,7 @@ func pythonVersion(path string) string {
 	return "python3"
 }
 
-func (p *program) node() error {
+func (p *program) node(s *covey.Setup) error {
 	path, err := interpreter("node", "nodejs")
 	if err != nil {
 		return err
@@ -279,6 +280,9 @@ func (p *program) node() error {
 		p.execution = string(nodejs)
 	}
 	p.path, p.args = path, []string{path, filepath.Join(p.clients, nodeClient)}
+	if s.Memory > 0 && !strings.Contains(strings.ReplaceAll(s.Env.Get("NODE_OPTIONS"), "_", "-"), "--max-old-space-size") {
+		p.args = slices.Insert(p.args, 1, stdio.NodeHeapFlag(int64(s.Memory))) // it would take only half of a large limit
+	}
 	return nil
 }
 

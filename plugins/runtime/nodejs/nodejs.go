@@ -4,8 +4,8 @@
 // plugins/sdk/node.
 //
 // The runtime does not support bulk connections, because Node cannot receive
-// descriptors. It also cannot change V8's heap limit after startup, so only the cgroup
-// enforces the memory limit.
+// descriptors. It also cannot change V8's heap limit after startup, so a process is
+// prewarmed for one memory limit.
 package nodejs
 
 import (
@@ -58,8 +58,7 @@ func Command(interpreter, dir string) []string {
 		// The young generation is three times this size. The default in newer V8
 		// versions is too large for small instances.
 		"--max-semi-space-size=16",
-		// Collect when the heap has grown by half. The memory limit is not known yet,
-		// so assume a small instance; larger ones raise this later.
+		// Collect when the heap has grown by half. Large instances raise this later.
 		"--heap-growing-percent=50",
 		// Keep warmed-up bytecode however long the process stays idle.
 		"--no-flush-bytecode",

@@ -34,7 +34,7 @@ func OnInit(f func(ctx context.Context) error) Option {
 }
 
 // OnShutdown runs f during a graceful shutdown, after the last call has finished. The
-// process exits when f returns and is killed after one second. f does not run if the
+// process exits when f returns and is killed after its stopTimeout. f does not run if the
 // process or its node crashes.
 func OnShutdown(f func()) Option {
 	return func(o *options) { o.shutdown = append(o.shutdown, f) }

@@ -51,6 +51,8 @@ type Image struct {
 	Artifacts []wire.Artifact
 	// Lambda is the part of the configuration that suggests a Lambda image, or empty.
 	Lambda string
+	// Volumes lists the paths that the configuration declares as VOLUME.
+	Volumes []string
 
 	source
 }
@@ -96,6 +98,7 @@ func Open(ctx context.Context, ref string, opts Options) (_ *Image, err error) {
 		c := s.chosen[platform]
 		c.Image.Reference = name + "@" + root.Digest.String()
 		image.Artifacts, image.Lambda = append(image.Artifacts, c.Artifact), cmp.Or(image.Lambda, c.lambda)
+		image.Volumes = c.volumes
 	}
 	return image, nil
 }
@@ -112,6 +115,7 @@ type selection struct {
 type candidate struct {
 	wire.Artifact
 	variant, lambda string
+	volumes         []string
 }
 
 // wants reports whether a platform is wanted and better than the one chosen so far. The oldest
@@ -190,6 +194,7 @@ func (s *selection) add(ctx context.Context, m *v1.Manifest) error {
 	s.chosen[config.OS+"/"+config.Architecture] = candidate{
 		Artifact: wire.Artifact{OS: config.OS, Arch: config.Architecture, Digest: m.Config.Digest.String(), Size: uint64(m.Config.Size), Image: image},
 		variant:  config.Variant,
+		volumes:  slices.Sorted(maps.Keys(config.Config.Volumes)),
 		lambda:   lambdaHint.FindString(strings.Join(slices.Concat(config.Config.Entrypoint, config.Config.Cmd, config.Config.Env), " ")),
 	}
 	return nil

@@ -1,0 +1,155 @@
+//go:build linux && (amd64 || arm64)
+
+package sandbox
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// An image, or a mount that is Writable, is the lower part of an overlayfs. The upper part is in a
+// file system of its own: a tmpfs, or the instance's scratch disk. That is mounted at overlayDir only
+// during the setup, so the instance cannot reach it except through the overlay.
+const (
+	overlayDir = sharedMemory + "/.overlay"
+	upperDir   = overlayDir + "/upper"
+	workDir    = overlayDir + "/work"
+)
+
+// openUpper adds the steps that provide overlayDir. mountTmp has done that for a scratch disk.
+func (p *plan) openUpper() {
+	if s := p.script; p.disk == nil {
+		s.sys("make "+overlayDir, unix.SYS_MKDIRAT, atCWD, s.str(overlayDir), 0o700)
+		s.mountTmpfs(overlayDir, "mode=700,size="+strconv.FormatInt(p.spec.TmpSize, 10))
+	}
+}
+
+func (p *plan) closeUpper() {
+	s := p.script
+	s.sys("drop "+overlayDir, unix.SYS_UMOUNT2, s.str(overlayDir), unix.MNT_DETACH)
+	s.sys("remove "+overlayDir, unix.SYS_UNLINKAT, atCWD, s.str(overlayDir), unix.AT_REMOVEDIR)
+}
+
+func (p *plan) mountOverlay(lower, target string) {
+	s, options := p.script, "lowerdir="+lower+",upperdir="+upperDir+",workdir="+workDir
+	if !p.mode.uids {
+		options += ",userxattr"
+	}
+	s.sys("mount overlay", unix.SYS_MOUNT, s.str("overlay"), s.str(target), s.str("overlay"), unix.MS_NOSUID|unix.MS_NODEV, s.str(options))
+}
+
+// layered returns the path at which the instance has an overlay, or "".
+func (spec *Spec) layered() string {
+	if spec.Image != nil {
+		return "/"
+	}
+	if i := slices.IndexFunc(spec.Mounts, func(m Mount) bool { return m.Writable }); i >= 0 {
+		return spec.Mounts[i].Target
+	}
+	return ""
+}
+
+// addLayer adds the steps that cover the Writable mount, if there is one, with an overlay.
+func (p *plan) addLayer() {
+	s, target := p.script, p.spec.layered()
+	if target != "" {
+		p.openUpper()
+		s.mkdirs("", []string{upperDir, workDir})
+		if p.mode.uids {
+			s.sys("own "+target, unix.SYS_FCHOWNAT, atCWD, s.str(upperDir), uintptr(p.uid), uintptr(p.uid), 0)
+		}
+		p.mountOverlay(target, target)
+	}
+	if target != "" || p.disk != nil {
+		p.closeUpper()
+	}
+}
+
+// openMount returns a detached mount of m. A Writable one shows the daemon's files as those of
+// the slot's user, who could not change them otherwise.
+func (s *Sandbox) openMount(m Mount, slot uint32, attrs uint64) (*os.File, error) {
+	tree, err := openTree(m.Source, attrs)
+	if err != nil || !m.Writable || !s.mode.uids {
+		return tree, err
+	}
+	users, release, err := s.ownerMap(slot)
+	if err == nil {
+		defer release()
+		attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(users.Fd())}
+		err = unix.MountSetattr(int(tree.Fd()), "", unix.AT_EMPTY_PATH, &attr)
+	}
+	if err != nil {
+		_ = tree.Close()
+		return nil, fmt.Errorf("map the owner of %s: %w", m.Source, err)
+	}
+	return tree, nil
+}
+
+// ownerMaps keeps the results of ownerMap for the lowest slots, which are reused all the time. Only
+// the slot's jail uses an entry.
+type ownerMaps struct {
+	mu    sync.Mutex
+	slots [32]*os.File
+}
+
+func (m *ownerMaps) close() {
+	for _, users := range m.slots {
+		_ = users.Close() // it may be nil
+	}
+}
+
+// ownerMap returns a user namespace that maps the daemon's ids to the slot's. No process is in it.
+func (s *Sandbox) ownerMap(slot uint32) (users *os.File, release func(), err error) {
+	m := &s.ownerMaps
+	if int(slot) >= len(m.slots) {
+		users, err = s.newOwnerMap(slot)
+		return users, func() { _ = users.Close() }, err
+	}
+	m.mu.Lock()
+	users = m.slots[slot]
+	m.mu.Unlock()
+	if users == nil {
+		users, err = s.newOwnerMap(slot)
+		m.mu.Lock()
+		m.slots[slot] = users
+		m.mu.Unlock()
+	}
+	return users, func() {}, err
+}
+
+// newOwnerMap needs a process to create the namespace. It uses a shim that waits in vain for its script.
+func (s *Sandbox) newOwnerMap(slot uint32) (*os.File, error) {
+	script, never, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer script.Close()
+	defer never.Close()
+	var pid int
+	attr := &syscall.ProcAttr{Files: []uintptr{script.Fd()}, Sys: &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER, Pdeathsig: unix.SIGKILL}}
+	if s.launch.do(func() { pid, err = syscall.ForkExec(s.shimPath(), []string{shimFile}, attr) }); err != nil {
+		return nil, os.NewSyscallError("fork", err)
+	}
+	defer func() {
+		_ = unix.Kill(pid, unix.SIGKILL)
+		for _, err := unix.Wait4(pid, nil, 0, nil); err == unix.EINTR; { //nolint:errorlint // It is not wrapped.
+			_, err = unix.Wait4(pid, nil, 0, nil)
+		}
+	}()
+	dir := fmt.Sprint("/proc/", pid)
+	for file, id := range map[string]int{"uid_map": os.Geteuid(), "gid_map": os.Getegid()} {
+		err = cmp.Or(err, writeFile(filepath.Join(dir, file), fmt.Sprintf("%d %d 1\n", id, s.slots.uid(slot))))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return os.Open(dir + "/ns/user")
+}
