@@ -392,12 +392,15 @@ func (e *Executor) Drain(ctx context.Context) error {
 		return nil
 	}
 	err := poll(ctx, drainPoll, func() bool {
+		idle := true
 		for _, p := range *e.pools.Load() {
 			if l := p.load(); l.InFlight+l.Queued > 0 {
-				return false
+				idle = false
+			} else {
+				p.shutdown(ErrDraining) // another version's job must not use up its time to stop
 			}
 		}
-		return true
+		return idle
 	})
 	// Either all calls have finished or time has run out.
 	for _, p := range *e.pools.Load() {

@@ -211,6 +211,22 @@ func TestDrainLetsCallsFinish(t *testing.T) {
 	})
 }
 
+func TestDrainGivesInstancesTheirStopTimeout(t *testing.T) {
+	onFakes(t, func(_ *Config, l *fakeLauncher) {
+		l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error { f.drains = false; return nil }
+	}, func(t *testing.T, r *rig) {
+		const timeout = 20 * time.Second
+		if err := r.call(t.Context(), testSpec(func(s *Spec) { s.StopTimeout = timeout }), "r"); err != nil {
+			t.Fatal(err)
+		}
+		begun := time.Now()
+		err := r.Drain(t.Context())
+		if f := r.l.instances()[0]; err != nil || !f.drained || !f.killed || time.Since(begun).Round(time.Second) != timeout {
+			t.Errorf("drained %v, killed %v after %v: %v", f.drained, f.killed, time.Since(begun), err)
+		}
+	})
+}
+
 func TestDrainGivesUpAtItsDeadline(t *testing.T) {
 	var b *barrier
 	onFakes(t, func(_ *Config, l *fakeLauncher) { b = newBarrier(); l.handler = b.handle }, func(t *testing.T, r *rig) {

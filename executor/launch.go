@@ -226,8 +226,12 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, maxAutoConcurrency)),
 	}
 	env := functionEnvironment(in, h.Image)
-	if !l.sandbox.ShowsMemoryLimit() && (spec.Image || spec.Runtime == plugins.RuntimeHTTP || spec.Runtime == "exec" || spec.Runtime == "plugin") {
-		env = withHeapFlags(env, spec.Memory) // the other runtimes pass flags themselves
+	switch {
+	case !spec.Image && !slices.Contains([]string{plugins.RuntimeHTTP, "exec", "plugin"}, spec.Runtime): // the others pass flags themselves
+	case !l.sandbox.ShowsMemoryLimit():
+		env = withHeapFlags(env, stdio.HeapVariables(spec.Memory))
+	case spec.Memory <= smallestNodeHeap && spec.Runtime == plugins.RuntimeHTTP:
+		env = withHeapFlags(env, map[string]string{"NODE_OPTIONS": stdio.NodeHeapFlag(spec.Memory)})
 	}
 	for _, pair := range env {
 		name, value, _ := strings.Cut(pair, "=")
@@ -239,10 +243,13 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	return &spawned{process: h.Process, conn: h.Conn, setup: setup, release: h.Release, fetch: h.Fetched, spawn: h.Spawned}, nil
 }
 
+// smallestNodeHeap is the heap that Node.js plans even if it sees a lower limit.
+const smallestNodeHeap = 256 << 20
+
 // withHeapFlags adds the variables that tell programs their memory limit. The function's own
 // options come last, so they win.
-func withHeapFlags(env []string, memory int64) []string {
-	for name, value := range stdio.HeapVariables(memory) {
+func withHeapFlags(env []string, flags map[string]string) []string {
+	for name, value := range flags {
 		i := slices.IndexFunc(env, func(pair string) bool { return strings.HasPrefix(pair, name+"=") })
 		if i < 0 {
 			env = append(env, name+"="+value)

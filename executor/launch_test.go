@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -184,7 +185,7 @@ func TestDrainLeavesNoRealProcess(t *testing.T) {
 
 func TestHeapFlagsYieldToTheFunctionsOwn(t *testing.T) {
 	t.Parallel()
-	got := withHeapFlags([]string{"NODE_OPTIONS=--max-old-space-size=99", "DOTNET_GCHeapHardLimit=1"}, 256<<20)
+	got := withHeapFlags([]string{"NODE_OPTIONS=--max-old-space-size=99", "DOTNET_GCHeapHardLimit=1"}, stdio.HeapVariables(256<<20))
 	want := "NODE_OPTIONS=--max-old-space-size=192 --max-old-space-size=99;DOTNET_GCHeapHardLimit=1;JAVA_TOOL_OPTIONS=-XX:MaxRAM=268435456 -XX:MaxRAMPercentage=50"
 	if strings.Join(got, ";") != want {
 		t.Errorf("got %q", got)

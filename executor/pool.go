@@ -427,7 +427,11 @@ func (p *pool) shutdown(err error) {
 	p.closed = err
 	p.refuseLocked(0, err)
 	for in := range p.all {
-		p.stopLocked(in, stopNow, "node is stopping")
+		how := stopNow
+		if errors.Is(err, ErrDraining) && in.idleLocked() {
+			how = stopGraceful // until the executor closes
+		}
+		p.stopLocked(in, how, "node is stopping")
 	}
 }
 
