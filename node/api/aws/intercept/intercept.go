@@ -82,17 +82,27 @@ type instance struct {
 	guest executor.Guest
 }
 
+// serviceLabels matches SERVICE.REGION. A few services have two labels.
+const serviceLabels = `((api|data|runtime|streams|models|ingest|query|metering|entitlement)(-[a-z0-9]+)?\.)?[a-z0-9-]+\.[a-z]+(-[a-z]+)+-\d`
+
 var (
-	// serviceHost includes common services that Covey lacks. Their clients get a clear error,
-	// rather than send data to AWS with a key that it rejects.
-	serviceHost = regexp.MustCompile(`^(([a-z0-9-]+\.)?queue|sts|(sqs|sns|events|kinesis|sts|lambda|dynamodb|ssm|secretsmanager)\.[a-z]+(-[a-z]+)+-\d)\.amazonaws\.com$`)
-	bucketHost  = regexp.MustCompile(`\.s3(\.[a-z0-9-]+)?\.amazonaws\.com$`)
+	// serviceHost matches the APIs of all services, including those that Covey lacks. Their clients
+	// get a clear error, rather than send data to AWS with a key that it rejects. It does not match
+	// the hosts of customers' resources, such as ID.execute-api.REGION or a database.
+	serviceHost = regexp.MustCompile(`^((([a-z0-9-]+\.)?queue|sts|iam|route53|cloudfront|budgets|waf|(` + serviceLabels + `))\.amazonaws\.com(\.cn)?|` + serviceLabels + `\.api\.aws)$`)
+	// publicHost matches the services that also serve strangers: downloads, and the keys of logins.
+	publicHost = regexp.MustCompile(`(^|\.)(s3|cognito-idp)[.-]`)
+	bucketHost = regexp.MustCompile(`\.s3(\.[a-z0-9-]+)?\.amazonaws\.com$`)
 )
+
+func isService(name string) bool {
+	return serviceHost.MatchString(name) && !publicHost.MatchString(name)
+}
 
 // standsInFor reports whether Covey replaces one of AWS's hosts. Other people's buckets stay
 // reachable, because they hold many public downloads.
 func (in instance) standsInFor(name string) bool {
-	return (serviceHost.MatchString(name) || bucketHost.MatchString(name) && in.namesBucket(name)) && !in.guest.Policy().Lists(name)
+	return (isService(name) || bucketHost.MatchString(name) && in.namesBucket(name)) && !in.guest.Policy().Lists(name)
 }
 
 // namesBucket reports whether a host name starts with one of the app's buckets.
