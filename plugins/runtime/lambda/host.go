@@ -88,6 +88,10 @@ func (h *host) load(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler
 	case setup.Preparing:
 		return nil, prepare(setup, program, h.clients)
 	}
+	extensions, _ := os.ReadDir("/opt/extensions") // of an image or the layers
+	for _, e := range extensions {
+		fmt.Fprintf(os.Stderr, "covey: the extension %q does not run, because Covey has no Lambda extensions\n", e.Name())
+	}
 	if setup.Concurrency > 1 {
 		runtime.GOMAXPROCS(min(runtime.NumCPU(), int(setup.Concurrency)))
 	}

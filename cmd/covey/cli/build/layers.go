@@ -44,6 +44,9 @@ func (s *Source) addLayers(ctx context.Context, t *target, opts Options) error {
 			if !filepath.IsLocal(f.Name) {
 				return inputf("layer %s: %q is outside the layer", name, f.Name)
 			} else if !f.Mode().IsDir() {
+				if dir, extension := path.Split(path.Clean(f.Name)); dir == "extensions/" {
+					fmt.Fprintf(opts.Output, "warning: the extension %q of layer %s will not run, because Covey has no Lambda extensions\n", extension, name)
+				}
 				f.Name = layerDir + path.Clean(f.Name)
 				t.layers[f.Name] = f
 			}
