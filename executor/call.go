@@ -51,8 +51,8 @@ func (s *slot) arm(limit time.Duration) {
 	} else if s.cancelsAtDeadline() {
 		limit = min(limit+cancelGrace, s.in.spec.Timeout)
 	}
-	if s.call.Proxied {
-		limit = math.MaxInt64 // the data plane limits inactivity instead
+	if s.failsAlone() {
+		limit = math.MaxInt64 // the data plane enforces the limit instead
 	}
 	if s.timer == nil {
 		s.timer = time.AfterFunc(limit, func() { s.expire() })
@@ -66,6 +66,12 @@ func (s *slot) arm(limit time.Duration) {
 // any deadline, which leaves its instance alone.
 func (s *slot) cancelsAtDeadline() bool {
 	return s.in.forks || s.limit < s.in.spec.Timeout && s.in.spec.Concurrency != 1
+}
+
+// failsAlone reports whether the call is a web request that a timeout only disconnects. An
+// exclusive call must have stopped before it runs elsewhere.
+func (s *slot) failsAlone() bool {
+	return s.in.spec.Runtime == plugins.RuntimeHTTP && !s.call.Exclusive
 }
 
 // disarm stops the slot's timer and reports whether it did so in time, which decides a
@@ -260,7 +266,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		s.countTimeoutLocked()
 		p.mu.Unlock()
 	}
-	if !s.disarm() || late && !s.cancelsAtDeadline() || errors.Is(err, plugins.ErrUnresponsive) {
+	if !s.disarm() || late && !s.cancelsAtDeadline() && !s.failsAlone() {
 		return s.timeOut()
 	}
 	fnErr, failed := errors.AsType[*plugins.FunctionError](err)
@@ -268,7 +274,10 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	case late, errors.Is(err, plugins.ErrTimeout):
 		timeout := timeoutError(in.spec, s.limit)
 		in.log.callError(s.call.RequestID, timeout.Error())
-		if failed || s.call.Proxied { // the handler has returned, or was disconnected
+		if s.failsAlone() {
+			in.replaceIfHung()
+		}
+		if failed || s.failsAlone() { // the handler has returned, or was disconnected
 			p.release(s, time.Now(), 0)
 		} else {
 			s.abandon(err)

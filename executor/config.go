@@ -187,6 +187,13 @@ type Spec struct {
 	// StopTimeout is how long a stopping instance may take to exit; 0 means one second.
 	StopTimeout time.Duration
 
+	// Health and HealthHost describe a web server's health check.
+	Health, HealthHost string
+	// Sessions means that clients depend on the memory of particular instances.
+	Sessions bool
+	// Replaced stops idle instances at once, so that the old code's timers stop too. It can change.
+	Replaced bool
+
 	// Concurrency is the number of concurrent calls per instance. With 0, it follows the
 	// memory and CPU time that calls use.
 	Concurrency int

@@ -199,6 +199,7 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 		if err != nil {
 			return nil, err
 		}
+		p.remember(req.Session, g.slot.in)
 		g.slot.functionLimiter = entered // released with the slot
 		if err := entered.confirm(); err != nil {
 			p.release(g.slot, time.Now(), 0)
@@ -344,6 +345,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 			e.log.Warn().Str("function", spec.Key.String()).Err(err).Msg("reconcile version")
 			continue
 		}
+		p.replaced.Store(spec.Replaced)
 		p.recheckNetwork()
 		p.revive()
 		p.ensureMin()

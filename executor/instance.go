@@ -68,6 +68,9 @@ type launched struct {
 	link    *network.Link // may be nil
 	// fetch and spawn are the times taken to get the code and the process.
 	fetch, spawn time.Duration
+	// hung is [plugins.Client.Hung], and database [sandbox.Process.WrittenDatabase]. Both may be nil.
+	hung     func(ctx context.Context, deadline time.Time) bool
+	database func(since time.Time, workDir bool) string
 	// close releases the remaining resources after process and plane have stopped, and
 	// waits for their output to be logged. It may be nil.
 	close func()
@@ -131,6 +134,7 @@ type instance struct {
 	woken      chan struct{} // tells the supervisor that a dormant instance has a call
 	charged    atomic.Int64  // bytes of the memory budget; once it is ready, written under p.mu
 	overMemory atomic.Bool   // killed by watchMemory
+	probing    atomic.Bool   // see replaceIfHung
 	pressed    atomic.Bool   // killed by killForPressure
 	polled     atomic.Int64  // watchMemory's latest reading
 	cpuRate    atomic.Int64  // millionths of a CPU between the latest samples
@@ -417,8 +421,12 @@ func (in *instance) watch() {
 	checks, next := time.Tick(in.health.interval), time.NewTimer(minSampleInterval)
 	defer next.Stop()
 	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.footprint.base, weight: 1, told: in.charged.Load()}
+	files := newFileWatch(in)
+	defer files.early.Stop()
 	for dormant := false; ; {
 		select {
+		case <-files.early.C:
+			files.look()
 		case <-next.C:
 			wait := in.sample(s)
 			if dormant = wait == 0; !dormant {
@@ -435,6 +443,7 @@ func (in *instance) watch() {
 			return
 		case <-checks:
 			in.checkHealth()
+			files.look()
 			if dormant { // it may have begun to work in the background
 				next.Reset(0)
 			}
@@ -461,4 +470,18 @@ func (in *instance) checkHealth() {
 	if err != nil && in.ctx.Err() == nil && in.idleLocked() && in.calls == calls {
 		p.stopLocked(in, stopNow, "health check failed: "+err.Error())
 	}
+}
+
+// replaceIfHung probes a web server after a request has timed out. A visitor who finds a slow page
+// must not be able to end the other visitors' connections.
+func (in *instance) replaceIfHung() {
+	if in.hung == nil || in.probing.Swap(true) {
+		return
+	}
+	in.p.e.spawn(func() {
+		defer in.probing.Store(false)
+		if in.hung(in.ctx, time.Now().Add(in.health.timeout)) {
+			in.stop(stopNow, fmt.Sprintf("a request timed out, and the server then answered nothing for %v", in.health.timeout))
+		}
+	})
 }

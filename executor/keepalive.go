@@ -15,6 +15,8 @@ const (
 	// scaleRetryEvery is how often the Scale hook is retried after it declines while
 	// calls are queued.
 	scaleRetryEvery = 5 * time.Millisecond
+	// replacedTTL is the idle TTL of a replaced version. It covers the nodes that learn of a deploy late.
+	replacedTTL = 2 * time.Second
 )
 
 // retryScale schedules another call to the Scale hook.
@@ -132,7 +134,10 @@ func (e *Executor) announce() {
 // idleTTL returns how long an instance may be idle. A version's last instance spares it a cold
 // start, but its others are left over from a spike.
 func (p *pool) idleTTL(spec *Spec) time.Duration {
-	if p.ready.Load() == 1 {
+	if p.replaced.Load() {
+		return min(replacedTTL, spec.IdleTTL)
+	}
+	if p.ready.Load() == 1 || spec.Sessions {
 		return spec.IdleTTL
 	}
 	return min(max(spec.IdleTTL/10, time.Minute), spec.IdleTTL)

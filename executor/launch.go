@@ -122,12 +122,14 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		return nil, errors.Join(err, in.log.abort())
 	}
 	return &launched{
-		process: sp.process,
-		plane:   client,
-		health:  l.health,
-		link:    sp.process.Network(),
-		fetch:   sp.fetch,
-		spawn:   sp.spawn,
+		process:  sp.process,
+		plane:    client,
+		health:   l.health,
+		hung:     client.Hung,
+		database: sp.process.WrittenDatabase,
+		link:     sp.process.Network(),
+		fetch:    sp.fetch,
+		spawn:    sp.spawn,
 		close: func() {
 			in.attached.release()
 			unstage()
@@ -236,6 +238,13 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	for _, pair := range env {
 		name, value, _ := strings.Cut(pair, "=")
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
+	}
+	if spec.Runtime == plugins.RuntimeHTTP {
+		web := container.Server{Health: spec.Health, Host: spec.HealthHost, StartTimeout: in.p.startTimeout(spec), OwnNetwork: h.Process.Network() != nil}
+		if h.Image != nil {
+			web.Check, web.CheckTimeout = h.Image.Healthcheck, h.Image.HealthcheckTimeout
+		}
+		setup.Env = append(setup.Env, web.Variable())
 	}
 	if h.SDK != "" {
 		setup.Env = append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: h.SDK})

@@ -39,6 +39,8 @@ type pool struct {
 	expected atomic.Int64
 	// holders counts the instances that hold memory or are trying to reserve it.
 	holders atomic.Int32
+	// replaced is Spec.Replaced as of the last Reconcile. A late call may bring an older spec.
+	replaced atomic.Bool
 	// warm is the last value passed to OnWarm. Only Run's goroutine uses it.
 	warm bool
 
@@ -71,6 +73,7 @@ type pool struct {
 	forks             bool                   // guarded by mu; its instances have workers
 	runnable          int                    // guarded by mu; instances last seen wanting a CPU
 
+	sessions     sessions     // guarded by mu
 	arrivalStats arrivalStats // guarded by mu
 	waiters      waiters
 }
@@ -80,6 +83,7 @@ func newPool(e *Executor, spec *Spec) *pool {
 	created := e.logs.created(spec.Key)
 	p := &pool{e: e, key: spec.Key, created: created, m: e.m.pool(spec.Key), all: map[*instance]struct{}{}}
 	p.spec.Store(spec)
+	p.replaced.Store(spec.Replaced)
 	p.expect(0, 0)
 	return p
 }
@@ -97,6 +101,10 @@ func (p *pool) adopt(spec *Spec) {
 // acquire returns a free slot, queueing for one if necessary.
 func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 	p.mu.Lock()
+	if in := p.pinnedLocked(req); in != nil {
+		defer p.mu.Unlock()
+		return p.takePinnedLocked(in, req)
+	}
 	if p.queue.n == 0 && p.closed == nil {
 		if s := p.takeFreeLocked(int64(len(req.Body))); s != nil {
 			p.mu.Unlock()

@@ -166,7 +166,8 @@ func (s *shortages) note(subject string, err error) {
 }
 
 // Shortages describes what the node has run out of in the last five minutes: memory, descriptors,
-// process ids, user ids or connections. Each error has a remedy.
+// process ids, user ids or connections. It also names the functions that have written a database
+// to their temporary files. Each error has a remedy.
 func (e *Executor) Shortages() (errs []error) {
 	s := &e.shortages
 	s.mu.Lock()

@@ -38,7 +38,7 @@ func (p *pool) prewarm(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r, spec := &p.arrivalStats, p.spec.Load()
-	if r.idleSince.IsZero() || r.prewarmed || p.retired || len(p.all) > 0 {
+	if r.idleSince.IsZero() || r.prewarmed || p.retired || p.replaced.Load() || len(p.all) > 0 {
 		return
 	}
 	w, regular := r.arrivals.Expect()

@@ -3,6 +3,8 @@ package executor
 import (
 	"sync"
 	"time"
+
+	"github.com/covey-dev/covey/plugins"
 )
 
 const (
@@ -47,7 +49,11 @@ func (p *pool) shed(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	spec := p.spec.Load()
-	for p.longestWaitLocked(now) > spec.queueWait() {
+	awaited := 0 // calls that starting web servers will take, within their own time limit
+	if spec.Runtime == plugins.RuntimeHTTP {
+		awaited = int(p.starting.Load()) * p.concurrency()
+	}
+	for p.queue.n > awaited && p.longestWaitLocked(now) > spec.queueWait() {
 		p.m.drops.Inc()
 		p.queue.pop().ch <- grant{err: overloaded(spec, "no instance became free within %v", spec.queueWait())}
 	}

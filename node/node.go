@@ -39,6 +39,7 @@ import (
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
@@ -440,7 +441,8 @@ func (n *Node) openLink(context.Context) error {
 		Self: n.cluster.ID(), View: n.cluster.View, Consistent: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
 		Draining: func() bool { return n.draining.Load() || n.retirer.Closed() },
 		Records:  n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp,
-		Logs: func(key state.FunctionKey, requestID string) []byte { return inspect.LogTail(n.exec, key, requestID) },
+		Status: func(err error) int { return rest.FailureOf(err).Status },
+		Logs:   func(key state.FunctionKey, requestID string) []byte { return inspect.LogTail(n.exec, key, requestID) },
 	})
 	if err != nil {
 		return err

@@ -44,6 +44,10 @@ type Call struct {
 	// Key groups related calls: they get the same version of a weighted alias and, if the
 	// version asks for affinity, the same node. It is optional.
 	Key string
+	// Instance asks for that instance. Session, if not 0, asks for the one that served the last
+	// call with that number. If the instance is gone, another one runs the call.
+	Instance string
+	Session  uint64
 	// Caller is the ID of the token, or the name of the function, that made the call.
 	Caller string
 	// Queue is the queue that delivered the event. It is empty for a synchronous call.
@@ -110,7 +114,7 @@ type Result struct {
 	// below it return that failure as an error.
 	FunctionError *FunctionError
 
-	// Version, Node and Instance identify what ran the call. Instance is not sent between nodes.
+	// Version, Node and Instance identify what ran the call.
 	Version        uint64
 	Node, Instance string
 	// Cold reports that the call waited for an instance to start.

@@ -34,10 +34,6 @@ const (
 	headerErrorType = "X-Covey-Error-Type"
 )
 
-// ErrUnresponsive means that a proxied call timed out, and that the server sent nothing
-// on any connection meanwhile. The instance should be replaced.
-var ErrUnresponsive = fmt.Errorf("%w: the server is unresponsive", ErrTimeout)
-
 // webConn sends calls straight to an instance's web server. The connection to the runtime
 // carries only host calls and the instance's lifecycle.
 type webConn struct {
@@ -75,7 +71,7 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	began, replayable := time.Now(), call.Replayable()
 	conn, err := c.pool.get(ctx, call.Deadline, replayable)
 	for sent := false; ; sent = true {
-		x := &webExchange{c: c, ctx: ctx, conn: conn, proxied: call.Proxied, timeout: call.Remaining, reads: c.reads.Load()}
+		x := &webExchange{c: c, ctx: ctx, conn: conn, proxied: call.Proxied, timeout: call.Remaining}
 		if err != nil {
 			if ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || sent {
 				return nil, x.classify(err)
@@ -102,6 +98,25 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	}
 }
 
+// Hung reports whether the instance's web server sends nothing on any connection until the
+// deadline, although it gets a request that needs no work. It is false for other runtimes.
+func (c *Client) Hung(ctx context.Context, deadline time.Time) bool {
+	web, ok := c.protocol.(*webConn)
+	if !ok {
+		return false
+	}
+	before := web.reads.Load()
+	conn, err := web.pool.dial(ctx, deadline)
+	if err == nil {
+		defer conn.close()
+		defer context.AfterFunc(ctx, conn.close)()
+		_ = conn.SetDeadline(deadline)
+		_ = conn.write([]byte("OPTIONS /.well-known/covey-probe HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")) // the read fails too
+		_, err = conn.read(make([]byte, 4<<10), false)
+	}
+	return errors.Is(err, os.ErrDeadlineExceeded) && web.reads.Load() == before
+}
+
 // webExchange is one request and its response. It is also the result's stream.
 type webExchange struct {
 	c       *webConn
@@ -110,7 +125,6 @@ type webExchange struct {
 	stop    func() bool // stops watching ctx
 	proxied bool
 	timeout time.Duration
-	reads   uint64 // c.reads at the start
 
 	response  *http.Response
 	out       Result
@@ -118,7 +132,7 @@ type webExchange struct {
 	exclusive bool // the connection cannot be reused
 	closed    bool
 
-	uploading, longLived atomic.Bool // shared with the goroutine that uploads
+	longLived atomic.Bool // shared with the goroutine that uploads
 }
 
 type readerFunc func(p []byte) (int, error)
@@ -187,7 +201,6 @@ func (x *webExchange) extend() {
 // startUpload copies the request body to the server while the response is read.
 func (x *webExchange) startUpload(u *Upload) {
 	x.exclusive = true
-	x.uploading.Store(true)
 	go func() { // ends with the connection or with u, which its creator interrupts
 		var err error
 		if u.Length < 0 {
@@ -195,7 +208,6 @@ func (x *webExchange) startUpload(u *Upload) {
 		} else {
 			_, err = io.Copy(x, u)
 		}
-		x.uploading.Store(err != nil)
 		if err != nil || u.Length == 0 {
 			_ = x.conn.CloseWrite() // the server sees what the client did
 		}
@@ -324,8 +336,6 @@ func (x *webExchange) classify(err error) error {
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 	case !x.proxied:
 		return frame.Canceled(context.DeadlineExceeded, x.c.settled)
-	case x.c.reads.Load() == x.reads && !x.uploading.Load():
-		return ErrUnresponsive
 	default:
 		return ErrTimeout
 	}

@@ -27,6 +27,8 @@ const (
 	maxDials = 64
 	// maxIdle is below the keep-alive timeout of common servers, so the node closes first.
 	maxIdle = 750 * time.Millisecond
+	// maxAge ends the reuse of a connection, so that requests follow a server to another port.
+	maxAge = 5 * time.Second
 	// probation is how long one idle connection must stay open before the node believes
 	// that the server supports keep-alive.
 	probation = 50 * time.Millisecond
@@ -50,7 +52,7 @@ type webPool struct {
 // get returns an idle connection or opens one by the deadline.
 func (p *webPool) get(ctx context.Context, deadline time.Time, replayable bool) (*serverConn, error) {
 	for s := p.pop(); s != nil; s = p.pop() {
-		if time.Since(s.idleSince) < maxIdle && (replayable || !p.closesSilently.Load()) && p.usable(s, replayable) {
+		if time.Since(s.idleSince) < maxIdle && s.idleSince.Sub(s.opened) < maxAge && (replayable || !p.closesSilently.Load()) && p.usable(s, replayable) {
 			return s, nil
 		}
 		s.close()
@@ -172,7 +174,7 @@ func (p *webPool) receive() (*serverConn, error) {
 		return nil, errors.Join(fmt.Errorf("the runtime sent a %T", conn), conn.Close())
 	}
 	raw, _ := tcp.SyscallConn() // fails only for a nil connection
-	return &serverConn{TCPConn: tcp, raw: raw, reader: bufio.NewReader(nil)}, nil
+	return &serverConn{TCPConn: tcp, raw: raw, opened: time.Now(), reader: bufio.NewReader(nil)}, nil
 }
 
 func (p *webPool) close() {
@@ -188,6 +190,7 @@ type serverConn struct {
 	*net.TCPConn
 	raw       syscall.RawConn
 	reader    *bufio.Reader
+	opened    time.Time
 	idleSince time.Time // zero for a new connection
 	expiry    *time.Timer
 }

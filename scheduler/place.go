@@ -22,6 +22,8 @@ type Query struct {
 	// Key is the hash of the call's affinity key, or 0. If the version uses affinity,
 	// calls with the same key go to the same node.
 	Key uint64
+	// Pinned is the node that has the client's instance, if any. It gets the call if it can run it.
+	Pinned state.NodeID
 	// Exclude lists the nodes that were tried and cannot run the call. It includes this
 	// node if the local executor refused.
 	Exclude []state.NodeID
@@ -68,13 +70,15 @@ const (
 	ReasonJob
 	// ReasonProbe means that the call tests whether an ejected node has recovered.
 	ReasonProbe
+	// ReasonSession means that the client named an instance on the node.
+	ReasonSession
 
 	reasonEnd
 )
 
 // String returns the reason as one word.
 func (r Reason) String() string {
-	names := [reasonEnd]string{"unknown", "warm", "idle", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe"}
+	names := [reasonEnd]string{"unknown", "warm", "idle", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session"}
 	if r >= reasonEnd {
 		return fmt.Sprintf("reason(%d)", uint8(r))
 	}
@@ -119,6 +123,17 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 	if p.spread > len(f.order) {
 		f.refreshLocked(s, t, q.Version, q.Assignment, p.spread)
 		p.spread = min(p.spread, len(f.order))
+	}
+	if q.Pinned != "" {
+		index, ok := p.retryable(q.Pinned)
+		if q.Pinned == s.self.id {
+			index, ok = s.self.index, p.here()
+		}
+		if ok {
+			d := p.to(index, ReasonSession)
+			d.Force = true
+			return d, nil
+		}
 	}
 	if f.outliers.ejected > 0 || q.Avoid != "" {
 		return p.decideAround()

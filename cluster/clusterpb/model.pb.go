@@ -769,6 +769,12 @@ type VersionConfig struct {
 	NodeSelector map[string]string `protobuf:"bytes,20,rep,name=node_selector,json=nodeSelector,proto3" json:"node_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Route calls with the same key to the same node while it remains eligible.
 	Affinity bool `protobuf:"varint,21,opt,name=affinity,proto3" json:"affinity,omitempty"`
+	// What keeps a web app's client on one instance: a cookie, or the header with this name.
+	AffinityCookie bool   `protobuf:"varint,320,opt,name=affinity_cookie,json=affinityCookie,proto3" json:"affinity_cookie,omitempty"`
+	AffinityHeader string `protobuf:"bytes,321,opt,name=affinity_header,json=affinityHeader,proto3" json:"affinity_header,omitempty"`
+	// The path that tells when a web server is ready, or "none", and the Host of that request.
+	Health     string `protobuf:"bytes,322,opt,name=health,proto3" json:"health,omitempty"`
+	HealthHost string `protobuf:"bytes,323,opt,name=health_host,json=healthHost,proto3" json:"health_host,omitempty"`
 	// Digest of the list of the code's packages; empty if it could not be recorded.
 	Inventory string `protobuf:"bytes,150,opt,name=inventory,proto3" json:"inventory,omitempty"`
 	// Destinations that the version may connect to; empty means the current default.
@@ -986,6 +992,34 @@ func (x *VersionConfig) GetAffinity() bool {
 		return x.Affinity
 	}
 	return false
+}
+
+func (x *VersionConfig) GetAffinityCookie() bool {
+	if x != nil {
+		return x.AffinityCookie
+	}
+	return false
+}
+
+func (x *VersionConfig) GetAffinityHeader() string {
+	if x != nil {
+		return x.AffinityHeader
+	}
+	return ""
+}
+
+func (x *VersionConfig) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
+}
+
+func (x *VersionConfig) GetHealthHost() string {
+	if x != nil {
+		return x.HealthHost
+	}
+	return ""
 }
 
 func (x *VersionConfig) GetInventory() string {
@@ -2938,8 +2972,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
 	"\x05Layer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\xe4\n" +
-	"\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xf3\v\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -2970,7 +3003,12 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\vprovisioned\x18\x12 \x03(\v2\x1b.covey.cluster.v1.ProvisionR\vprovisioned\x12*\n" +
 	"\x04rate\x18\x13 \x01(\v2\x16.covey.cluster.v1.RateR\x04rate\x12V\n" +
 	"\rnode_selector\x18\x14 \x03(\v21.covey.cluster.v1.VersionConfig.NodeSelectorEntryR\fnodeSelector\x12\x1a\n" +
-	"\baffinity\x18\x15 \x01(\bR\baffinity\x12\x1d\n" +
+	"\baffinity\x18\x15 \x01(\bR\baffinity\x12(\n" +
+	"\x0faffinity_cookie\x18\xc0\x02 \x01(\bR\x0eaffinityCookie\x12(\n" +
+	"\x0faffinity_header\x18\xc1\x02 \x01(\tR\x0eaffinityHeader\x12\x17\n" +
+	"\x06health\x18\xc2\x02 \x01(\tR\x06health\x12 \n" +
+	"\vhealth_host\x18\xc3\x02 \x01(\tR\n" +
+	"healthHost\x12\x1d\n" +
 	"\tinventory\x18\x96\x01 \x01(\tR\tinventory\x12\x18\n" +
 	"\anetwork\x18< \x03(\tR\anetwork\x12-\n" +
 	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x12@\n" +

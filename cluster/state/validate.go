@@ -122,6 +122,10 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.check(cfg.GetMemoryBytes() >= MinMemory && cfg.GetMemoryBytes() <= maxMemory,
 		"memory is %d bytes; --memory must be between %dMiB and %dGiB, with the unit", cfg.GetMemoryBytes(), MinMemory>>20, maxMemory>>30)
 	p.job(cfg)
+	p.text("health", cfg.GetHealth()+cfg.GetHealthHost())
+	p.text("affinity", cfg.GetAffinityHeader())
+	p.check(cfg.GetRuntime() == "http" || cfg.GetHealth()+cfg.GetAffinityHeader() == "" && !cfg.GetAffinityCookie(),
+		"health, and affinity by cookie or header, need the runtime http")
 	between(p, "concurrency", cfg.GetConcurrency(), min(DefaultConcurrency(cfg.GetRuntime()), 1), maxConcurrency)
 	p.check(cfg.MaxQueued != nil, "max_queued is missing")
 	between(p, "max_queued", cfg.GetMaxQueued(), 0, maxQueue)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // maxConfigBytes bounds an image's config, most of which is usually its build history.
@@ -28,6 +29,9 @@ type Image struct {
 	Ports                []int    // exposed TCP ports, sorted
 	Volumes              []string // sorted
 	StopSignal           string
+	// Healthcheck is the command of HEALTHCHECK, or nil.
+	Healthcheck        []string
+	HealthcheckTimeout time.Duration
 
 	release func()
 }
@@ -62,6 +66,10 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 			Volumes              map[string]struct{}
 			StopSignal           string
 			ExposedPorts         map[string]struct{}
+			Healthcheck          struct {
+				Test    []string
+				Timeout time.Duration
+			}
 		}
 		RootFS struct {
 			DiffIDs []string `json:"diff_ids"`
@@ -72,7 +80,7 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 	}
 	c := file.Config
 	volumes := slices.Sorted(maps.Keys(c.Volumes))
-	settings := strings.Join(slices.Concat(c.Entrypoint, c.Cmd, c.Env, volumes, []string{c.WorkingDir, c.User, c.StopSignal}), " ")
+	settings := strings.Join(slices.Concat(c.Entrypoint, c.Cmd, c.Env, volumes, c.Healthcheck.Test, []string{c.WorkingDir, c.User, c.StopSignal}), " ")
 	if len(settings) > maxSettingBytes {
 		return img, nil, fmt.Errorf("%w: its ENV, ENTRYPOINT and CMD are larger than %d KiB in all", ErrInvalid, maxSettingBytes>>10)
 	}
@@ -81,6 +89,11 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 	}
 	img = Image{Entrypoint: slices.Clip(c.Entrypoint), Cmd: slices.Clip(c.Cmd), Env: slices.Clip(c.Env), WorkingDir: c.WorkingDir, User: c.User}
 	img.Volumes, img.StopSignal = volumes, c.StopSignal
+	if test := c.Healthcheck.Test; len(test) > 1 && strings.HasPrefix(test[0], "CMD") {
+		if img.Healthcheck, img.HealthcheckTimeout = test[1:], c.Healthcheck.Timeout; test[0] == "CMD-SHELL" {
+			img.Healthcheck = append([]string{"/bin/sh", "-c"}, test[1:]...)
+		}
+	}
 	for exposed := range c.ExposedPorts {
 		if port, err := strconv.ParseUint(strings.TrimSuffix(exposed, "/tcp"), 10, 16); err == nil && port > 0 {
 			img.Ports = append(img.Ports, int(port))

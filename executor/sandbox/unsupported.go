@@ -135,6 +135,9 @@ func (*Process) Usage() Usage { return Usage{} }
 // Waiting returns false.
 func (*Process) Waiting() bool { return false }
 
+// WrittenDatabase returns "".
+func (*Process) WrittenDatabase(time.Time, bool) string { return "" }
+
 // Descriptors returns 0.
 func (*Process) Descriptors() int { return 0 }
 

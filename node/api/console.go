@@ -17,7 +17,11 @@ import (
 var errNoConsole = rest.NotFound("this node has no console; see covey start --console")
 
 func (s *Server) newConsole() *console.Console {
-	return console.New(console.Config{API: s.router, Now: s.cfg.Clock.Now, Logger: s.cfg.Logger, Check: func(token string) error {
+	var port string
+	if s.cfg.Listener != nil {
+		_, port, _ = net.SplitHostPort(s.cfg.Listener.Addr().String())
+	}
+	return console.New(console.Config{API: s.router, APIPort: port, Now: s.cfg.Clock.Now, Logger: s.cfg.Logger, Check: func(token string) error {
 		_, err := auth.Authenticate(s.cfg.Tokens, "Bearer "+token, s.cfg.Clock.Now())
 		return err
 	}})

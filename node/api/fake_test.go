@@ -82,6 +82,10 @@ func (n *fakeNode) Logs(ctx context.Context, q wire.LogQuery) iter.Seq2[wire.Log
 	return n.logs(ctx, q)
 }
 
+func (*fakeNode) Requests(context.Context, wire.RequestQuery) wire.Requests {
+	return wire.Requests{Items: []wire.Request{}}
+}
+
 func (n *fakeNode) Explain(_ context.Context, _, id string) (*invoke.Record, error) {
 	return n.explain(id)
 }

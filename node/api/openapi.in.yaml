@@ -675,6 +675,16 @@ components:
       in: query
       description: An RFC 3339 time, or a duration back from now such as 10m.
       schema: {type: string}
+    status:
+      name: status
+      in: query
+      description: An HTTP status such as 404, or a class such as 5xx.
+      schema: {type: string}
+    path:
+      name: path
+      in: query
+      description: The start of the paths to include.
+      schema: {type: string}
     step:
       name: step
       in: query

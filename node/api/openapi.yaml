@@ -2507,6 +2507,27 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Lists the platforms that code must be built for, the most common first
       tags: [functions]
+  /v1/requests:
+    get:
+      operationId: requests
+      parameters:
+        - {$ref: '#/components/parameters/app'}
+        - {$ref: '#/components/parameters/function'}
+        - {$ref: '#/components/parameters/status'}
+        - {$ref: '#/components/parameters/path'}
+        - {$ref: '#/components/parameters/since'}
+        - {$ref: '#/components/parameters/limit'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Requests'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the HTTP requests among each node's last 4,096 calls
+      tags: [telemetry]
   /v1/sealing-key/rotate:
     post:
       description: Every voter must be reachable. It is safe to repeat after an error.
@@ -2851,6 +2872,7 @@ components:
       schema: {type: boolean}
     object: {description: KIND or KIND/NAME., in: query, name: object, schema: {type: string}}
     outcome: {in: query, name: outcome, schema: {enum: [ok, refused, denied, failed], type: string}}
+    path: {description: The start of the paths to include., in: query, name: path, schema: {type: string}}
     path.app: {description: The app., in: path, name: app, required: true, schema: {type: string}}
     path.digest:
       description: 'sha256: and the digest in hexadecimal.'
@@ -2936,6 +2958,11 @@ components:
       description: An RFC 3339 time, or a duration back from now such as 10m.
       in: query
       name: since
+      schema: {type: string}
+    status:
+      description: An HTTP status such as 404, or a class such as 5xx.
+      in: query
+      name: status
       schema: {type: string}
     step:
       description: The length of a row in whole minutes, such as 5m. Without it, each version has one row.
@@ -3093,6 +3120,9 @@ components:
         remedy: {type: string}
         severity: {enum: [critical, warning], type: string}
         text: {type: string}
+        version:
+          description: '`version` is the failing version, as APP/NAME:NUMBER, if the alert is about one.'
+          type: string
       required: [severity, text, remedy]
       type: object
     Alias:
@@ -3143,7 +3173,9 @@ components:
     AppFunction:
       description: AppFunction is a function of an AppSpec.
       properties:
-        affinity: {description: Send calls with the same key to the same node., type: boolean}
+        affinity:
+          description: Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.
+          type: string
         artifacts:
           description: '`artifacts` holds the code, at most one artifact per platform.'
           items: {$ref: '#/components/schemas/Artifact'}
@@ -3160,6 +3192,12 @@ components:
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         handler:
           description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
+          type: string
+        health:
+          description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
+          type: string
+        health_host:
+          description: Host name that the health check asks for (default the function's first domain).
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms: {description: How long an idle instance is kept (default 10m)., minimum: 0, type: integer}
@@ -3675,7 +3713,9 @@ components:
     DeployRequest:
       description: DeployRequest is the body of a PUT on a function.
       properties:
-        affinity: {description: Send calls with the same key to the same node., type: boolean}
+        affinity:
+          description: Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.
+          type: string
         artifacts:
           description: '`artifacts` holds the code, at most one artifact per platform.'
           items: {$ref: '#/components/schemas/Artifact'}
@@ -3695,6 +3735,12 @@ components:
           type: string
         handler:
           description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
+          type: string
+        health:
+          description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
+          type: string
+        health_host:
+          description: Host name that the health check asks for (default the function's first domain).
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms: {description: How long an idle instance is kept (default 10m)., minimum: 0, type: integer}
@@ -3872,7 +3918,9 @@ components:
     FunctionSpec:
       description: FunctionSpec defines a version. A zero field selects the default, and the default `runtime` is "go". Responses show the values of `env` as "(redacted)". `max_queued` applies across the cluster if `max` is set, and otherwise per node. The `max_concurrency`, `rate` and `burst` of the "live" version apply to all versions.
       properties:
-        affinity: {description: Send calls with the same key to the same node., type: boolean}
+        affinity:
+          description: Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.
+          type: string
         artifacts:
           description: '`artifacts` holds the code, at most one artifact per platform.'
           items: {$ref: '#/components/schemas/Artifact'}
@@ -3889,6 +3937,12 @@ components:
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         handler:
           description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
+          type: string
+        health:
+          description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
+          type: string
+        health_host:
+          description: Host name that the health check asks for (default the function's first domain).
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms: {description: How long an idle instance is kept (default 10m)., minimum: 0, type: integer}
@@ -4543,12 +4597,21 @@ components:
         error: {type: string}
         function: {type: string}
         keyed: {description: '`keyed` is set if the call had a key.', type: boolean}
+        method:
+          description: '`method`, `path` and `status` are set for an HTTP request. `path` lacks the query.'
+          type: string
         outcome: {type: string}
+        path:
+          description: '`method`, `path` and `status` are set for an HTTP request. `path` lacks the query.'
+          type: string
         queue:
           description: '`queue` is the source of the triggering event, if any. `earlier_attempts` counts that event''s previous deliveries.'
           type: string
         request_id: {type: string}
         start: {format: date-time, type: string}
+        status:
+          description: '`method`, `path` and `status` are set for an HTTP request. `path` lacks the query.'
+          type: integer
         took_ns: {type: integer}
         usage: {$ref: '#/components/schemas/Usage'}
         version: {minimum: 0, type: integer}
@@ -4643,6 +4706,30 @@ components:
       description: ReplayRequest redelivers retained events to a trigger.
       properties: {from: {description: '`from` is "all", or a time in RFC 3339.', type: string}}
       required: [from]
+      type: object
+    Request:
+      description: Request is an HTTP request that a function was asked to serve.
+      properties:
+        app: {type: string}
+        function: {type: string}
+        method: {type: string}
+        path: {description: '`path` is what the function saw, without the query.', type: string}
+        request_id: {type: string}
+        start: {format: date-time, type: string}
+        status: {type: integer}
+        took_ns: {description: '`took_ns` is the time until the response began.', type: integer}
+        version: {minimum: 0, type: integer}
+      required: [request_id, app, function, version, start, method, path, status, took_ns]
+      type: object
+    Requests:
+      description: Requests lists HTTP requests, the newest first.
+      properties:
+        items: {items: {$ref: '#/components/schemas/Request'}, type: array}
+        missing:
+          description: '`missing` names the nodes that did not respond. The requests that entered there are not listed.'
+          items: {type: string}
+          type: array
+      required: [items]
       type: object
     Resend: {description: Resend indicates whether a failed call may be retried., type: string}
     Revision:

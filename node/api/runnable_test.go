@@ -66,8 +66,8 @@ func TestDeployThatNoNodeHasTheLabelsForSaysWhichLack(t *testing.T) {
 		t.Errorf("got %s\nwant %s", w.Body, want)
 	}
 	n.label("two", map[string]string{"disk": "ssd", "zone": "a"})
-	w = do(s, "PUT", echoPath, n.deployer, deployable("go", `"node_selector":{"disk":"ssd"},"affinity":true,`))
-	if got := w.Body.String(); w.Code != http.StatusCreated || !strings.Contains(got, `"node_selector":{"disk":"ssd"},"affinity":true`) ||
+	w = do(s, "PUT", echoPath, n.deployer, deployable("go", `"node_selector":{"disk":"ssd"},"affinity":"key",`))
+	if got := w.Body.String(); w.Code != http.StatusCreated || !strings.Contains(got, `"node_selector":{"disk":"ssd"},"affinity":"key"`) ||
 		!strings.Contains(got, "only 1 of 2 nodes can run it (two); one: no label disk=ssd") {
 		t.Errorf("status %d: %s", w.Code, got)
 	}

@@ -19,7 +19,9 @@ func setAll(t *testing.T, settings setting.List) {
 	t.Helper()
 	for _, s := range settings {
 		text := map[string]string{"bool": "true", "int": "7", "duration": "7s", "size": "70MiB", "map": "a=b"}[s.Type()]
-		if s.Choices != nil {
+		if special := map[string]string{"health": "/up", "affinity": "header:X-Id"}[s.Name]; special != "" {
+			text = special
+		} else if s.Choices != nil {
 			text = s.Choices[len(s.Choices)-1]
 		} else if text == "" {
 			text = "a.example"
@@ -52,7 +54,7 @@ func TestEveryFunctionSettingIsStoredAndShown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantSet(t, cfg, "env_names", "sealed_env", "inventory", "network_restricted")
+	wantSet(t, cfg, "env_names", "sealed_env", "inventory", "network_restricted", "affinity_cookie")
 	cfg.EnvNames, spec.Env["a"] = []string{"a"}, wire.Redacted
 	if diff := cmp.Diff(spec, SpecOf(cfg)); diff != "" {
 		t.Errorf("sent (-) and shown (+) differ:\n%s", diff)

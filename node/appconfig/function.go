@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -49,6 +50,14 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "job", Value: &c.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
 		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Help: "maximum time for an instance to start (default 10s, or 30s for http and lambda)"},
 		{Name: "stopTimeout", Value: (*setting.Millis)(&c.StopTimeoutMs), Help: "time that an instance gets to exit before it is killed: up to 5m (default 10s)"},
+		{
+			Name: "health", Value: &c.Health, Validate: matching(healthSyntax, "a path such as /up, or none"), Keywords: setting.Schema{"pattern": healthSyntax.String()},
+			Help: "path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK",
+		},
+		{
+			Name: "healthHost", Value: &c.HealthHost, Validate: matching(hostSyntax, "a host name"), Keywords: setting.Schema{"pattern": hostSyntax.String()},
+			Help: "host name that the health check asks for (default the function's first domain)",
+		},
 		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Default: setting.Millis(state.DefaultIdleTTL.Milliseconds()).String(), Help: "how long an idle instance is kept"},
 		{Name: "idempotent", Value: &c.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
 
@@ -72,7 +81,48 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 				"additionalProperties": setting.Schema{"type": []string{"string", "number", "boolean"}, "pattern": "^[A-Za-z0-9_./-]{0,63}$"},
 			},
 		},
-		{Name: "affinity", Value: &c.Affinity, Help: "send calls with the same key to the same node"},
+		{
+			Name: "affinity", Value: affinity(c), Validate: affinity(new(clusterpb.VersionConfig)).Set,
+			Keywords: setting.Schema{"type": []string{"string", "boolean"}, "pattern": affinitySyntax.String()},
+			Help:     "cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node",
+		},
+	}
+}
+
+var (
+	affinitySyntax = regexp.MustCompile(`^(cookie|header:[A-Za-z0-9-]+|key|true|false)$`)
+	healthSyntax   = regexp.MustCompile(`^(/[!-~]*|none)$`)
+	hostSyntax     = regexp.MustCompile(`^[A-Za-z0-9_.:-]+$`)
+)
+
+func matching(syntax *regexp.Regexp, want string) func(string) error {
+	return func(text string) error {
+		if !syntax.MatchString(text) {
+			return fmt.Errorf("%q is not %s", text, want)
+		}
+		return nil
+	}
+}
+
+// affinity accepts true for key. A header implies affinity by key, because its value is one.
+func affinity(c *clusterpb.VersionConfig) setting.Text {
+	return setting.Text{
+		Get: func() string {
+			switch {
+			case c.AffinityCookie:
+				return "cookie"
+			case c.AffinityHeader != "":
+				return "header:" + c.AffinityHeader
+			case c.Affinity:
+				return "key"
+			}
+			return ""
+		},
+		Set: func(text string) error {
+			_, c.AffinityHeader, _ = strings.Cut(text, ":")
+			c.Affinity, c.AffinityCookie = text != "cookie" && text != "false", text == "cookie"
+			return matching(affinitySyntax, "cookie, header:NAME or key")(text)
+		},
 	}
 }
 

@@ -141,6 +141,21 @@ func (c *Client) History(ctx context.Context, query wire.HistoryQuery) (*wire.Hi
 	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/history", values), nil, &out, true)
 }
 
+// Requests returns the HTTP requests among the calls that the nodes still remember.
+func (c *Client) Requests(ctx context.Context, query wire.RequestQuery) (*wire.Requests, error) {
+	values := url.Values{}
+	setString(values, "app", query.App)
+	setString(values, "function", query.Function)
+	setString(values, "status", query.Status)
+	setString(values, "path", query.Path)
+	setTime(values, "since", query.Since)
+	if query.Limit > 0 {
+		values.Set("limit", strconv.Itoa(query.Limit))
+	}
+	var out wire.Requests
+	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/requests", values), nil, &out, true)
+}
+
 // logsPath returns the path and query of a log request.
 func logsPath(query wire.LogQuery) string {
 	app := query.App

@@ -41,6 +41,8 @@ var files embed.FS
 // Config holds the dependencies of a Console. All are required.
 type Config struct {
 	API http.Handler
+	// APIPort is the port on which this node serves routes.
+	APIPort string
 	// Check returns why a token is not accepted, or nil.
 	Check  func(token string) error
 	Now    func() time.Time
@@ -117,8 +119,9 @@ type page struct {
 // request is a request of a person who has signed in.
 type request struct {
 	*http.Request
-	api *client.Client
-	now time.Time
+	api     *client.Client
+	apiPort string
+	now     time.Time
 
 	loading sync.WaitGroup
 }
@@ -159,7 +162,7 @@ func (c *Console) signedIn(build func(*request) (*page, error)) http.Handler {
 			if err != nil {
 				return nil, err
 			}
-			return build(&request{Request: r, api: api, now: c.cfg.Now()})
+			return build(&request{Request: r, api: api, apiPort: c.cfg.APIPort, now: c.cfg.Now()})
 		}()
 		if err != nil {
 			p = &page{template: "error", status: statusOf(err), Title: http.StatusText(statusOf(err)), Tone: "bad", Data: err}

@@ -5,7 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/node/client"
@@ -44,14 +47,18 @@ func function(r *request) (*page, error) {
 		return nil, err
 	}
 	var d struct {
-		Traffic  traffic
-		Function *functionRow
-		All      part[[]wire.Version]
-		Triggers part[[]wire.Trigger]
-		Scan     part[wire.Scan]
-		Logs     part[[]wire.LogLine]
-		Jobs     part[wire.Invocations]
-		Versions []versionRow
+		Traffic   traffic
+		Function  *functionRow
+		All       part[[]wire.Version]
+		Triggers  part[[]wire.Trigger]
+		Scan      part[wire.Scan]
+		Logs      part[[]wire.LogLine]
+		Jobs      part[wire.Invocations]
+		Requests  part[wire.Requests]
+		Versions  []versionRow
+		Addresses []address
+		// Status, Path and Search are the reader's filters.
+		Status, Path, Search string
 	}
 	d.Traffic.load(r, app, name)
 	load(r, &d.All, func(ctx context.Context) ([]wire.Version, error) { return r.api.Versions(ctx, app, name) })
@@ -62,9 +69,14 @@ func function(r *request) (*page, error) {
 			return value(r.api.Invocations(ctx, wire.InvocationQuery{App: app, Function: name, Running: true}))
 		})
 	}
-	r.logs(&d.Logs, wire.LogQuery{App: app, Function: name, Tail: 40, Since: r.now.Add(-24 * time.Hour)})
+	d.Status, d.Path, d.Search = r.Form.Get("status"), r.Form.Get("path"), r.Form.Get("search")
+	load(r, &d.Requests, func(ctx context.Context) (wire.Requests, error) {
+		return value(r.api.Requests(ctx, wire.RequestQuery{App: app, Function: name, Status: d.Status, Path: d.Path, Limit: 15}))
+	})
+	r.logs(&d.Logs, wire.LogQuery{App: app, Function: name, Text: d.Search, Tail: 40, Since: r.now.Add(-24 * time.Hour)})
 	r.loading.Wait()
 
+	d.Addresses = addresses(net.JoinHostPort((&url.URL{Host: r.Host}).Hostname(), r.apiPort), d.Triggers.V)
 	d.Function = d.Traffic.rank([]wire.Function{*f})[0]
 	slices.SortFunc(d.All.V, func(a, b wire.Version) int { return cmp.Compare(b.Number, a.Number) })
 	for _, v := range d.All.V {
@@ -89,6 +101,34 @@ func function(r *request) (*page, error) {
 		p.Title, p.Tone = fmt.Sprintf("Version %d of %s is failing.", f.Live, d.Function), "bad"
 	}
 	return p, nil
+}
+
+// address is where a route serves a function. Link is empty unless a browser can open it as it is.
+type address struct{ Text, Link string }
+
+// addresses lists the routes on their domains, or else on host.
+func addresses(host string, triggers []wire.Trigger) (all []address) {
+	for _, t := range triggers {
+		if t.Route == "" {
+			continue
+		}
+		method, path, _ := strings.Cut(t.Route, "/") // $default has neither
+		if method = strings.TrimPrefix(method, "$default"); strings.HasPrefix(path, "{") && strings.HasSuffix(path, "*}") {
+			path = ""
+		}
+		hosts := t.Domains
+		if len(hosts) == 0 {
+			hosts = []string{host + "/app/" + t.App}
+		}
+		for _, host := range hosts {
+			a := address{Text: method + host + "/" + path}
+			if t.Auth == "public" && (method == "" || method == "GET ") && !strings.ContainsAny(a.Text, "{*") {
+				a.Link = "//" + host + "/" + path
+			}
+			all = append(all, a)
+		}
+	}
+	return first(all, overviewRows)
 }
 
 func (r *request) logs(into *part[[]wire.LogLine], query wire.LogQuery) {

@@ -42,7 +42,7 @@ func overview(r *request) (*page, error) {
 		if at := slices.IndexFunc(f.Aliases, func(a wire.Alias) bool { return a.Name == "live" }); at >= 0 {
 			d.Traffic.mark(f.Aliases[at].Updated, fmt.Sprint(f.Name, ":", f.Live))
 		}
-		if f.Failing && d.Failing == nil {
+		if d.Failing == nil && headlines(f, d.Status.V.Problems) {
 			d.Failing = f
 		}
 	}
@@ -67,6 +67,14 @@ func overview(r *request) (*page, error) {
 		p.Title, p.Tone = fmt.Sprintf("Everything works, with %s.", plural(len(problems), "warning")), "warn"
 	}
 	return p, nil
+}
+
+// headlines reports whether the page's title can be about a function. A critical problem decides it.
+func headlines(f *functionRow, problems []wire.Alert) bool {
+	if len(problems) > 0 && problems[0].Severity == wire.Critical {
+		return problems[0].Version == fmt.Sprint(f, ":", f.Live)
+	}
+	return f.Failing
 }
 
 func first[T any](all []T, n int) []T { return all[:min(len(all), n)] }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -66,6 +67,31 @@ func (in *Inspector) ownRecord(req recordRequest) *invoke.Record {
 	return &record
 }
 
+// Requests merges the recent HTTP requests of the nodes that respond.
+func (in *Inspector) Requests(ctx context.Context, q wire.RequestQuery) wire.Requests {
+	results := in.requests.Live(ctx, q)
+	all := []wire.Request{}
+	for _, r := range results {
+		all = append(all, r.Reply...)
+	}
+	slices.SortFunc(all, func(a, b wire.Request) int { return b.Start.Compare(a.Start) })
+	return wire.Requests{Items: all[:min(len(all), q.Limit)], Missing: query.Missing(results)}
+}
+
+func (in *Inspector) ownRequests(q wire.RequestQuery) (all []wire.Request) {
+	status, path := strings.TrimSuffix(q.Status, "xx"), "/"+strings.TrimPrefix(q.Path, "/")
+	for _, r := range in.cfg.Records.Latest(q.Limit, func(r *invoke.Record) bool {
+		return r.Method != "" && cmp.Or(q.App, r.App) == r.App && cmp.Or(q.Function, r.Function) == r.Function &&
+			!r.Start.Before(q.Since) && strings.HasPrefix(r.Path, path) && strings.HasPrefix(strconv.Itoa(r.Status), status)
+	}) {
+		all = append(all, wire.Request{
+			RequestID: r.RequestID, App: r.App, Function: r.Function, Version: r.Version, Start: r.Start.UTC(),
+			Method: r.Method, Path: r.Path, Status: r.Status, Took: r.Took,
+		})
+	}
+	return all
+}
+
 // failingVersions reports the worst of the failing versions that an alias points to. If a
 // version fails only on some nodes, it reports those instead.
 func (in *Inspector) failingVersions(ctx context.Context) (all []wire.Alert) {
@@ -84,7 +110,7 @@ func (in *Inspector) failingVersions(ctx context.Context) (all []wire.Alert) {
 		}
 		a := wire.Alert{
 			Severity: wire.Critical, Text: fmt.Sprintf("%s:%d failed %d of %d calls in the last five minutes", f.Key(), number, r.Errors, r.Calls),
-			Remedy: fmt.Sprintf("see `covey invocation list %s --failed`", f.Key()),
+			Remedy: fmt.Sprintf("see `covey invocation list %s --failed`", f.Key()), Version: fmt.Sprintf("%s:%d", f.Key(), number),
 		}
 		if live := f.Alias(state.Live); live.Version == number && len(f.Versions) > 1 && now.Sub(live.Updated) < time.Hour {
 			a.Remedy += fmt.Sprintf("; it went live within the last hour, so consider `covey rollback %s`", f.Key())

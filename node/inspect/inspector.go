@@ -74,6 +74,7 @@ type Inspector struct {
 	usage    *query.Query[string, []usage.Row]
 	history  *query.Query[wire.HistoryQuery, history.Part]
 	record   *query.Query[recordRequest, *invoke.Record]
+	requests *query.Query[wire.RequestQuery, []wire.Request]
 	access   *query.Query[state.FunctionKey, access.Record]
 	outliers *query.Query[struct{}, []scheduler.Outlier]
 	logs     *query.Stream[wire.LogQuery, wire.LogLine]
@@ -92,6 +93,7 @@ func New(cfg Config) *Inspector {
 	in.usage = query.New(c, "Usage", query.Member, query.Timeout, always(cfg.Journal.Rows))
 	in.history = query.New(c, "History", query.Member, query.Timeout, always(cfg.History.Query))
 	in.record = query.New(c, "Explain", query.Member, query.Timeout, always(in.ownRecord))
+	in.requests = query.New(c, "Requests", query.Member, query.Timeout, always(in.ownRequests))
 	in.access = query.New(c, "Access", query.Member, query.Timeout, always(cfg.Access.Of))
 	in.outliers = query.New(c, "Outliers", query.Member, query.Timeout, always(func(struct{}) []scheduler.Outlier { return cfg.Traffic.Outliers() }))
 	in.logs = query.NewStream(c, "Logs", query.Member, in.ownLogs)

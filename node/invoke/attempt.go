@@ -58,6 +58,9 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 		case refused:
 		}
 		last = err
+		if (r.call.Session != 0 || d.Reason == scheduler.ReasonSession) && errors.Is(err, executor.ErrQueueFull) {
+			return nil, r.noNodeError(err) // another instance would lose the session
+		}
 		if r.call.Queue != "" && errors.Is(err, executor.ErrQueueFull) {
 			r.saturated = true
 		}
@@ -123,6 +126,9 @@ func (r *run) place(hops int, exclude, crowded []state.NodeID) (scheduler.Decisi
 		Version: r.target.version, Assignment: r.target.assignment,
 		Local: r.path.load(r.target), Hops: hops, Key: r.key, Exclude: exclude, Overloaded: crowded,
 		Avoid: r.avoid, Saturated: r.saturated, Now: time.Now(),
+	}
+	if r.session != nil {
+		r.query.Pinned = r.session.node
 	}
 	return r.path.cfg.Placer.Place(&r.query)
 }

@@ -31,6 +31,9 @@ func (r *run) proxy(ctx context.Context) (*plugins.Result, error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	resp, err := r.attempt(ctx)
+	if err == nil && r.session != nil && resp.FunctionError == nil {
+		r.tagResponse(resp)
+	}
 	if err != nil || resp.Stream == nil {
 		cancel()
 		return resp, err

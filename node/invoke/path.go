@@ -1,10 +1,13 @@
 package invoke
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -23,7 +26,7 @@ import (
 )
 
 // maxWait is the time allowed for queuing, cold starts and retries if the caller sets
-// no deadline.
+// no deadline. A long start timeout extends it.
 const maxWait = 60 * time.Second
 
 // slowCall is the duration from which a call is notable.
@@ -56,7 +59,7 @@ type Remote interface {
 	Call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error)
 }
 
-// Config holds the dependencies of a Path. All fields except Logs, Notable and Tracer are required.
+// Config holds the dependencies of a Path. All fields except Logs, Notable, Status and Tracer are required.
 type Config struct {
 	Self state.NodeID
 	View func() *state.View
@@ -75,6 +78,8 @@ type Config struct {
 	// Logs returns the last lines of a call that ran on this node.
 	Logs  func(key state.FunctionKey, requestID string) []byte
 	Clock clock.Clock
+	// Status returns the HTTP status for one of Invoke's errors. The default is always 500.
+	Status func(error) int
 	// Tracer exports the spans of each invocation that entered here.
 	Tracer *otlp.Exporter
 }
@@ -110,6 +115,9 @@ func NewPath(cfg Config) (*Path, error) {
 	need("Clock", cfg.Clock != nil)
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("configure invocation path: %w", err)
+	}
+	if cfg.Status == nil {
+		cfg.Status = func(error) int { return http.StatusInternalServerError }
 	}
 	traffic := newTraffic(cfg.View)
 	traffic.outliers = cfg.Placer.Outliers
@@ -157,8 +165,9 @@ func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
 	rec := r.record(resp, err)
 	r.endSpan(&rec, resp, err)
 	if r.target != nil {
-		r.target.counts.entered(r, resp, err, rec.Took)
-		if failed := failed(resp, err); (failed || rec.Took >= slowCall) && p.cfg.Notable != nil {
+		failed := rec.Outcome != "ok" && !errors.Is(err, plugins.ErrCanceled)
+		r.target.counts.entered(r, resp, failed, rec.Took)
+		if (failed || rec.Took >= slowCall) && p.cfg.Notable != nil {
 			p.cfg.Notable(rec, failed)
 		}
 	}
@@ -189,7 +198,8 @@ type run struct {
 	call     plugins.Call // a copy, which each attempt updates
 	start    time.Time
 	target   *target
-	key      uint64 // hash of the request's key, 0 for none
+	key      uint64   // hash of the request's key, 0 for none
+	session  *session // nil unless a web app has affinity
 	attempts []AttemptRecord
 	span     *otlp.Span // nil unless the call is traced
 	// avoid is the node on which an event last failed. saturated means that a node has
@@ -215,6 +225,9 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	}
 	if ver.Config.GetJob() && r.call.Queue == "" {
 		return nil, fmt.Errorf("%w: start %s with `covey invoke --async` or a trigger", plugins.ErrJob, ver.Key)
+	}
+	if r.call.Proxied && hasSessions(ver) {
+		ver = r.resume(view, ver)
 	}
 	r.target = p.tables.find(view, ver)
 	r.span = p.cfg.Tracer.Start(&r.call, uint64(ver.Key.Number), r.start)
@@ -296,7 +309,8 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 // finalDeadline returns the caller's deadline, or else one that allows for maxWait plus
 // the function's timeout.
 func (r *run) finalDeadline() time.Time {
-	d := r.start.Add(r.target.timeout + maxWait)
+	start := time.Duration(r.target.version.Config.GetStartTimeoutMs()) * time.Millisecond
+	d := r.start.Add(r.target.timeout + max(maxWait, start+maxWait/2))
 	if own := r.call.Deadline; !own.IsZero() && own.Before(d) {
 		return own
 	}
@@ -337,16 +351,37 @@ func (r *run) record(resp *plugins.Result, err error) Record {
 	if r.target != nil {
 		rec.Version = uint64(r.target.version.Key.Number)
 	}
+	if method := r.call.Attributes.Get(plugins.AttributeMethod); method != "" {
+		path, _, _ := strings.Cut(r.call.Attributes.Get(plugins.AttributePath), "?") // a query may hold secrets
+		line := fmt.Sprintf("%.20s /%.*s", method, maxRecordedPath, strings.TrimPrefix(path, "/"))
+		rec.Method, rec.Path, _ = strings.Cut(line, " ")
+		rec.Status = r.status(resp, err)
+	}
 	switch {
 	case err != nil:
 		rec.Outcome, rec.Error = "error", err.Error()
 	case resp.FunctionError != nil:
 		rec.Outcome, rec.Error = "function_error", resp.FunctionError.Error()
+	case rec.Status >= http.StatusInternalServerError:
+		rec.Outcome, rec.Error = OutcomeStatus, fmt.Sprintf("%s %s returned %d %s", rec.Method, rec.Path, rec.Status, http.StatusText(rec.Status))
 	}
 	if resp != nil {
 		rec.BytesOut, rec.Usage = int64(len(resp.Body)), resp.Usage
 	}
 	return rec
+}
+
+// status returns the status that an HTTP client gets.
+func (r *run) status(resp *plugins.Result, err error) int {
+	switch {
+	case err != nil:
+		return r.path.cfg.Status(err)
+	case resp.FunctionError == nil:
+		return cmp.Or(int(resp.Status), http.StatusOK)
+	case r.call.Proxied:
+		return http.StatusBadGateway
+	}
+	return http.StatusInternalServerError
 }
 
 // keyOf hashes a call's key to a nonzero value. The hash must be stable across nodes

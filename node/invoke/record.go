@@ -8,6 +8,12 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
+// OutcomeStatus is the outcome of an HTTP request that the function answered with 500 or more.
+const OutcomeStatus = "http_error"
+
+// maxRecordedPath limits the path in a record.
+const maxRecordedPath = 200
+
 // Record describes an invocation for `covey explain`: where it ran and why, whether it
 // was cold, and how long each step took.
 type Record struct {
@@ -20,6 +26,10 @@ type Record struct {
 	// deliveries on any node.
 	Queue   string `json:"queue,omitempty"`
 	Earlier uint32 `json:"earlier_attempts,omitempty"`
+	// Method, Path and Status are set for an HTTP request. Path lacks the query.
+	Method string `json:"method,omitempty"`
+	Path   string `json:"path,omitempty"`
+	Status int    `json:"status,omitempty"`
 	// Keyed is set if the call had a key. The key is not stored, because it may contain
 	// personal data.
 	Keyed    bool            `json:"keyed,omitempty"`
@@ -92,4 +102,16 @@ func (rs *Records) Find(id string) (Record, bool) {
 		return Record{}, false
 	}
 	return rs.ring[at], true
+}
+
+// Latest returns up to limit records that match, the last to finish first.
+func (rs *Records) Latest(limit int, match func(*Record) bool) (found []Record) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for i, n := 1, len(rs.ring); i <= n && len(found) < limit; i++ {
+		if r := &rs.ring[(rs.next-i+n)%n]; match(r) {
+			found = append(found, *r)
+		}
+	}
+	return found
 }

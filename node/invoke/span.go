@@ -3,6 +3,7 @@ package invoke
 import (
 	"cmp"
 	"errors"
+	"strconv"
 
 	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/plugins"
@@ -30,6 +31,8 @@ func (r *run) endSpan(rec *Record, resp *plugins.Result, err error) {
 		o.ErrorType = "platform_error"
 	case resp.FunctionError != nil:
 		o.ErrorType = cmp.Or(resp.FunctionError.Type, "function_error")
+	case rec.Outcome == OutcomeStatus:
+		o.ErrorType = strconv.Itoa(rec.Status)
 	}
 	r.span.End(o)
 }

@@ -3,6 +3,7 @@ package invoke
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,10 +101,29 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 		share = capped(share, entered, ver.Config)
 	}
 	spec.Queue, spec.Max, spec.Min, spec.Capped = share.Queue, share.Max, share.Provisioned, limited
+	spec.Replaced = spec.Runtime == plugins.RuntimeHTTP && replaced(view, ver)
 	if ver.Config.GetJob() {
 		spec.Queue = 0 // jobs wait in the broker, where any node can take them
 	}
 	return spec, true
+}
+
+// replaced reports whether a deploy or a rollback has passed over a version, so that no alias or
+// trigger leads to it.
+func replaced(view *state.View, ver *state.Version) bool {
+	f := view.Function(ver.Key.App, ver.Key.Function)
+	if f == nil {
+		return true
+	}
+	if f.Aliased(ver.Key.Number) || !slices.ContainsFunc(f.Aliases, func(a *state.Alias) bool { return a.Updated.After(ver.Created) }) {
+		return false
+	}
+	for t := range view.FunctionTriggers(f.Key()) {
+		if to, err := view.Resolve(ver.Key.App, ver.Key.Function, t.GetQualifier(), 0); err == nil && to.Key == ver.Key {
+			return false
+		}
+	}
+	return true
 }
 
 // BaseSpec is SpecOn without the node's share, so ver need not be in the view.
@@ -128,6 +148,9 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		StopTimeout:  cmp.Or(time.Duration(c.GetStopTimeoutMs())*time.Millisecond, state.DefaultStopTimeout),
 		Entrypoint:   c.GetEntrypoint(),
 		Scratch:      int64(c.GetScratchBytes()),
+		Health:       c.GetHealth(),
+		HealthHost:   c.GetHealthHost(),
+		Sessions:     hasSessions(ver),
 		Concurrency:  int(c.GetConcurrency()),
 		Source:       ver,
 		Revision:     view.SecretsRevision(ver),

@@ -20,8 +20,8 @@ import (
 
 // Counts holds the monotonic counters of one version on one node.
 type Counts struct {
-	// Calls counts finished calls that entered here. Errors counts function and
-	// platform failures among them, but not client disconnects.
+	// Calls counts finished calls that entered here. Errors counts failures and
+	// 5xx responses among them, but not client disconnects.
 	Calls, Errors uint64
 	// Cold calls waited for an instance to start; Forwarded ones ran elsewhere.
 	Cold, Forwarded uint64
@@ -159,15 +159,10 @@ func (c *counters) read() Counts {
 	}
 }
 
-// failed reports whether a call counts as an error.
-func failed(resp *plugins.Result, err error) bool {
-	return resp != nil && resp.FunctionError != nil || err != nil && !errors.Is(err, plugins.ErrCanceled)
-}
-
 // entered counts a finished call that entered here.
-func (c *counters) entered(r *run, resp *plugins.Result, err error, took time.Duration) {
+func (c *counters) entered(r *run, resp *plugins.Result, failed bool, took time.Duration) {
 	c.times.add(took)
-	if failed(resp, err) {
+	if failed {
 		c.errors.Add(1)
 	}
 	if resp != nil {

@@ -171,7 +171,7 @@ func TestCountingAllocatesNothing(t *testing.T) {
 	resp := &plugins.Result{Node: "node-b", Cold: true}
 	var c counters
 	if n := testing.AllocsPerRun(100, func() {
-		c.entered(r, resp, nil, 3*time.Millisecond)
+		c.entered(r, resp, false, 3*time.Millisecond)
 		c.ranHere(nil)
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
@@ -186,7 +186,7 @@ func BenchmarkCount(b *testing.B) {
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			c.entered(r, resp, nil, 3*time.Millisecond)
+			c.entered(r, resp, false, 3*time.Millisecond)
 			c.ranHere(nil)
 		}
 	})

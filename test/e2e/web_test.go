@@ -127,8 +127,10 @@ func TestIntegrationWebApps(t *testing.T) {
 	t.Run("revocation", func(t *testing.T) { testRevocation(t, c) })
 	t.Run("cookies", func(t *testing.T) { testCookies(t, c) })
 	t.Run("other ways to call", func(t *testing.T) { testOtherCalls(t, c, sites[1]) })
+	t.Run("errors are listed", func(t *testing.T) { testErrorsAreListed(t, c, sites) })
 	t.Run("POST is never resent", func(t *testing.T) { testNoResend(t, c, sites) })
 	t.Run("timeouts and deploys", func(t *testing.T) { testLongLived(t, c, sites[1]) })
+	t.Run("sessions", func(t *testing.T) { testSessions(t, c) })
 }
 
 // transcript is what the client and the server saw of one exchange.
@@ -361,10 +363,6 @@ func testLongLived(t *testing.T, c *cluster, s site) {
 	if err := echo(first, 1); err != nil {
 		t.Errorf("a WebSocket did not get its timeout to finish after a deploy: %v", err)
 	}
-	hung := s.instance(t)
-	if s.expect(t, "GET", "hang", nil, "504 "); s.instance(t) == hung {
-		t.Error("an unresponsive instance was not replaced")
-	}
 	// On a busy machine any request may miss so short a timeout, hence the retries.
 	var second *websocket.Conn
 	testenv.Eventually(t, "a silent WebSocket outlasts the timeout and the idle TTL", func() (err error) {
@@ -376,9 +374,23 @@ func testLongLived(t *testing.T, c *cluster, s site) {
 		return echo(second, 1)
 	})
 	defer second.Close()
+	s.expect(t, "GET", "hang", nil, "504 ")
+	_ = second.SetDeadline(time.Now().Add(1500 * time.Millisecond)) // a condemned instance would have one more timeout
+	_, _ = second.Read(make([]byte, 1))
+	if err := echo(second, 1); err != nil {
+		t.Errorf("another client's slow request ended a WebSocket: %v", err)
+	}
 	c.deploySite(t, "shop")
 	_ = second.SetDeadline(time.Now().Add(testenv.Timeout))
 	if _, err := second.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("a WebSocket of a replaced version ended with %v, want EOF", err)
 	}
+	_ = first.Close()
+	testenv.Eventually(t, "replaced versions stop long before their idle TTL", func() error {
+		f, err := c.client().Function(t.Context(), "shop", "web")
+		if err == nil && slices.ContainsFunc(f.Placements, func(p wire.Placement) bool { return p.Version != f.Live && p.Instances > 0 }) {
+			err = fmt.Errorf("it has %+v", f.Placements)
+		}
+		return err
+	})
 }

@@ -2,6 +2,7 @@
 package statetest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +62,7 @@ func (c *Cluster) Do(cmd *clusterpb.Command) *clusterpb.Result {
 func (c *Cluster) Node(id state.NodeID) {
 	c.t.Helper()
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
-		Id: string(id), Name: string(id), Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"},
+		Id: string(id), Name: string(id), Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go", "http"},
 		SandboxLevel: 3, FeatureLevel: state.FeatureLevel, PeerAddress: "127.0.0.1:1", ApiAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
 	}}}})
 }
@@ -73,7 +74,7 @@ func (c *Cluster) Deploy(app, name string, config *clusterpb.VersionConfig) {
 	if config == nil {
 		config = &clusterpb.VersionConfig{}
 	}
-	config.Runtime = "go"
+	config.Runtime = cmp.Or(config.Runtime, "go")
 	config.Artifacts = []*clusterpb.Artifact{{Os: "linux", Arch: "amd64", Digest: "sha256:" + strings.Repeat("ab", 32), Size: 10}}
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: app, Name: name, Config: state.WithDefaults(config)}}})
 }

@@ -108,7 +108,7 @@ needs neither.
 	add("events", sourceCommands{sess}.commands()...)
 	add("events", objectCommands{sess}.command(), itemCommands{sess}.command(), backlogCommands{sess}.dlqCommand(),
 		group("events", "Watch events and inspect backlogs", messageCommands{sess}.tailCommand(), backlogCommands{sess}.backlogCommand()))
-	add("monitoring", consoleCommand(sess), topCommand(sess), historyCommand(sess), logsCommand(sess), explainCommand(sess), auditCommand(sess), usageCommand(sess))
+	add("monitoring", consoleCommand(sess), topCommand(sess), historyCommand(sess), requestsCommand(sess), logsCommand(sess), explainCommand(sess), auditCommand(sess), usageCommand(sess))
 	add("cluster", startCommand(sess), devCommand(sess))
 	add("cluster", nodeCommands{sess}.commands()...)
 	add("cluster", doctorCommand(sess), loginCommand(sess), contextCommand(sess), caCommand(sess))

@@ -156,7 +156,8 @@ func startAdvice(output string) string {
 	for _, known := range [][2]string{
 		{`No module named`, "If that is a package, list it in requirements.txt or pyproject.toml."},
 		{`Cannot find (module|package) '[^./]`, `List that package under "dependencies" in package.json; "devDependencies" are not installed.`},
-		{`(?i)read-only file system`, "A function's code is read-only. Write to /tmp instead."},
+		{`(?i)read-only file system`, "A function's code is read-only. /tmp is writable, but its files are lost when the instance stops.\n" +
+			"Keep data in a table, a bucket or PostgreSQL."},
 	} {
 		if regexp.MustCompile(known[0]).MatchString(output) {
 			return known[1] + "\n"

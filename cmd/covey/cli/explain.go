@@ -70,6 +70,9 @@ func timeline(w io.Writer, r *wire.Record, names map[string]string) error {
 	t := newTable("request", r.RequestID)
 	t.row("function", fmt.Sprintf("%s/%s:%d", r.App, r.Function, r.Version))
 	t.row("caller", r.Caller)
+	if r.Method != "" {
+		t.row("http", fmt.Sprintf("%s %s, status %d", r.Method, r.Path, r.Status))
+	}
 	if r.Queue != "" {
 		t.row("queue", fmt.Sprintf("%s, attempt %d", r.Queue, r.EarlierAttempts+1))
 	}
@@ -223,6 +226,7 @@ func reasonText(reason string) string {
 		"last-hop": "the call could not be forwarded again",
 		"only":     "no other eligible node remained",
 		"key":      "the call's key maps to this node",
+		"session":  "the client's cookie or header names an instance on this node",
 		"job":      "a job runs on the node that took it from the queue",
 		"probe":    "the function had been failing on this node, and the call tested whether it has recovered",
 		"wait":     "no node had free memory, so the call waited on the receiving node",

@@ -65,14 +65,24 @@ func (g functionCommands) showCommand() *cobra.Command {
 			if g.json() {
 				return g.printJSON(f)
 			}
-			return g.showFunction(f)
+			triggers, _ := c.Triggers(cmd.Context(), app, name) // the rest is useful without them
+			var addresses []string
+			for _, t := range triggers {
+				if t.Route != "" {
+					addresses = append(addresses, routeAddress(c, app, t.Route, t.Domains))
+				}
+			}
+			return g.showFunction(f, addresses...)
 		}),
 	}
 }
 
 // showFunction prints a function's settings and instances.
-func (g functionCommands) showFunction(f *wire.Function) error {
+func (g functionCommands) showFunction(f *wire.Function, addresses ...string) error {
 	t := newTable("function", f.App+"/"+f.Name)
+	for _, address := range addresses {
+		t.row("address", address)
+	}
 	t.row("latest", f.Latest)
 	for _, alias := range f.Aliases {
 		t.row("alias "+alias.Name, aliasTarget(alias))

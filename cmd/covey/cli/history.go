@@ -48,6 +48,42 @@ the app. It covers the last hour by default, and at most the last day.`,
 	return cmd
 }
 
+// requestsCommand is `covey requests`.
+func requestsCommand(sess *session) *cobra.Command {
+	var query wire.RequestQuery
+	cmd := &cobra.Command{
+		Use: "requests [[APP/]NAME]", Short: "List recent HTTP requests by status and path",
+		Long: `List the HTTP requests of a function or the app, the newest first. Each node remembers its
+last 4,096 calls. For the failures of a whole day, see covey invocation list --failed.`,
+		Example: "  covey requests\n  covey requests shop/site --status 5xx --path /api/",
+		Args:    between(0, 1, "NAME"),
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+			if query.App = sess.appName; len(args) == 1 {
+				if query.App, query.Function, err = sess.parseName(args[0]); err != nil {
+					return err
+				}
+			}
+			found, err := c.Requests(cmd.Context(), query)
+			if err != nil {
+				return fmt.Errorf("list requests: %w", err)
+			}
+			if len(found.Missing) > 0 {
+				sess.say("warning: no response from %s, so the requests that entered there are missing", strings.Join(found.Missing, ", "))
+			}
+			t := newTable("TIME", "FUNCTION", "STATUS", "TOOK", "REQUEST ID", "REQUEST")
+			for _, r := range found.Items {
+				t.row(r.Start, fmt.Sprintf("%s/%s:%d", r.App, r.Function, r.Version), r.Status, estimate(r.Took), r.RequestID, r.Method+" "+r.Path)
+			}
+			return sess.printTable(t, found.Items)
+		}),
+	}
+	sinceFlag(cmd, &query.Since)
+	limitFlag(cmd, &query.Limit, 100)
+	cmd.Flags().StringVar(&query.Status, "status", "", "a status such as 404, or a class such as 5xx")
+	cmd.Flags().StringVar(&query.Path, "path", "", "the start of the path, as the function sees it")
+	return cmd
+}
+
 // estimate rounds a duration to two digits.
 func estimate(d time.Duration) string {
 	unit := time.Microsecond

@@ -147,6 +147,9 @@ func (r *release) build(ctx context.Context) (err error) {
 
 func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Platform) error {
 	sess, spec, code := r.about(src.Manifest.Name), src.Manifest.FunctionSpec, new(packaged)
+	if spec.HealthHost == "" && spec.Health+spec.Env["COVEY_HTTP_HEALTH"] != "" {
+		spec.HealthHost = firstDomain(r.spec.Triggers, src.Manifest.Name)
+	}
 	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {
 		return err
@@ -361,4 +364,15 @@ func showPlan(sess *session, plan *wire.Plan) (deletes []string) {
 		sess.say("warning: %s", warning)
 	}
 	return deletes
+}
+
+// firstDomain returns a host name on which a route leads to the function, or "".
+func firstDomain(triggers map[string]wire.TriggerSpec, function string) string {
+	for _, name := range slices.Sorted(maps.Keys(triggers)) {
+		t := triggers[name]
+		if to, _, _ := strings.Cut(t.Function, ":"); to == function && len(t.Domains) > 0 {
+			return strings.Replace(t.Domains[0], "*", "www", 1)
+		}
+	}
+	return ""
 }

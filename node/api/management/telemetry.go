@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"iter"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -29,6 +31,7 @@ type Activity interface {
 	Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error]
 	Usage(ctx context.Context, query wire.UsageQuery) wire.UsageReport
 	History(ctx context.Context, query wire.HistoryQuery) wire.History
+	Requests(ctx context.Context, query wire.RequestQuery) wire.Requests
 	Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top]
 	Explain(ctx context.Context, app, requestID string) (*invoke.Record, error)
 	Access(ctx context.Context, function state.FunctionKey) map[state.NodeID]access.Record
@@ -57,6 +60,11 @@ func (s *Telemetry) Routes() []rest.Route {
 		{
 			Method: "GET", Path: "/v1/history", Action: auth.Read, On: rest.OnVisible, Handle: s.history,
 			Out: wire.History{}, Params: "app function since step total",
+		},
+		// Requests lists the HTTP requests among each node's last 4,096 calls.
+		{
+			Method: "GET", Path: "/v1/requests", Action: auth.Read, On: rest.OnVisible, Handle: s.requests,
+			Out: wire.Requests{}, Params: "app function status path since limit",
 		},
 		{Method: "GET", Path: "/v1/top", Action: auth.Read, On: rest.OnCluster, Handle: s.top},
 		// Explain explains the path and outcome of a request.
@@ -180,6 +188,28 @@ func (s *Telemetry) history(c *rest.Request) (err error) {
 		return rest.BadRequest("step must be whole minutes, such as 5m")
 	}
 	return c.Reply(http.StatusOK, s.Activity.History(c.R.Context(), query))
+}
+
+// requests serves GET /v1/requests. An app-scoped token sees only its app.
+func (s *Telemetry) requests(c *rest.Request) (err error) {
+	values := c.R.URL.Query()
+	query := wire.RequestQuery{
+		App: cmp.Or(values.Get("app"), string(c.Caller.App)), Function: values.Get("function"),
+		Status: strings.ToLower(values.Get("status")), Path: values.Get("path"),
+	}
+	if !c.Caller.Sees(state.AppName(query.App)) {
+		return auth.ErrDenied
+	}
+	if valid, _ := regexp.MatchString(`^([1-9](\d\d|xx))?$`, query.Status); !valid {
+		return rest.BadRequest("status must be a code such as 404, or a class such as 5xx")
+	}
+	if query.Limit, err = strconv.Atoi(cmp.Or(values.Get("limit"), "100")); err != nil || query.Limit < 1 || query.Limit > 1000 {
+		return rest.BadRequest("limit must be between 1 and 1000")
+	}
+	if query.Since, err = c.QueryTime("since"); err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, s.Activity.Requests(c.R.Context(), query))
 }
 
 // Limits of the interval of GET /v1/top. Each report queries all nodes, and a client

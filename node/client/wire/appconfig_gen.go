@@ -37,6 +37,10 @@ type FunctionSpec struct {
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
 	// Time that an instance gets to exit before it is killed: up to 5m (default 10s).
 	StopTimeoutMS uint64 `json:"stop_timeout_ms,omitempty"`
+	// Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
+	Health string `json:"health,omitempty"`
+	// Host name that the health check asks for (default the function's first domain).
+	HealthHost string `json:"health_host,omitempty"`
 	// How long an idle instance is kept (default 10m).
 	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
 	// Allow a call to be retried when its outcome is unknown.
@@ -59,8 +63,8 @@ type FunctionSpec struct {
 	MinSandbox string `json:"min_sandbox,omitempty" enum:"none,hidden,isolated,limited"`
 	// Labels that a node must have to run the function.
 	NodeSelector map[string]string `json:"node_selector,omitempty"`
-	// Send calls with the same key to the same node.
-	Affinity bool `json:"affinity,omitempty"`
+	// Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.
+	Affinity string `json:"affinity,omitempty"`
 	// Provisioned keeps instances warm on a schedule.
 	Provisioned []Provision `json:"provisioned,omitempty"`
 	// Permissions lists what the function may do, such as "table/carts: [get, put]". If it is nil,

@@ -135,6 +135,8 @@ type Alert struct {
 	Severity string `json:"severity" enum:"critical,warning"`
 	Text     string `json:"text"`
 	Remedy   string `json:"remedy"`
+	// Version is the failing version, as APP/NAME:NUMBER, if the alert is about one.
+	Version string `json:"version,omitempty"`
 }
 
 // String returns "TEXT; REMEDY".

@@ -61,3 +61,34 @@ type ConsoleLink struct {
 	URL     string    `json:"url"`
 	Expires time.Time `json:"expires"`
 }
+
+// RequestQuery selects recent HTTP requests. An empty field matches all.
+type RequestQuery struct {
+	App, Function string
+	// Status is a code such as 404, or a class such as 5xx. Path is a prefix.
+	Status, Path string
+	Since        time.Time
+	Limit        int
+}
+
+// Requests lists HTTP requests, the newest first.
+type Requests struct {
+	Items []Request `json:"items"`
+	// Missing names the nodes that did not respond. The requests that entered there are not listed.
+	Missing []string `json:"missing,omitempty"`
+}
+
+// Request is an HTTP request that a function was asked to serve.
+type Request struct {
+	RequestID string    `json:"request_id"`
+	App       string    `json:"app"`
+	Function  string    `json:"function"`
+	Version   uint64    `json:"version"`
+	Start     time.Time `json:"start"`
+	Method    string    `json:"method"`
+	// Path is what the function saw, without the query.
+	Path   string `json:"path"`
+	Status int    `json:"status"`
+	// Took is the time until the response began.
+	Took time.Duration `json:"took_ns"`
+}

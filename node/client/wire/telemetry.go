@@ -95,6 +95,10 @@ type Record struct {
 	// event's previous deliveries.
 	Queue           string `json:"queue,omitempty"`
 	EarlierAttempts uint32 `json:"earlier_attempts,omitempty"`
+	// Method, Path and Status are set for an HTTP request. Path lacks the query.
+	Method string `json:"method,omitempty"`
+	Path   string `json:"path,omitempty"`
+	Status int    `json:"status,omitempty"`
 	// Keyed is set if the call had a key.
 	Keyed    bool            `json:"keyed,omitempty"`
 	Entry    string          `json:"entry_node"`

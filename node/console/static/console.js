@@ -16,7 +16,8 @@ function showTimes() {
 function drawChart(element) {
 	const { kind, names, data, marks } = JSON.parse(element.dataset.chart);
 	const color = (name) => getComputedStyle(element).getPropertyValue(`--${name}`);
-	const amount = (n) => n.toLocaleString([], { notation: 'compact', maximumSignificantDigits: 3 }) + (kind === 'latency' ? ' ms' : '');
+	const short = (n) => n.toLocaleString([], { notation: 'compact', maximumSignificantDigits: 3 });
+	const amount = (n) => kind !== 'latency' ? short(n) : n < 1000 ? `${short(n)} ms` : `${short(n / 1000)} s`;
 	const axis = { stroke: color('muted'), font: '12px system-ui', ticks: { show: false }, grid: { show: false } };
 	const series = (label, i) => {
 		const stroke = color(kind === 'errors' ? 'bad' : i === names.length - 1 ? 'accent' : 'edge');

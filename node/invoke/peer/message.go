@@ -19,6 +19,7 @@ const (
 	callHasUpload
 	callHasQueue
 	callExclusive
+	callPinned
 )
 
 var _ frame.Appender = (*callHead)(nil)
@@ -44,12 +45,18 @@ func (c *callHead) AppendTo(b []byte) []byte {
 	if c.Exclusive {
 		flags |= callExclusive
 	}
+	if c.Instance != "" || c.Session != 0 {
+		flags |= callPinned
+	}
 	b = frame.AppendUint(b, flags)
 	if c.Upload != nil {
 		b = frame.AppendUint(frame.AppendUint(b, c.Upload.ID), uint64(c.Upload.Length+1))
 	}
 	if c.Queue != "" {
 		b = frame.AppendString(b, c.Queue)
+	}
+	if flags&callPinned != 0 {
+		b = frame.AppendUint(frame.AppendString(b, c.Instance), c.Session)
 	}
 	return c.Invoke.AppendTo(b)
 }
@@ -64,6 +71,9 @@ func (c *callHead) parse(head []byte) error {
 	}
 	if c.Queue = ""; flags&callHasQueue != 0 {
 		c.Queue = d.String()
+	}
+	if c.Instance, c.Session = "", 0; flags&callPinned != 0 {
+		c.Instance, c.Session = d.String(), d.Uint()
 	}
 	return c.ParseFrom(&d)
 }
@@ -130,7 +140,7 @@ func (m *report) appendFields(b []byte) []byte {
 	}
 	tail := r.LogTail[max(0, len(r.LogTail)-logTailMax):]
 	b = append(binary.AppendUvarint(b, uint64(len(tail))), tail...)
-	return frame.AppendAttributes(b, m.details)
+	return frame.AppendString(frame.AppendAttributes(b, m.details), r.Instance)
 }
 
 // logTailMax keeps a reply within the size limit of a frame header.
@@ -178,7 +188,7 @@ func (m *report) parseFields(d *frame.Decoder) {
 		MemoryLimit: size(d), MemoryPeak: size(d), BytesIn: size(d), BytesOut: size(d),
 	}
 	r.LogTail = append(r.LogTail[:0], d.String()...)
-	m.details = d.Attributes()
+	m.details, r.Instance = d.Attributes(), d.String()
 }
 
 // count reads a number and clamps it to 31 bits.

@@ -4,6 +4,7 @@ import (
 	"encoding/gob"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -74,7 +75,9 @@ func clip(text string) string {
 // Observe implements [invoke.Config.Notable].
 func (h *History) Observe(r invoke.Record, failed bool) {
 	g := &Group{Latest: r, Counts: []Count{{uint32(r.Start.Add(r.Took).Unix() / 60), 1}}}
-	if failed {
+	if r.Outcome == invoke.OutcomeStatus {
+		g.Shape = "!" + strconv.Itoa(r.Status) // visitors choose the paths
+	} else if failed {
 		g.Shape = shapeOf(r.Error)
 	}
 	g.Latest.Error, g.Latest.Attempts = clip(r.Error), slices.Clone(r.Attempts)

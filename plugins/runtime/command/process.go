@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -202,11 +203,11 @@ func (f *processSet) killOrphans() {
 	}
 }
 
-// reapOrphans reaps every exited child except own, which must be the only process that
+// reapOrphans reaps every exited child except own, which must be all the processes that
 // the host started.
-func reapOrphans(own int) {
+func reapOrphans(own ...int) {
 	for _, child := range children() {
-		if child != own {
+		if !slices.Contains(own, child) {
 			var status syscall.WaitStatus
 			_, _ = syscall.Wait4(child, &status, syscall.WNOHANG, nil)
 		}

@@ -6,14 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
+	"net/netip"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -35,11 +34,6 @@ const (
 	// Bounds of the readiness polling interval. It starts short because it adds to cold
 	// start latency.
 	minPollInterval, maxPollInterval = 200 * time.Microsecond, 5 * time.Millisecond
-	// scanInterval is how often the runtime looks for a server that ignores $PORT. The
-	// kernel takes milliseconds to list its sockets.
-	scanInterval = 50 * time.Millisecond
-	// slowStart is when the log explains what the runtime is waiting for.
-	slowStart = 3 * time.Second
 	// relistenTimeout is how long a server may refuse connections, as during a reload.
 	relistenTimeout = 2 * time.Second
 )
@@ -48,9 +42,11 @@ const (
 type server struct {
 	host
 	process *process
-	address string
-	image   bool // the instance has its own network namespace, so all listeners are its own
-	anyPort bool // nothing says where an image listens, so it may ignore $PORT
+	web     container.Server
+	address atomic.Pointer[netip.AddrPort] // where the server listens
+
+	reaping  sync.Mutex // keeps the reaper from taking the health check's exit status
+	checking int        // guarded by reaping; the pid of the image's health check
 
 	dead     chan struct{} // closed when the process has exited
 	stopping atomic.Bool   // the exit is expected
@@ -77,8 +73,10 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if err != nil {
 		return nil, err
 	}
-	s.image = image != nil
-	s.anyPort = s.image && len(image.Ports) == 0 && setup.Env.Get(envPort) == ""
+	if s.web, err = container.ServerFrom(setup); err != nil {
+		return nil, err
+	}
+	s.web.Health = cmp.Or(s.web.Health, setup.Env.Get(envHealth))
 	port, err := choosePort(setup, image)
 	if err != nil {
 		return nil, fmt.Errorf("choose a port: %w", err)
@@ -86,7 +84,11 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if needsShell(setup.Handler) {
 		return nil, covey.Errorf("BadHandler", "the command needs a shell; write it as: sh -c '%s'", strings.ReplaceAll(setup.Handler, "'", `'\''`))
 	}
+	search := newPortSearch(setup, image, port, s.web)
 	setServerEnv(setup, port)
+	if image == nil {
+		setFrameworkPorts(setup, port)
+	}
 	setup.Handler = regexp.MustCompile(`\$(PORT\b|\{PORT(:?-\d+)?\})`).ReplaceAllLiteralString(setup.Handler, port)
 	// Listen first, because an image's user may have no access to this directory.
 	node, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(os.Getenv(socketDirKey), dialSocket)})
@@ -108,7 +110,7 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 		s.process.wait()
 		close(s.dead)
 	}()
-	if err := s.awaitReady(port); err != nil {
+	if err := s.awaitReady(search); err != nil {
 		return nil, err
 	}
 	go s.exitWithServer()
@@ -138,29 +140,6 @@ func setServerEnv(setup *covey.Setup, port string) {
 	}
 }
 
-// choosePort returns the function's $PORT, or else the port that its image most likely
-// serves HTTP on, or else an unused one.
-func choosePort(setup *covey.Setup, image *container.Config) (string, error) {
-	if port := setup.Env.Get(envPort); port != "" {
-		return port, nil
-	}
-	if image != nil {
-		for _, port := range []int{80, 8080, 8000, 3000} {
-			if slices.Contains(image.Ports, port) {
-				return strconv.Itoa(port), nil
-			}
-		}
-		return strconv.Itoa(append(image.Ports, 8080)[0]), nil
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	defer l.Close()
-	_, port, err := net.SplitHostPort(l.Addr().String())
-	return port, err
-}
-
 // reapOrphans reaps orphaned descendants until the server exits.
 func (s *server) reapOrphans() {
 	died := make(chan os.Signal, 1)
@@ -169,93 +148,13 @@ func (s *server) reapOrphans() {
 	for {
 		select {
 		case <-died:
-			reapOrphans(s.process.pid)
+			s.reaping.Lock()
+			reapOrphans(s.process.pid, s.checking)
+			s.reaping.Unlock()
 		case <-s.dead:
 			return
 		}
 	}
-}
-
-// awaitReady waits until the server listens on port and passes its health check. The node
-// enforces the start timeout.
-func (s *server) awaitReady(port string) error {
-	slow := time.After(slowStart)
-	scan := time.Tick(scanInterval)
-	for backoff := minPollInterval; ; backoff = min(2*backoff, maxPollInterval) {
-		err := s.probe(port)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-s.dead:
-			return covey.Errorf("StartFailed", "the server exited with status %d before listening on $PORT", s.exitCode())
-		case <-slow:
-			advice := "if it has a fixed port, set PORT in env"
-			if other := s.listeningPort(); s.image && other != "" && other != port {
-				advice = fmt.Sprintf("it listens on %s, so if that is its HTTP port, set PORT=%[1]s in env", other)
-			}
-			fmt.Fprintf(os.Stderr, "covey: still waiting for the server on $PORT (%s): %v; %s\n", port, err, advice)
-		case <-scan:
-			if s.anyPort {
-				port = cmp.Or(s.listeningPort(), port)
-			}
-		case <-time.After(backoff):
-		}
-	}
-}
-
-// listeningPort returns the lowest port that the server listens on, or "".
-func (s *server) listeningPort() string {
-	var ports []int
-	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
-		text, _ := os.ReadFile(table)
-		for line := range strings.Lines(string(text)) {
-			const listening, lowest = "0A", 80 // the node's own listener is below
-			if fields := strings.Fields(line); len(fields) > 3 && fields[3] == listening {
-				_, hex, _ := strings.Cut(fields[1], ":")
-				if port, _ := strconv.ParseUint(hex, 16, 16); port >= lowest && !strings.Contains(s.api.address(""), fmt.Sprintf(":%d/", port)) {
-					ports = append(ports, int(port))
-				}
-			}
-		}
-	}
-	if len(ports) == 0 {
-		return ""
-	}
-	return strconv.Itoa(slices.Min(ports))
-}
-
-// probe finds the server's loopback address and requests its health check, if it has one.
-func (s *server) probe(port string) (first error) {
-	for _, host := range []string{"127.0.0.1", "::1"} {
-		s.address = net.JoinHostPort(host, port)
-		conn, err := (&net.Dialer{Control: stayInside}).Dial("tcp", s.address)
-		if err == nil {
-			return cmp.Or(conn.Close(), s.checkHealth())
-		}
-		first = cmp.Or(first, err)
-	}
-	return first
-}
-
-func (s *server) checkHealth() error {
-	path := s.setup.Env.Get(envHealth)
-	if path == "" {
-		return nil
-	}
-	request, err := http.NewRequest(http.MethodGet, "http://"+s.address+"/"+strings.TrimPrefix(path, "/"), nil)
-	if err != nil {
-		return err
-	}
-	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode >= http.StatusBadRequest {
-		return fmt.Errorf("GET %s returned status %d", path, response.StatusCode)
-	}
-	return nil
 }
 
 // serveDials opens connections for the node, as plugins.DialSocket describes. The node
@@ -274,10 +173,10 @@ func (s *server) serveDials(l *net.UnixListener) {
 // instance exits so that the node replaces it.
 func (s *server) dialFor(node *net.UnixConn) {
 	dialer := net.Dialer{KeepAlive: -1, Control: stayInside}
-	conn, err := dialer.Dial("tcp", s.address)
+	conn, err := dialer.Dial("tcp", s.address.Load().String())
 	for began := time.Now(); err != nil && time.Since(began) < relistenTimeout; {
 		time.Sleep(maxPollInterval)
-		conn, err = dialer.Dial("tcp", s.address)
+		conn, err = dialer.Dial("tcp", s.address.Load().String())
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "covey: the server no longer accepts connections:", errors.Unwrap(err))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/runtime/container"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/testenv"
@@ -65,7 +66,7 @@ func serveWeb() {
 	signal.Notify(stop, syscall.SIGTERM)
 	go func() {
 		panic(http.ListenAndServe("127.0.0.1:"+os.Getenv(envPort), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != "/health" || checks.Add(1) < 3 {
+			if r.Host != "shop.test" || r.URL.Path != "/health" || checks.Add(1) < 3 {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
 		})))
@@ -96,7 +97,7 @@ func TestServerIsReadyWhenHealthyAndStopsGracefully(t *testing.T) {
 	_, port, _ := net.SplitHostPort(loopback.Address(t))
 	err = conn.Setup(&plugins.Setup{
 		Code: cmd.Dir, Handler: os.Args[0] + " " + argWebServer, Concurrency: 1, Timeout: time.Minute,
-		Env: plugins.Attributes{{Name: envHealth, Value: "/health"}, {Name: envPort, Value: port}},
+		Env: plugins.Attributes{container.Server{Health: "/health", Host: "shop.test"}.Variable(), {Name: envPort, Value: port}},
 	})
 	if err == nil {
 		_, err = conn.Ready(ctx)

@@ -81,7 +81,7 @@ async function operate(page) {
 	}
 
 	await open('');
-	await click('link', 'Roll back invoice');
+	await click('link', 'Roll back shop/invoice');
 	await see('pre', 'covey rollback shop/invoice');
 	await inspect(page, 'confirm');
 	await click('button', 'Roll back');

@@ -86,7 +86,7 @@ func TestParse(t *testing.T) {
 			Provisioned: []wire.Provision{{Count: 4, From: "08:00", To: "18:00", Days: "mon-fri", Zone: "Europe/Berlin"}, {Count: 1}},
 			Idempotent:  true, MinSandbox: "isolated",
 			Env:          map[string]string{"LEVEL": "3", "DEBUG": "false", "NAME": "quail", "EMPTY": ""},
-			NodeSelector: map[string]string{"disk": "ssd", "rack": "7"}, Affinity: true, Labels: map[string]string{"team": "birds"},
+			NodeSelector: map[string]string{"disk": "ssd", "rack": "7"}, Affinity: "true", Labels: map[string]string{"team": "birds"},
 		},
 		Triggers: map[string]wire.TriggerSpec{
 			"pack":    {Queue: "orders", Batch: 10, WindowMS: 1000, OnFailure: "topic/lost", Attempts: 5},
@@ -164,7 +164,7 @@ covey.yaml:17: duplicate key "name", first used on line 1
 covey.yaml:18: handler has no value: add one or delete the line
 covey.yaml:19: include: an item must be a string: write "5", with the quotes
 covey.yaml:20: description: must be a string: write "2026", with the quotes
-covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code, command, concurrency, description, domains, entrypoint, env, exclude, handler, idempotent, idleTTL, image, include, job, labels, layers, max, maxConcurrency, maxQueued, memory, min, minSandbox, name, network, noInstall, nodeSelector, permissions, provisioned, rate, runtime, scratch, secretFiles, secrets, sources, startTimeout, stopTimeout, timeout, triggers`
+covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code, command, concurrency, description, domains, entrypoint, env, exclude, handler, health, healthHost, idempotent, idleTTL, image, include, job, labels, layers, max, maxConcurrency, maxQueued, memory, min, minSandbox, name, network, noInstall, nodeSelector, permissions, provisioned, rate, runtime, scratch, secretFiles, secrets, sources, startTimeout, stopTimeout, timeout, triggers`
 	if err == nil {
 		t.Fatal("Parse succeeded, want an error")
 	}

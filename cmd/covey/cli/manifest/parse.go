@@ -319,7 +319,8 @@ func decode(s setting.Setting, n *yaml.Node) error {
 			return fmt.Errorf("must be an integer, %d or greater", s.Min)
 		}
 	case "string":
-		if err := checkString(n); err != nil {
+		isSwitch := n.ShortTag() == "!!bool" && s.Name == "affinity"
+		if err := checkString(n); err != nil && !isSwitch {
 			return err
 		}
 	default:

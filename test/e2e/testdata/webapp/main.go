@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"compress/gzip"
 	"crypto/rand"
 	"encoding/json"
@@ -14,6 +15,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/net/websocket"
@@ -50,6 +52,14 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 	case "hang":
 		<-r.Context().Done()
+	case "freeze":
+		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
+		<-r.Context().Done()
+	case "session": // like an MCP server
+		h.Set("Mcp-Session-Id", cmp.Or(r.Header.Get("Mcp-Session-Id"), "issued"))
+		fmt.Fprint(w, s.id, " ", r.Header.Get("Mcp-Session-Id"))
+	case "save":
+		fmt.Fprint(w, os.WriteFile(os.TempDir()+"/notes", []byte("SQLite format 3\x00 and so on"), 0o600))
 	case "echo":
 		_ = control.EnableFullDuplex()
 		_, _ = io.Copy(w, r.Body)

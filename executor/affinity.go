@@ -1,0 +1,53 @@
+package executor
+
+import (
+	"cmp"
+
+	"github.com/covey-dev/covey/plugins"
+)
+
+// maxSessions is how many of a version's most recent sessions a node remembers at least.
+const maxSessions = 1 << 14
+
+// sessions maps plugins.Call.Session to an instance's id. When recent is full, it replaces older.
+type sessions struct{ recent, older map[uint64]string }
+
+// remember records which instance serves a session. Session 0 is none.
+func (p *pool) remember(session uint64, in *instance) {
+	if session == 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := &p.sessions
+	if s.recent == nil || len(s.recent) >= maxSessions {
+		s.recent, s.older = map[uint64]string{}, s.recent
+	}
+	s.recent[session] = in.id
+}
+
+// pinnedLocked returns the instance that a call asks for, or nil if there is none in service.
+func (p *pool) pinnedLocked(req *plugins.Call) *instance {
+	if req.Instance == "" && req.Session == 0 {
+		return nil
+	}
+	id := cmp.Or(req.Instance, p.sessions.recent[req.Session], p.sessions.older[req.Session])
+	for in := range p.all {
+		if in.id == id && in.state == StateReady && in.yielding == 0 {
+			return in
+		}
+	}
+	return nil
+}
+
+// takePinnedLocked admits a call even to a full instance, up to the length of the queue. If the
+// call waited for a slot, WebSockets could keep their own pages from loading.
+func (p *pool) takePinnedLocked(in *instance, req *plugins.Call) (grant, error) {
+	if spec := p.spec.Load(); in.busy >= in.concurrency+spec.Queue {
+		p.m.drops.Inc()
+		return grant{}, tooManyQueued(spec)
+	}
+	s := p.takeLocked(in, int64(len(req.Body)))
+	p.recountLocked(in)
+	return grant{slot: s}, nil
+}

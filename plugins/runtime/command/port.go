@@ -1,0 +1,211 @@
+package command
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/runtime/container"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+)
+
+const (
+	// scanInterval is how often the runtime lists the listeners, which takes the kernel milliseconds.
+	scanInterval = 200 * time.Millisecond
+	// guessDelay is the shortest wait for $PORT once another port is open. A helper often starts first.
+	guessDelay = 2 * time.Second
+	// lowestPort excludes the node's own listeners in the instance's network.
+	lowestPort = 80
+)
+
+// usualPorts are the HTTP ports of images, the likeliest first.
+func usualPorts() []int { return []int{80, 8080, 8000, 3000} }
+
+// choosePort returns the function's $PORT, or else the port that its image most likely
+// serves HTTP on, or else an unused one.
+func choosePort(setup *covey.Setup, image *container.Config) (string, error) {
+	if port := setup.Env.Get(envPort); port != "" {
+		_, err := strconv.ParseUint(port, 10, 16)
+		return port, err
+	}
+	if image != nil {
+		for _, port := range usualPorts() {
+			if slices.Contains(image.Ports, port) {
+				return strconv.Itoa(port), nil
+			}
+		}
+		return strconv.Itoa(append(image.Ports, 8080)[0]), nil
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", err
+	}
+	defer l.Close()
+	_, port, err := net.SplitHostPort(l.Addr().String())
+	return port, err
+}
+
+// setFrameworkPorts passes the port to Spring Boot and other frameworks that ignore $PORT.
+func setFrameworkPorts(setup *covey.Setup, port string) {
+	for _, name := range []string{"SERVER_PORT", "ASPNETCORE_HTTP_PORTS", "GRADIO_SERVER_PORT", "STREAMLIT_SERVER_PORT", "FLASK_RUN_PORT"} {
+		if setup.Env.Get(name) == "" {
+			setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: port})
+		}
+	}
+}
+
+// portSearch finds the server among the instance's listeners.
+type portSearch struct {
+	port     uint16 // $PORT
+	image    bool
+	exposed  []int
+	patience time.Duration // see delay
+	// scans is set if the listeners are all the instance's own, and guesses if the server may
+	// ignore $PORT. doubtful means that $PORT is one of several exposed ports, and may be a database's.
+	scans, guesses, doubtful bool
+
+	scanned time.Time
+	open    []netip.AddrPort             // at that time, the likeliest first
+	due     map[netip.AddrPort]time.Time // when to ask a listener whether it speaks HTTP
+}
+
+// newPortSearch must be called before $PORT is added to setup and replaced in its handler.
+func newPortSearch(setup *covey.Setup, image *container.Config, port string, web container.Server) *portSearch {
+	number, _ := strconv.ParseUint(port, 10, 16) // choosePort has checked it
+	s := &portSearch{
+		port: uint16(number), image: image != nil, scans: web.OwnNetwork || image != nil, patience: max(web.StartTimeout/2, guessDelay),
+		scanned: time.Now(), due: map[netip.AddrPort]time.Time{},
+	}
+	s.guesses = s.scans && setup.Env.Get(envPort) == "" && !strings.Contains(setup.Handler, "$PORT")
+	if image != nil {
+		s.exposed = image.Ports
+		s.doubtful = s.guesses && len(s.exposed) > 1 && !slices.Contains(usualPorts(), int(number))
+	}
+	return s
+}
+
+// wanted returns the address at which $PORT accepts connections.
+func (s *portSearch) wanted() (at netip.AddrPort, first error) {
+	if s.scans && time.Since(s.scanned) >= scanInterval {
+		s.scan()
+	}
+	addresses := []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()}
+	for _, l := range s.open {
+		if l.Port() == s.port && !l.Addr().IsUnspecified() { // such as the address of $HOSTNAME
+			addresses = append(addresses, l.Addr())
+		}
+	}
+	for _, address := range addresses {
+		at = netip.AddrPortFrom(address, s.port)
+		conn, err := dialInside(at)
+		if err == nil {
+			if _ = conn.Close(); s.doubtful && !s.speaksHTTP(at, 0) {
+				return at, fmt.Errorf("port %d does not speak HTTP", s.port)
+			}
+			return at, nil
+		}
+		first = cmp.Or(first, err)
+	}
+	return at, first
+}
+
+// guess returns another port that speaks HTTP. Like Docker, it cannot reach one that is bound to
+// loopback, which is how a program keeps a helper private.
+func (s *portSearch) guess() (netip.AddrPort, bool) {
+	for _, l := range s.open {
+		if !s.guesses || l.Addr().IsLoopback() || l.Port() == s.port {
+			continue
+		}
+		if l.Addr().IsUnspecified() {
+			loopback := netip.IPv6Loopback()
+			if l.Addr().Is4() {
+				loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+			}
+			l = netip.AddrPortFrom(loopback, l.Port())
+		}
+		if s.speaksHTTP(l, s.delay(int(l.Port()))) {
+			return l, true
+		}
+	}
+	return netip.AddrPort{}, false
+}
+
+// delay returns how long another port must be open before it is taken for the server's. An unlikely
+// one may belong to an agent, such as Java's for metrics, that listens long before the server does.
+func (s *portSearch) delay(port int) time.Duration {
+	if s.image && len(s.exposed) == 0 || s.doubtful && slices.Contains(s.exposed, port) || !s.image && slices.Contains(usualPorts(), port) {
+		return guessDelay
+	}
+	return s.patience
+}
+
+// speaksHTTP asks a listener once it has been known for a delay, and then at most once a second.
+func (s *portSearch) speaksHTTP(at netip.AddrPort, delay time.Duration) bool {
+	if s.due[at].IsZero() {
+		s.due[at] = time.Now().Add(delay)
+	}
+	if time.Now().Before(s.due[at]) {
+		return false
+	}
+	defer func() { s.due[at] = time.Now().Add(time.Second) }()
+	conn, err := dialInside(at)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(2 * time.Second))
+	_, _ = io.WriteString(conn, "OPTIONS /.well-known/covey-probe HTTP/1.0\r\n\r\n") // the read fails too
+	reply := make([]byte, 4<<10)
+	n, _ := io.ReadAtLeast(conn, reply, len("HTTP/"))
+	text := string(reply[:n])
+	// A TLS port may explain in plain HTTP that it wants HTTPS.
+	return strings.HasPrefix(text, "HTTP/") && !(strings.Contains(text, " 400 ") && strings.Contains(text, "HTTPS"))
+}
+
+// scan lists the listeners: exposed ports first, then usual ones, then the lowest.
+func (s *portSearch) scan() {
+	s.open = nil
+	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+		text, _ := os.ReadFile(table) // IPv6 may be off
+		s.open = append(s.open, parseListeners(string(text))...)
+	}
+	rank := func(l netip.AddrPort) int {
+		port := int(l.Port())
+		return slices.Index([]bool{slices.Contains(s.exposed, port), slices.Contains(usualPorts(), port), true}, true)<<16 + port
+	}
+	slices.SortStableFunc(s.open, func(a, b netip.AddrPort) int { return rank(a) - rank(b) })
+	s.scanned = time.Now()
+}
+
+// parseListeners reads a table of sockets, whose addresses are words in the machine's byte order.
+func parseListeners(table string) (all []netip.AddrPort) {
+	for line := range strings.Lines(table) {
+		const listening = "0A"
+		if fields := strings.Fields(line); len(fields) > 3 && fields[3] == listening {
+			host, digits, _ := strings.Cut(fields[1], ":")
+			b, _ := hex.DecodeString(host)
+			for i := 0; i+4 <= len(b); i += 4 {
+				binary.NativeEndian.PutUint32(b[i:], binary.BigEndian.Uint32(b[i:]))
+			}
+			address, ok := netip.AddrFromSlice(b)
+			if port, _ := strconv.ParseUint(digits, 16, 16); ok && port >= lowestPort {
+				all = append(all, netip.AddrPortFrom(address.Unmap(), uint16(port)))
+			}
+		}
+	}
+	return all
+}
+
+func dialInside(at netip.AddrPort) (net.Conn, error) {
+	return (&net.Dialer{Control: stayInside, Timeout: time.Second}).Dial("tcp", at.String())
+}

@@ -1,0 +1,89 @@
+package command
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/plugins/runtime/container"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+)
+
+func TestOnlyAPublicPortThatSpeaksHTTPIsGuessed(t *testing.T) {
+	t.Parallel()
+	web, secure := httptest.NewServer(http.NotFoundHandler()), httptest.NewTLSServer(http.NotFoundHandler())
+	defer web.Close()
+	defer secure.Close()
+	database := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		conn, _, _ := http.NewResponseController(w).Hijack()
+		_, _ = io.WriteString(conn, "-ERR unknown command\r\n")
+		_ = conn.Close()
+	}))
+	defer database.Close()
+	for _, c := range []struct {
+		name, handler string
+		server        *httptest.Server
+		bound         string
+		waited, want  bool
+	}{
+		{name: "a web server", server: web, bound: "0.0.0.0", waited: true, want: true},
+		{name: "one that may be a helper that started first", server: web, bound: "0.0.0.0"},
+		{name: "a private helper", server: web, bound: "127.0.0.1", waited: true},
+		{name: "the command uses the port", handler: "serve $PORT", server: web, bound: "0.0.0.0", waited: true},
+		{name: "a database", server: database, bound: "0.0.0.0", waited: true},
+		{name: "HTTPS", server: secure, bound: "0.0.0.0", waited: true},
+	} {
+		setup, at := new(covey.Setup), netip.MustParseAddrPort(c.server.Listener.Addr().String())
+		setup.Handler = c.handler
+		search := newPortSearch(setup, nil, "8080", container.Server{OwnNetwork: true})
+		if search.open = []netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr(c.bound), at.Port())}; c.waited {
+			search.due[at] = time.Now()
+		}
+		if got, ok := search.guess(); ok != c.want || ok && got != at {
+			t.Errorf("%s: got %v, %v", c.name, got, ok)
+		}
+	}
+}
+
+func TestServerIsFoundOnTheAddressThatItBinds(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc/net/tcp")
+	}
+	l, err := net.Listen("tcp", "127.0.0.9:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	_, port, _ := net.SplitHostPort(l.Addr().String())
+	search := newPortSearch(new(covey.Setup), nil, port, container.Server{OwnNetwork: true})
+	search.scan()
+	// Another test may have the same port on 127.0.0.1.
+	if at, err := search.wanted(); err != nil || !strings.HasSuffix(at.String(), ":"+port) {
+		t.Errorf("got %v, %v, want %v", at, err, l.Addr())
+	}
+}
+
+func TestHealthcheckOfAnImageDecidesUnlessItIsOverridden(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		web  container.Server
+		want string
+	}{
+		{container.Server{Check: []string{"sh", "-c", "true"}}, ""},
+		{container.Server{Check: []string{"sh", "-c", "echo no database; exit 3"}}, `exit status 3, output "no database`},
+		{container.Server{Check: []string{"sleep", "600"}, CheckTimeout: time.Millisecond}, "HEALTHCHECK fails"},
+		{container.Server{Check: []string{"false"}, Health: "none"}, ""},
+	} {
+		s := &server{web: c.web, host: host{api: startAPI(), program: &executable{dir: "/"}}}
+		if err := s.checkHealth(); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%+v: got %v", c.web, err)
+		}
+	}
+}

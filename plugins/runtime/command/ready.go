@@ -1,0 +1,141 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+)
+
+const (
+	// slowStart is when the log first explains what the runtime is waiting for.
+	slowStart = 3 * time.Second
+	// healthInterval is the pause after a failed health check. healthTimeout is Docker's default.
+	healthInterval, healthTimeout = 100 * time.Millisecond, 30 * time.Second
+	// lateListen is how long after a guess the server can still claim its traffic on $PORT.
+	lateListen = 5 * time.Minute
+
+	workerAdvice = "If it is a worker without a port, run it as a job (runtime: exec, job: true), from a schedule or a queue trigger"
+)
+
+// awaitReady waits until the server listens and passes its health check. The node enforces
+// the start timeout.
+func (s *server) awaitReady(search *portSearch) error {
+	began, explainAt := time.Now(), slowStart
+	for backoff := minPollInterval; ; backoff = min(2*backoff, maxPollInterval) {
+		at, err := search.wanted()
+		if err != nil {
+			if other, ok := search.guess(); ok {
+				at, err = other, nil
+			} else {
+				err = fmt.Errorf("no server is on $PORT (%d): %w; %s", search.port, err, s.portAdvice(search))
+			}
+		}
+		if err == nil {
+			s.address.Store(&at)
+			if err, backoff = s.checkHealth(), healthInterval; err == nil {
+				if at.Port() != search.port {
+					fmt.Fprintf(os.Stderr, "covey: no web server is on $PORT (%d), so requests go to port %d; set PORT=%[2]d in env to start sooner\n", search.port, at.Port())
+					go s.preferPort(search)
+				}
+				return nil
+			}
+		}
+		if time.Since(began) > explainAt {
+			explainAt = 2 * time.Since(began)
+			fmt.Fprintln(os.Stderr, "covey: still waiting, because", err)
+		}
+		select {
+		case <-s.dead:
+			advice := ""
+			if s.exitCode() == 0 {
+				advice = ". A server must stay in the foreground. " + workerAdvice
+			}
+			return covey.Errorf("StartFailed", "the server exited with status %d before listening on $PORT%s", s.exitCode(), advice)
+		case <-time.After(backoff):
+		}
+	}
+}
+
+// portAdvice names a port that the program has opened instead.
+func (s *server) portAdvice(search *portSearch) string {
+	for _, l := range search.open {
+		if l.Port() != search.port && !strings.Contains(s.api.address(""), fmt.Sprintf(":%d/", l.Port())) {
+			return fmt.Sprintf("it listens on %v, so if that is its HTTP port, set PORT=%d in env", l, l.Port())
+		}
+	}
+	return "if it has a fixed port, set PORT in env. " + workerAdvice
+}
+
+// preferPort corrects a guess if the server opens $PORT after all.
+func (s *server) preferPort(search *portSearch) {
+	for began := time.Now(); time.Since(began) < lateListen; {
+		time.Sleep(max(healthInterval, time.Since(began)/20))
+		if at, err := search.wanted(); err == nil {
+			s.address.Store(&at)
+			fmt.Fprintf(os.Stderr, "covey: requests now go to $PORT (%d); set PORT=%[1]d in env to wait for it\n", at.Port())
+			return
+		}
+	}
+}
+
+// checkHealth requests the function's health path, or else runs its image's HEALTHCHECK.
+func (s *server) checkHealth() error {
+	switch path := s.web.Health; {
+	case path == "" && len(s.web.Check) > 0:
+		if err := s.runHealthcheck(); err != nil {
+			return fmt.Errorf("the image's HEALTHCHECK fails: %w; `health` in covey.yaml replaces it with a path, or with none", err)
+		}
+		return nil
+	case path == "" || path == "none":
+		return nil
+	}
+	request, err := http.NewRequest(http.MethodGet, "http://"+s.address.Load().String()+"/"+strings.TrimPrefix(s.web.Health, "/"), nil)
+	if err != nil {
+		return err
+	}
+	request.Host = cmp.Or(s.web.Host, request.Host)
+	response, err := (&http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: healthTimeout}).RoundTrip(request)
+	if err != nil {
+		return fmt.Errorf("the health check fails: %w", err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode >= http.StatusBadRequest {
+		return fmt.Errorf("the health check GET %s (Host: %s) returns status %d", s.web.Health, request.Host, response.StatusCode)
+	}
+	return nil
+}
+
+// runHealthcheck runs the image's command with the server's user, directory and environment.
+func (s *server) runHealthcheck() error {
+	path, err := exec.LookPath(s.web.Check[0])
+	if err != nil {
+		return err
+	}
+	output, err := inputFile(nil)
+	if err != nil {
+		return err
+	}
+	defer output.Close()
+	s.reaping.Lock()
+	check, err := s.running.start(&executable{path: path, args: s.web.Check, dir: s.program.dir}, s.apiEnv(""), []uintptr{0, output.Fd(), output.Fd()})
+	if err == nil {
+		s.checking = check.pid
+	}
+	s.reaping.Unlock()
+	if err != nil {
+		return err
+	}
+	defer time.AfterFunc(cmp.Or(s.web.CheckTimeout, healthTimeout), check.kill).Stop()
+	if check.wait(); check.status.ExitStatus() == 0 {
+		return nil
+	}
+	text, _ := io.ReadAll(io.NewSectionReader(output, 0, 300)) // the status will do
+	return fmt.Errorf("exit status %d, output %q", check.status.ExitStatus(), text)
+}

@@ -1,0 +1,44 @@
+package container
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/covey-dev/covey/plugins/frame"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+)
+
+const serverVariable = "COVEY_SERVER"
+
+// Server tells the runtime http how to find a web server, and when it is ready.
+type Server struct {
+	// Health is the path of the health check, "none" or empty. Host is its Host header.
+	Health, Host string
+	// Check is the command of the image's HEALTHCHECK. A CheckTimeout of 0 means Docker's default.
+	Check        []string
+	CheckTimeout time.Duration
+	// StartTimeout is how long the node waits for the instance.
+	StartTimeout time.Duration
+	// OwnNetwork means that all listeners in the instance's network are its own.
+	OwnNetwork bool
+}
+
+// Variable encodes s. It must be the last variable with its name in SETUP.
+func (s Server) Variable() frame.Attribute {
+	text, _ := json.Marshal(s) // these types always encode
+	return frame.Attribute{Name: serverVariable, Value: string(text)}
+}
+
+// ServerFrom returns the node's Server and removes it from setup.
+func ServerFrom(setup *covey.Setup) (s Server, err error) {
+	text := "{}"
+	setup.Env = slices.DeleteFunc(setup.Env, func(a frame.Attribute) bool {
+		if a.Name == serverVariable {
+			text = a.Value
+		}
+		return a.Name == serverVariable
+	})
+	err = json.Unmarshal([]byte(text), &s)
+	return s, err
+}

@@ -1,0 +1,112 @@
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// awaitOutput repeats a command on the second node until it prints some text.
+func (c *cluster) awaitOutput(t *testing.T, want string, args ...string) {
+	t.Helper()
+	testenv.Poll(t, func() error {
+		if out, err := covey(append(args, "--data-dir", c.nodes[1].dir)...); !strings.Contains(fmt.Sprint(out, err), want) {
+			return fmt.Errorf("%v lacks %q: %s, %w", args, want, out, err)
+		}
+		return nil
+	})
+}
+
+func testErrorsAreListed(t *testing.T, c *cluster, sites []site) {
+	for _, s := range sites {
+		site{s.addr, s.prefix + "/cart"}.expect(t, "PUT", "507", nil, "507 ")
+		site{s.addr, s.prefix + "/cart"}.expect(t, "PUT", "404", nil, "404 ")
+	}
+	found, err := c.client().Requests(t.Context(), wire.RequestQuery{App: "shop", Status: "5xx", Path: "/cart"})
+	if err != nil || len(found.Items) != len(sites) || found.Items[0].Status != 507 || found.Items[0].Path != "/cart/" {
+		t.Fatalf("got %+v, %v", found, err)
+	}
+	c.awaitOutput(t, "PUT /cart/", "requests", "shop/web", "--status", "404")
+	c.awaitOutput(t, "PUT /cart/ returned 507", "invocation", "list", "shop/web", "--failed")
+	c.awaitOutput(t, "status 507", "explain", found.Items[0].RequestID)
+	v, _ := c.visit(t, c.token)
+	page := v.expect("GET", "functions/shop/web?status=507&search=ENVIRONMENT", "", 200, "asked for the environment")
+	if !strings.Contains(page, sites[0].addr+"/app/shop/</a>") || !strings.Contains(page, ">507<") || strings.Contains(page, ">404<") {
+		t.Errorf("the console lacks the address or the right requests:\n%s", page)
+	}
+}
+
+// visitWith sends a request with one header, and returns the response's header and body.
+func (s site) visitWith(t *testing.T, name, value string) (http.Header, string) {
+	t.Helper()
+	r, _ := http.NewRequestWithContext(t.Context(), "GET", s.url("session"), nil) // the URL is valid
+	if r.Close = true; value != "" {
+		r.Header.Set(name, value)
+	}
+	resp, err := (&http.Client{Timeout: testenv.Timeout}).Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("%s, %q, %v", resp.Status, body, err)
+	}
+	return resp.Header, string(body)
+}
+
+// testSessions fills each instance with a WebSocket, so that only affinity leads back to it.
+func testSessions(t *testing.T, c *cluster) {
+	var sites []site
+	for _, by := range []struct{ affinity, sent, received string }{
+		{"cookie", "Cookie", "Set-Cookie"}, {"header:mcp-session-id", "Mcp-Session-Id", "Mcp-Session-Id"},
+	} {
+		sites = c.deploySite(t, "chat", "--affinity", by.affinity, "--concurrency", "1")
+		testenv.Until(t, "both nodes know the affinity", func() bool {
+			h, _ := sites[1].visitWith(t, "", "")
+			return strings.Contains(h.Get(by.received), "covey")
+		})
+		sessions := map[string]string{} // what the client sends, and what the server then answers
+		for instances := map[string]bool{}; len(instances) < 2; {
+			h, instance := sites[len(instances)].visitWith(t, "", "")
+			tag, _, _ := strings.Cut(h.Get(by.received), ";")
+			sessions[tag], instances[instance] = instance, true
+			if by.affinity != "cookie" {
+				sessions[tag] += "issued"
+				chosen := fmt.Sprint("chosen", len(sessions))
+				_, sessions[chosen] = sites[0].visitWith(t, by.sent, chosen)
+			}
+			ws, err := sites[0].webSocket()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer ws.Close()
+		}
+		for sent, want := range sessions {
+			for _, s := range sites {
+				if h, got := s.visitWith(t, by.sent, sent); got != want || cmp.Or(h.Get(by.received), sent) != sent {
+					t.Errorf("%s led to %q and %q, want %q", sent, got, h.Get(by.received), want)
+				}
+			}
+		}
+	}
+	sites[0].expect(t, "GET", "save", nil, "200 <nil>")
+	c.awaitOutput(t, `chat/web writes the database file "/tmp/notes"`, "status")
+	c.awaitOutput(t, "PostgreSQL", "logs", "chat/web")
+}
+
+func TestSoakHungWebServerIsReplaced(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })
+	s := c.deploySite(t, "shop", "--timeout", "3s")[1]
+	hung := s.instance(t)
+	if s.expect(t, "GET", "freeze", nil, "504 "); s.instance(t) == hung {
+		t.Error("a hung server was not replaced")
+	}
+}
