@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -13,6 +14,9 @@ import (
 
 // NameServer is the address at which an instance reaches the node's resolver.
 const NameServer = "127.0.0.53"
+
+// QueryTimeout is how long the node may take to answer a query. It outlasts two silent name servers.
+const QueryTimeout = 15 * time.Second
 
 // MaxFlows limits an instance's TCP connections and UDP flows together.
 const MaxFlows = 2048

@@ -21,8 +21,9 @@ const (
 	// maxQueries limits an instance's concurrent queries over UDP. Further packets wait.
 	maxQueries = 64
 	// maxQuery is far above the size of any real query.
-	maxQuery     = 1024
-	queryTimeout = 10 * time.Second
+	maxQuery = 1024
+	// aliasWait is how much longer than its addresses a name's aliases may take.
+	aliasWait = 250 * time.Millisecond
 	// answerTTL is in seconds. It is short because Go's resolver hides the real one.
 	answerTTL = 5
 	// maxAnswers is how many pairs of a name and an address a link remembers.
@@ -60,7 +61,7 @@ func (l *Link) serveQueries(tcp *net.TCPConn) {
 	defer context.AfterFunc(l.ctx, func() { reset(tcp) })()
 	conn, b := &dns.Conn{Conn: tcp}, make([]byte, maxQuery)
 	for {
-		_ = tcp.SetDeadline(time.Now().Add(2 * queryTimeout))
+		_ = tcp.SetDeadline(time.Now().Add(2 * QueryTimeout))
 		query := new(dns.Msg)
 		if n, err := conn.Read(b); err != nil || query.Unpack(b[:n]) != nil || conn.WriteMsg(l.answer(query)) != nil {
 			return
@@ -81,7 +82,7 @@ func (l *Link) answer(query *dns.Msg) *dns.Msg {
 		return reply.SetRcode(query, dns.RcodeServerFailure)
 	}
 	defer l.gateway.release(owner.App)
-	ctx, cancel := context.WithTimeout(l.ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(l.ctx, QueryTimeout)
 	defer cancel()
 	q := query.Question[0]
 	name := strings.ToLower(strings.TrimSuffix(q.Name, "."))
@@ -105,9 +106,16 @@ func (l *Link) answer(query *dns.Msg) *dns.Msg {
 // placeholder, so that the refusal can name the port too. So does a name for the proxy.
 func (l *Link) resolve(ctx context.Context, q dns.Question, name string, allowed bool) (records []dns.RR, rcode int) {
 	var addrs []netip.Addr
+	owner := q.Name
 	if allowed {
+		aliases := lookupAliases(ctx, name, q.Qtype)
 		var err error
 		addrs, err = l.gateway.cfg.Proxy.Lookup(ctx, name)
+		for _, r := range aliases(len(addrs) > 0) {
+			if alias, ok := r.(*dns.CNAME); ok && strings.EqualFold(alias.Hdr.Name, owner) {
+				alias.Hdr.Ttl, owner, records = answerTTL, alias.Target, append(records, alias)
+			}
+		}
 		if e, ok := errors.AsType[*net.DNSError](err); ok && e.IsNotFound {
 			return nil, dns.RcodeNameError
 		} else if err != nil {
@@ -118,7 +126,7 @@ func (l *Link) resolve(ctx context.Context, q dns.Question, name string, allowed
 	if len(addrs) == 0 {
 		addrs = append(addrs, l.names.placeholder(name))
 	}
-	header := dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: dns.ClassINET, Ttl: answerTTL}
+	header := dns.RR_Header{Name: owner, Rrtype: q.Qtype, Class: dns.ClassINET, Ttl: answerTTL}
 	for _, ip := range addrs {
 		switch {
 		case ip.Is4() && q.Qtype == dns.TypeA:
@@ -128,6 +136,30 @@ func (l *Link) resolve(ctx context.Context, q dns.Question, name string, allowed
 		}
 	}
 	return records, dns.RcodeSuccess
+}
+
+// lookupAliases starts to ask for the CNAME records that Go's resolver hides. Call the result once, to
+// end that. If they are wanted, it waits briefly for them.
+func lookupAliases(ctx context.Context, name string, qtype uint16) func(wanted bool) []dns.RR {
+	ctx, cancel := context.WithCancel(ctx)
+	found := make(chan []dns.RR, 1)
+	go func() { // it ends with ctx
+		var records []dns.RR
+		if strings.Contains(name, ".") { // any other comes from the hosts file or a search domain
+			records, _ = forward(ctx, name, qtype)
+		}
+		found <- records
+	}()
+	return func(wanted bool) []dns.RR {
+		defer cancel()
+		if !wanted {
+			cancel()
+			<-found
+			return nil
+		}
+		defer time.AfterFunc(aliasWait, cancel).Stop()
+		return <-found
+	}
 }
 
 // forward asks the machine's name servers. It builds a new query, so that nothing else in
@@ -151,7 +183,7 @@ func forward(ctx context.Context, name string, qtype uint16) (records []dns.RR, 
 }
 
 func exchange(ctx context.Context, network, server string, query *dns.Msg) (*dns.Msg, error) {
-	client := &dns.Client{Net: network, Timeout: queryTimeout / 3, UDPSize: dns.DefaultMsgSize}
+	client := &dns.Client{Net: network, Timeout: QueryTimeout / 5, UDPSize: dns.DefaultMsgSize}
 	conn, err := client.DialContext(ctx, net.JoinHostPort(server, "53"))
 	if err != nil {
 		return nil, err

@@ -67,6 +67,8 @@ type flow struct {
 	local  bool // for Owner.Local
 	ctx    context.Context
 	cancel context.CancelFunc
+	// finished is when the function ended its half, in Unix nanoseconds, or 0. That looks the same as closing the socket.
+	finished atomic.Int64
 }
 
 // Connect serves a network namespace whose loopback interface is up. fds are the result of
@@ -218,12 +220,16 @@ func (l *Link) admit(p packet) *flow {
 	f.local = local != nil && !f.to.UDP && local.Serves(f.to)
 	f.ctx, f.cancel = context.WithCancel(l.ctx)
 	// Register before the check, so that a concurrent Recheck cannot miss the flow.
-	if err := l.register(f); err != nil {
+	err := l.register(f)
+	if err != nil && l.evict() {
+		err = l.register(f)
+	}
+	if err != nil {
 		f.cancel()
 		l.fail(p, f, "limited", err)
 		return nil
 	}
-	err := l.check(f)
+	err = l.check(f)
 	if o := l.owner.Load(); g.cfg.Observe != nil && !f.local && !isNameServer(p.to) {
 		g.cfg.Observe(o.App, o.Function, f.to.String(), o.Policy().Entry(f.to))
 	}
@@ -247,6 +253,22 @@ func (l *Link) register(f *flow) error {
 	l.flows[f] = struct{}{}
 	l.mostFlows = max(l.mostFlows, len(l.flows))
 	return nil
+}
+
+// evict ends the flow that the function has finished longest ago, and reports whether there was one.
+func (l *Link) evict() bool {
+	var oldest *flow
+	l.mu.Lock()
+	for f := range l.flows {
+		if at := f.finished.Load(); at != 0 && (oldest == nil || at < oldest.finished.Load()) {
+			oldest = f
+		}
+	}
+	l.mu.Unlock()
+	if oldest != nil {
+		l.release(oldest)
+	}
+	return oldest != nil
 }
 
 // release ends a flow. It is idempotent.

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miekg/dns"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
@@ -111,6 +113,13 @@ func testNames(t *testing.T, world *testnet.Net) {
 	if e, ok := errors.AsType[*net.DNSError](err); !ok || !e.IsNotFound {
 		t.Errorf("a missing name: %v", err)
 	}
+	world.SetDNS("alias.example.com", "CNAME between.example.org.")
+	world.SetDNS("between.example.org", "CNAME mail.example.com.")
+	in.reaches("alias.example.com.:25", "hi")
+	testenv.Until(t, "the answer has the canonical name", func() bool {
+		records := in.answer(new(dns.Msg).SetQuestion("alias.example.com.", dns.TypeA)).Answer
+		return len(records) == 3 && records[2].Header().Name == "mail.example.com."
+	})
 	in.allow("example.net")
 	world.SetDNS("_db._tcp.example.net", "SRV 0 0 5432 db.example.net.")
 	world.SetDNS("example.net", slices.Repeat([]string{"TXT " + strings.Repeat("x", 200)}, 30)...) // needs TCP
@@ -189,7 +198,31 @@ func testLimit(t *testing.T, _ *testnet.Net) {
 	in.refused(public, "2048 connections")
 	check(last.Close())
 	testenv.Until(t, "a connection is released", func() bool { return in.open() < MaxFlows })
-	in.reaches(public, "hi")
+	// A server that never closes must not keep the place of a connection that the function has closed.
+	serve(t, ":26", func(conn *net.TCPConn) { _, _ = conn.Write([]byte("hi")); <-t.Context().Done() })
+	check(in.reaches(testnet.Public+":26", "hi").Close())
+	testenv.Poll(t, func() error { _, err := in.dial("tcp", public); return err })
+}
+
+// This waits for about 20 seconds.
+func TestSoakADeadMachineIsNoticed(t *testing.T) {
+	if !testenv.Soak() {
+		t.Skip("make soak runs this test")
+	}
+	if testnet.Enter(t) == nil {
+		return
+	}
+	serve(t, ":25", greeter("hi"))
+	in := newInstance(t, Config{}, "internet")
+	idle, busy := in.reaches(public, "hi"), in.reaches(public, "hi")
+	check(exec.CommandContext(t.Context(), "nft", "add table ip dead; add chain ip dead in { type filter hook input priority 0; }; add rule ip dead in tcp dport 25 drop").Run())
+	must(busy.Write([]byte("query")))
+	for _, conn := range []*net.TCPConn{idle, busy} {
+		check(conn.SetReadDeadline(time.Now().Add(time.Minute)))
+		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
+			t.Errorf("got %v, want a reset", err)
+		}
+	}
 }
 
 func testStalls(t *testing.T, _ *testnet.Net) {

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -28,6 +29,8 @@ const (
 	maxSplices = 16
 	// copyBuffer is the size of the buffer that replaces a pipe.
 	copyBuffer = 8 << 10
+	// A machine is gone once it has been silent for maxSilent checks in a row, which takes 15 to 25 s.
+	probeInterval, maxSilent = 5 * time.Second, 3
 	// acceptBackoff is the pause after the daemon runs out of descriptors.
 	acceptBackoff = 50 * time.Millisecond
 	// maxUnsent bounds the kernel memory in a pipe and in a send queue, for a peer that has
@@ -81,7 +84,7 @@ func (l *Link) serveTCP(f *flow, syn packet, accepted chan *net.TCPConn) {
 	l.gateway.results.WithLabelValues("ok").Inc()
 	if inner := l.handshake(f.ctx, syn, accepted); inner != nil {
 		defer inner.Close()
-		l.relay(f.ctx, inner, outer)
+		l.relay(f, inner, outer)
 	}
 }
 
@@ -185,14 +188,16 @@ func reset(conns ...*net.TCPConn) {
 }
 
 // relay copies in both directions until both have ended.
-func (l *Link) relay(ctx context.Context, inner, outer *net.TCPConn) {
-	defer context.AfterFunc(ctx, func() {
+func (l *Link) relay(f *flow, inner, outer *net.TCPConn) {
+	defer watch(outer, f.cancel)()
+	defer context.AfterFunc(f.ctx, func() {
 		reset(inner)
 		_ = outer.Close() // still delivers what an exiting instance has sent
 	})()
 	uploaded := make(chan struct{})
 	l.work.Go(func() {
 		l.gateway.pump(outer, inner, func(n int64) { l.meter(n, 0) })
+		f.finished.Store(time.Now().UnixNano())
 		close(uploaded)
 		// The function may have closed its socket, not just its half. Keep-alive probes find
 		// that out, even if the server never closes.
@@ -201,6 +206,42 @@ func (l *Link) relay(ctx context.Context, inner, outer *net.TCPConn) {
 	})
 	l.gateway.pump(inner, outer, func(n int64) { l.meter(0, n) })
 	<-uploaded
+}
+
+// watch calls lost if the machine at the other end stops responding, until stop is called. The function's own
+// timeouts cannot tell, because the node answers for that machine. TCP_USER_TIMEOUT would also end
+// a connection whose peer has only stopped reading.
+func watch(conn *net.TCPConn, lost func()) (stop func()) {
+	_ = conn.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 2 * probeInterval, Interval: probeInterval, Count: maxSilent}) // or it is closed
+	var mu sync.Mutex
+	var timer *time.Timer
+	var acked uint64
+	silent := 0
+	check := func() {
+		mu.Lock()
+		defer mu.Unlock()
+		var info *unix.TCPInfo
+		raw, err := conn.SyscallConn()
+		if err != nil || timer == nil || raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }) != nil || err != nil {
+			return
+		}
+		if silent++; info.Retransmits == 0 || info.Unacked == 0 || info.Bytes_acked != acked || info.Last_ack_recv < uint32(probeInterval.Milliseconds()) {
+			silent, acked = 0, info.Bytes_acked
+		}
+		if silent == maxSilent {
+			lost()
+		}
+		timer.Reset(probeInterval)
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	timer = time.AfterFunc(probeInterval, check)
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		timer.Stop()
+		timer = nil
+	}
 }
 
 // pump copies one direction, and passes on a half-close or a reset. It splices only bytes

@@ -45,7 +45,7 @@ func (p *plan) identity() map[string]string {
 		"group":  fmt.Sprintf("root:x:0:\n%s:x:%d:\nnogroup:x:65534:\n", username, gid),
 		// The gateway's resolver knows the machine's hosts file and search domains.
 		"hosts":         "127.0.0.1 localhost\n::1 localhost\n127.0.1.1 " + hostname + "\n",
-		"resolv.conf":   "nameserver " + network.NameServer + "\noptions edns0\n",
+		"resolv.conf":   fmt.Sprintf("nameserver %s\noptions edns0 timeout:%.0f\n", network.NameServer, network.QueryTimeout.Seconds()+1),
 		"nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n",
 		"hostname":      hostname + "\n",
 		"machine-id":    fmt.Sprintf("%x\n", id),
