@@ -166,6 +166,13 @@ func TestPrivateRegistry(t *testing.T) {
 	expect(t, host+"/web", trusting, ";amd64 a.")
 	expect(t, host+"/web", Options{}, "--registry-ca")
 	expect(t, host+"/web", Options{Insecure: true}, ";amd64 a.")
+
+	// Podman's login counts although Docker has a configuration.
+	podman := filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "containers", "auth.json")
+	check(os.Mkdir(filepath.Dir(podman), 0o700))
+	check(os.Rename(config, podman))
+	check(os.WriteFile(config, []byte("{}"), 0o600))
+	expect(t, host+"/web", trusting, ";amd64 a.")
 }
 
 func TestPlainHTTPIsOnlyForLoopback(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/docker/cli/cli/config"
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -51,7 +52,7 @@ func openRegistry(ctx context.Context, ref string, opts Options) (_ source, full
 	}
 	r.transport.TLSClientConfig = &tls.Config{RootCAs: roots, InsecureSkipVerify: opts.Insecure}
 	r.transport.ResponseHeaderTimeout = time.Minute
-	login, err := authn.Resolve(ctx, authn.DefaultKeychain, r.repo)
+	login, err := authn.Resolve(ctx, authn.NewMultiKeychain(authn.DefaultKeychain, podman{}), r.repo)
 	if err != nil {
 		return nil, "", root, fmt.Errorf("read Docker's credentials for %s: %w", r.repo.RegistryStr(), err)
 	}
@@ -157,3 +158,27 @@ func (r *registry) manifest(ctx context.Context, digest string) (_ io.ReadCloser
 
 // Close implements source.
 func (r *registry) Close() { r.transport.CloseIdleConnections() }
+
+// podman holds the credentials of `podman login`, which the library reads only if Docker has no configuration.
+type podman struct{}
+
+// Resolve implements authn.Keychain.
+func (podman) Resolve(target authn.Resource) (authn.Authenticator, error) {
+	settings, _ := os.UserConfigDir() // without it, that file is missing
+	for _, path := range []string{os.Getenv("REGISTRY_AUTH_FILE"), os.Getenv("XDG_RUNTIME_DIR") + "/containers/auth.json", settings + "/containers/auth.json"} {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			continue
+		}
+		file, err := config.LoadFromReader(bytes.NewReader(text))
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", path, err)
+		}
+		for _, key := range []string{target.String(), target.RegistryStr(), strings.TrimPrefix(target.RegistryStr(), "index.")} {
+			if c, ok := file.AuthConfigs[key]; ok {
+				return authn.FromConfig(authn.AuthConfig{Username: c.Username, Password: c.Password, IdentityToken: c.IdentityToken}), nil
+			}
+		}
+	}
+	return authn.Anonymous, nil
+}
