@@ -84,6 +84,8 @@ type Config struct {
 	StartTimeout time.Duration
 	// MaxBody limits an event or buffered response, in bytes. The default is 6 MiB.
 	MaxBody int
+	// MaxCode limits the unpacked size of a function, in bytes. 0 means 2 GiB.
+	MaxCode int64
 	// Budget bounds the memory of host calls and incoming results. Nil means unlimited.
 	Budget *budget.Budget
 	// LogBytes limits each function's log on disk. The default is 8 MiB. A low value

@@ -90,6 +90,6 @@ func (e *Executor) Failing() []Failure {
 
 // Unpack returns the directory with a package's files, which exists until release.
 // Instances share it, so the caller must not modify it.
-func (e *Executor) Unpack(ctx context.Context, digest string) (dir string, release func(), err error) {
-	return e.hosts.Unpack(ctx, digest)
+func (e *Executor) Unpack(ctx context.Context, digest string, dependencies ...string) (dir string, release func(), err error) {
+	return e.hosts.Unpack(ctx, digest, dependencies...)
 }

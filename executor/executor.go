@@ -85,7 +85,7 @@ func New(cfg Config) (*Executor, error) {
 		return nil, fmt.Errorf("executor configuration: %w", err)
 	}
 	pool, err := runtimes.New(runtimes.Config{
-		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, Logger: cfg.Logger,
+		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, MaxCode: cfg.MaxCode, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return nil, err

@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/cluster/blob/s3store"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
@@ -126,6 +127,8 @@ type Config struct {
 	// MaxBody is the largest request and response body in bytes of a
 	// synchronous call.
 	MaxBody int64
+	// MaxCode is the largest function in bytes, packed or unpacked. It does not apply to images.
+	MaxCode int64
 	// InflightMemory bounds the bytes that the daemon holds for requests, responses and
 	// host calls. Zero means a quarter of the machine's or the cgroup's memory.
 	InflightMemory int64
@@ -195,6 +198,7 @@ func DefaultConfig() Config {
 		DrainTimeout:  30 * time.Second,
 		BlobCache:     10 << 30,
 		MaxBody:       6 << 20,
+		MaxCode:       archive.MaxBytes,
 		Logger:        zerolog.Nop(),
 		Clock:         clock.System{},
 		Exit:          os.Exit,
@@ -303,6 +307,9 @@ func (c *Config) Validate() error {
 	}
 	if c.MaxConnections < 0 {
 		bad("max-connections", "must not be negative")
+	}
+	if c.MaxCode <= 0 || c.MaxCode > archive.MaxPacked {
+		bad("max-code", "must be positive, and at most %d GiB", archive.MaxPacked>>30)
 	}
 	if c.MaxBody <= 0 {
 		bad("max-body", "must be positive")

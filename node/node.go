@@ -402,6 +402,7 @@ func (n *Node) openExecutor(context.Context) error {
 		cfg.OnLog = n.otlp.Log
 	}
 	cfg.Memory, cfg.Overcommit, cfg.MaxBody = n.memory(), !n.cfg.NoOvercommit, int(n.cfg.MaxBody)
+	cfg.MaxCode = n.cfg.MaxCode
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	e, err := executor.New(cfg)
 	if err != nil {
@@ -523,7 +524,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Retirer, cfg.Lost = n.retirer, n.lost
 	cfg.AccessKeys, cfg.Async, cfg.Secrets, cfg.RotateKey = n.keys.access, n.async, n.keys.secrets, n.keys.vault.Rotate
 	cfg.Events, cfg.Publisher, cfg.Notifier, cfg.Connector = n.connected, n.services.publisher, n.notifier, n.connected.Manager
-	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
+	cfg.MaxBody, cfg.MaxCode, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.MaxCode, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables, cfg.Storage, cfg.Audit = n.services.tables, n.quotas, n.audit
 	cfg.Scanner = n.scanner

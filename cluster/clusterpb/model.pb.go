@@ -545,7 +545,9 @@ type Artifact struct {
 	Digest string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Size   uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
 	// Set if the code is a container image.
-	Image         *Image `protobuf:"bytes,170,opt,name=image,proto3" json:"image,omitempty"`
+	Image *Image `protobuf:"bytes,170,opt,name=image,proto3" json:"image,omitempty"`
+	// A second archive that is unpacked together with the code, and changes less often.
+	Dependencies  *Layer `protobuf:"bytes,290,opt,name=dependencies,proto3" json:"dependencies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -611,6 +613,13 @@ func (x *Artifact) GetSize() uint64 {
 func (x *Artifact) GetImage() *Image {
 	if x != nil {
 		return x.Image
+	}
+	return nil
+}
+
+func (x *Artifact) GetDependencies() *Layer {
+	if x != nil {
+		return x.Dependencies
 	}
 	return nil
 }
@@ -2960,13 +2969,14 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fNetworkRules\x12\x18\n" +
 	"\adefault\x18\x01 \x03(\tR\adefault\x12\x18\n" +
 	"\aceiling\x18\x02 \x03(\tR\aceiling\x12\x18\n" +
-	"\aprivate\x18\x03 \x03(\tR\aprivate\"\x8a\x01\n" +
+	"\aprivate\x18\x03 \x03(\tR\aprivate\"\xc8\x01\n" +
 	"\bArtifact\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12.\n" +
-	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\"V\n" +
+	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\x12<\n" +
+	"\fdependencies\x18\xa2\x02 \x01(\v2\x17.covey.cluster.v1.LayerR\fdependencies\"V\n" +
 	"\x05Image\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
 	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
@@ -3266,30 +3276,31 @@ var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	34, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
 	7,  // 4: covey.cluster.v1.Artifact.image:type_name -> covey.cluster.v1.Image
-	8,  // 5: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Layer
-	35, // 6: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
-	6,  // 7: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
-	12, // 8: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
-	13, // 9: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	36, // 10: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	10, // 11: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
-	9,  // 12: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
-	14, // 13: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
-	15, // 14: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	37, // 15: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
-	5,  // 16: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
-	17, // 17: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	18, // 18: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
-	20, // 19: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	21, // 20: covey.cluster.v1.Assignment.shares:type_name -> covey.cluster.v1.NodeShare
-	2,  // 21: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 22: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	26, // 23: covey.cluster.v1.Reservation.shares:type_name -> covey.cluster.v1.ReservedShare
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	8,  // 5: covey.cluster.v1.Artifact.dependencies:type_name -> covey.cluster.v1.Layer
+	8,  // 6: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Layer
+	35, // 7: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	6,  // 8: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
+	12, // 9: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
+	13, // 10: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
+	36, // 11: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	10, // 12: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
+	9,  // 13: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
+	14, // 14: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
+	15, // 15: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
+	37, // 16: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	5,  // 17: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
+	17, // 18: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
+	18, // 19: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
+	20, // 20: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	21, // 21: covey.cluster.v1.Assignment.shares:type_name -> covey.cluster.v1.NodeShare
+	2,  // 22: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 23: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	26, // 24: covey.cluster.v1.Reservation.shares:type_name -> covey.cluster.v1.ReservedShare
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }

@@ -123,6 +123,15 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 	}
 }
 
+func TestEnvNamesMayHaveDotsAndDashes(t *testing.T) {
+	t.Parallel()
+	for name, valid := range map[string]bool{"discovery.type": true, "log-level": true, ".a": false, "-a": false, "a=b": false} {
+		if err := CheckEnv(map[string]string{name: "x"}); (err == nil) != valid {
+			t.Errorf("%q: got %v, want valid=%t", name, err, valid)
+		}
+	}
+}
+
 func TestRuntimeSettingsMayUseTheReservedPrefix(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)

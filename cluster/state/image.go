@@ -35,9 +35,17 @@ func (v *Version) PlacementHash() uint64 {
 	return v.Hash
 }
 
-// LayerDigests returns the digests of an artifact's layers, lowest first.
+// Layers returns an artifact's other blobs: the layers of an image, lowest first, or the dependencies of a package.
+func Layers(a *clusterpb.Artifact) []*clusterpb.Layer {
+	if a.GetDependencies() != nil {
+		return []*clusterpb.Layer{a.GetDependencies()}
+	}
+	return a.GetImage().GetLayers()
+}
+
+// LayerDigests returns the digests of [Layers].
 func LayerDigests(a *clusterpb.Artifact) (digests []string) {
-	for _, l := range a.GetImage().GetLayers() {
+	for _, l := range Layers(a) {
 		digests = append(digests, l.GetDigest())
 	}
 	return digests
@@ -47,7 +55,7 @@ func LayerDigests(a *clusterpb.Artifact) (digests []string) {
 func CodeSizes(sizes map[string]uint64, artifacts []*clusterpb.Artifact) {
 	for _, a := range artifacts {
 		sizes[a.GetDigest()] = a.GetSize()
-		for _, l := range a.GetImage().GetLayers() {
+		for _, l := range Layers(a) {
 			sizes[l.GetDigest()] = l.GetSize()
 		}
 	}
@@ -60,6 +68,8 @@ func (p *problems) images(cfg *clusterpb.VersionConfig) {
 	for i, a := range cfg.GetArtifacts() {
 		image := a.GetImage()
 		p.check((image != nil) == IsImage(cfg), "artifacts[%d]: either all artifacts are images or none is", i)
+		p.check(a.GetDependencies() == nil || image == nil && cfg.GetRuntime() != "go" && isDigest(a.GetDependencies().GetDigest()),
+			"artifacts[%d]: only an archive can have dependencies, and they need a digest", i)
 		if image == nil {
 			continue
 		}

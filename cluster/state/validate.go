@@ -211,7 +211,7 @@ func CheckEnv(env map[string]string) error {
 	for k, v := range env {
 		size += len(k) + len(v)
 		switch {
-		case !isEnvName(k) || strings.ContainsRune(v, 0):
+		case !isEnvName(strings.NewReplacer(".", "_", "-", "_").Replace(k)) || strings.IndexAny(k, ".-") == 0 || strings.ContainsRune(v, 0):
 			bad = max(bad, k)
 		case strings.HasPrefix(k, "COVEY_") && !isRuntimeSetting(k):
 			reserved = max(reserved, k)

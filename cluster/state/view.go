@@ -260,8 +260,8 @@ func (v *View) digests(layers bool) iter.Seq[string] {
 					if !yield(a.GetDigest()) {
 						return
 					}
-					for _, l := range a.GetImage().GetLayers() {
-						if layers && !yield(l.GetDigest()) {
+					for _, l := range Layers(a) {
+						if (layers || a.GetImage() == nil) && !yield(l.GetDigest()) {
 							return
 						}
 					}

@@ -1,9 +1,11 @@
 package runtimes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -37,6 +39,8 @@ type codeCache struct {
 	dir  string
 	code func(ctx context.Context, digest string) (*os.File, error)
 	log  zerolog.Logger
+	// limit is Config.MaxCode.
+	limit int64
 
 	work  sync.WaitGroup // unpacking; bounded by unpackTimeout
 	mu    sync.Mutex
@@ -92,10 +96,10 @@ func removeAll(dir string) error {
 	return os.RemoveAll(dir)
 }
 
-// acquire returns the unpacked code for a digest. The caller must release it.
+// acquire returns the unpacked code for a digest, with that of its dependencies. The caller must release it.
 // Concurrent callers share one unpacking, which continues if they cancel.
-func (c *codeCache) acquire(ctx context.Context, digest string) (*codeDir, error) {
-	if digest == "" || strings.ContainsAny(digest, "/.") {
+func (c *codeCache) acquire(ctx context.Context, digest string, dependencies ...string) (*codeDir, error) {
+	if digest = strings.Join(append([]string{digest}, dependencies...), "+"); digest == "" || strings.ContainsAny(digest, "/.") {
 		return nil, fmt.Errorf("invalid digest %q", digest)
 	}
 	c.mu.Lock()
@@ -142,22 +146,28 @@ func (c *codeCache) fill(ctx context.Context, t *codeDir) {
 }
 
 func (c *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
-	code, err := c.code(ctx, t.digest)
-	if err != nil {
-		return 0, fmt.Errorf("open code: %w", err)
+	var parts []*io.SectionReader
+	for digest := range strings.SplitSeq(t.digest, "+") {
+		code, err := c.code(ctx, digest)
+		if err != nil {
+			return 0, fmt.Errorf("open code: %w", err)
+		}
+		defer code.Close() // read only
+		info, err := code.Stat()
+		if err != nil {
+			return 0, fmt.Errorf("open code: %w", err)
+		}
+		parts = append(parts, io.NewSectionReader(code, 0, info.Size()))
 	}
-	defer code.Close() // read only
-	info, err := code.Stat()
-	if err != nil {
-		return 0, fmt.Errorf("open code: %w", err)
-	}
-	limits := archive.DefaultLimits()
-	limits.Bytes = min(limits.Bytes, c.room(0))
-	err = archive.Unpack(ctx, code, info.Size(), t.path, limits)
+	limits, allowed := archive.DefaultLimits(), cmp.Or(c.limit, archive.MaxBytes)
+	limits.Bytes = min(allowed, c.room(0))
+	err := archive.Unpack(ctx, parts[0], parts[0].Size(), t.path, limits, parts[1:]...)
 	switch {
-	case errors.Is(err, errdefs.ErrTooLarge) && limits.Bytes < archive.MaxBytes:
+	case errors.Is(err, errdefs.ErrTooLarge) && limits.Bytes < allowed:
 		return 0, fmt.Errorf("unpack code: %w; free some disk space for %s", err, c.dir)
-	case errors.Is(err, archive.ErrNotZip), errors.Is(err, archive.ErrRefused), errors.Is(err, errdefs.ErrTooLarge):
+	case errors.Is(err, errdefs.ErrTooLarge):
+		return 0, fmt.Errorf("%w: %w; leave files out with .coveyignore, or raise the nodes' --max-code", ErrCode, err)
+	case errors.Is(err, archive.ErrNotZip), errors.Is(err, archive.ErrRefused):
 		return 0, fmt.Errorf("%w: %w", ErrCode, err)
 	case err != nil:
 		return 0, fmt.Errorf("unpack code: %w", err)

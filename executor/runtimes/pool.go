@@ -30,7 +30,9 @@ type Config struct {
 	Code func(ctx context.Context, digest string) (*os.File, error)
 	// Runtimes lists the available runtimes. See Detect.
 	Runtimes []Runtime
-	Logger   zerolog.Logger
+	// MaxCode limits the unpacked size of a function, in bytes. 0 means archive.MaxBytes.
+	MaxCode int64
+	Logger  zerolog.Logger
 }
 
 // Validate returns all configuration errors, joined.
@@ -138,7 +140,8 @@ const maxDead = 3
 // Function describes what an instance runs.
 type Function struct {
 	App, Runtime, Digest, Handler string
-	// Image is true if Digest is the configuration of a container image with these Layers.
+	// Image is true if Digest is the configuration of a container image with these Layers. Otherwise
+	// they are archives to unpack together with the code.
 	Image  bool
 	Layers []string
 	// SDK is the digest of the archive with AWS's SDKs, or "".
@@ -163,7 +166,7 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 		return nil, fmt.Errorf("%w: %q", ErrRuntime, f.Runtime)
 	}
 	begun := time.Now()
-	t, err := p.codeCache.acquire(ctx, f.Digest)
+	t, err := p.codeCache.acquire(ctx, f.Digest, f.Layers...)
 	if err != nil {
 		return nil, err
 	}

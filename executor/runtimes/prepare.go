@@ -41,7 +41,7 @@ func (p *Pool) Prepare(ctx context.Context, f Function) error {
 	if s == nil {
 		return fmt.Errorf("%w: %q", ErrRuntime, f.Runtime)
 	}
-	t, err := p.codeCache.acquire(ctx, f.Digest)
+	t, err := p.codeCache.acquire(ctx, f.Digest, f.Layers...)
 	if err != nil {
 		return err
 	}
@@ -50,8 +50,8 @@ func (p *Pool) Prepare(ctx context.Context, f Function) error {
 }
 
 // Unpack returns the directory with a package's files, which exists until release.
-func (p *Pool) Unpack(ctx context.Context, digest string) (dir string, release func(), err error) {
-	t, err := p.codeCache.acquire(ctx, digest)
+func (p *Pool) Unpack(ctx context.Context, digest string, dependencies ...string) (dir string, release func(), err error) {
+	t, err := p.codeCache.acquire(ctx, digest, dependencies...)
 	if err != nil {
 		return "", nil, err
 	}

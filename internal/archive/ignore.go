@@ -155,3 +155,15 @@ func ReadText(root fs.FS, name string) (string, error) {
 	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
 	return string(text), err
 }
+
+// Selects reports whether globs, such as those of a workspace, select a directory. They start at
+// the root, and a later one that begins with '!' overrides an earlier one.
+func Selects(globs []string, name string) (selected bool) {
+	for _, glob := range globs {
+		glob, negated := strings.CutPrefix(glob, "!")
+		if matched, _ := regexp.MatchString(globToRegexp(path.Clean(glob)), name); matched { // an invalid glob selects nothing
+			selected = !negated
+		}
+	}
+	return selected
+}

@@ -12,10 +12,10 @@ import (
 
 // Default limits.
 const (
-	// MaxBytes is AWS Lambda's limit on a function's unzipped size.
-	MaxBytes = 250 << 20
-	maxFiles = 100_000
-	maxName  = 1024
+	// MaxBytes is the default limit on a function's unpacked size, and MaxPacked the most that an operator can allow.
+	MaxBytes, MaxPacked = 2 << 30, 16 << 30
+	maxFiles            = 100_000
+	maxName             = 1024
 	// maxPart is Linux's limit on one path element.
 	maxPart = 255
 	// maxLink limits the length of a symbolic link's target.

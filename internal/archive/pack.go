@@ -31,8 +31,10 @@ type Options struct {
 	// Exclude lists patterns to omit. They apply after the defaults and the ignore
 	// file. A leading '!' negates a pattern.
 	Exclude []string
-	// Limits default to DefaultLimits.
+	// Limits default to what any cluster can accept.
 	Limits Limits
+	// Anywhere lets [List] return links that point outside, for a directory that is not packed.
+	Anywhere bool
 }
 
 // File is a regular file or symbolic link.
@@ -105,7 +107,7 @@ func List(root fs.FS, opts Options) ([]File, error) {
 	}
 	var errs []error
 	for _, e := range files {
-		if e.Link != "" {
+		if e.Link != "" && !opts.Anywhere {
 			errs = append(errs, checkLink(links, e.Name))
 		}
 	}
@@ -157,7 +159,7 @@ func describe(root fs.FS, name string, d fs.DirEntry) (File, error) {
 func (o Options) check(files []File) error {
 	limits := o.Limits
 	if limits == (Limits{}) {
-		limits = DefaultLimits()
+		limits = Limits{Bytes: MaxPacked, Files: maxFiles}
 	}
 	var total int64
 	parts := map[string]int64{}
@@ -209,6 +211,14 @@ func NewWriter(w io.Writer) *Writer {
 		return compressor, nil
 	})
 	return zw
+}
+
+// Split returns a Writer for another zip that is unpacked together with this one. The two share
+// their names and limits.
+func (w *Writer) Split(to io.Writer) *Writer {
+	other := NewWriter(to)
+	other.sizes = w.sizes
+	return other
 }
 
 // Close completes the zip file. It does not close the underlying writer.
@@ -291,4 +301,32 @@ func (w *Writer) AddContent(e File, content io.Reader) error {
 			return err
 		}
 	}
+}
+
+// Join writes one zip with the entries of several.
+func Join(to io.Writer, parts ...io.ReadSeeker) error {
+	w := NewWriter(to)
+	for _, f := range parts {
+		size, err := f.Seek(0, io.SeekEnd)
+		if err != nil {
+			return err
+		}
+		zr, err := Open(seeking{f}, size, DefaultLimits())
+		if err != nil {
+			return err
+		} else if err := w.Copy(zr.File); err != nil {
+			return err
+		}
+	}
+	return w.Close()
+}
+
+// seeking is an io.ReaderAt for one goroutine.
+type seeking struct{ io.ReadSeeker }
+
+func (s seeking) ReadAt(p []byte, at int64) (int, error) {
+	if _, err := s.Seek(at, io.SeekStart); err != nil {
+		return 0, err
+	}
+	return io.ReadFull(s, p)
 }

@@ -204,6 +204,21 @@ func TestPackRefuses(t *testing.T) {
 	}
 }
 
+func TestJoinHasTheFilesOfEveryPart(t *testing.T) {
+	t.Parallel()
+	code, dependencies := pack(t, fstest.MapFS{"a": file("1")}, Options{}), pack(t, fstest.MapFS{"b": file("2")}, Options{})
+	var whole bytes.Buffer
+	if err := Join(&whole, bytes.NewReader(code), bytes.NewReader(dependencies)); err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(names(t, whole.Bytes()), " "); got != "a b" {
+		t.Errorf("got %q, want a and b", got)
+	}
+	if Join(&whole, bytes.NewReader(code), bytes.NewReader(dependencies[:len(dependencies)/2])) == nil {
+		t.Error("a part that was cut short was accepted")
+	}
+}
+
 func TestPackFile(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer

@@ -39,13 +39,13 @@ func Check(r io.ReaderAt, size int64, limits Limits) error {
 	return err
 }
 
-// Unpack extracts an archive into dir, which must not exist. Directories get mode 0755,
-// executables 0755 and other files 0644, all owned by the current user.
+// Unpack extracts an archive, together with any others, into dir, which must not exist.
+// Directories and executables get mode 0755 and other files 0644, all owned by the current user.
 // Nothing is synced. On any error, including cancellation, dir is removed.
 //
 // Errors caused by the archive wrap ErrNotZip, errdefs.ErrTooLarge or ErrRefused.
-func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits Limits) (err error) {
-	p, err := read(r, size, limits)
+func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits Limits, others ...*io.SectionReader) (err error) {
+	p, err := read(r, size, limits, others...)
 	if err != nil {
 		return err
 	}
@@ -81,10 +81,17 @@ func Remove(dir string) error {
 }
 
 // read opens an archive and checks it.
-func read(r io.ReaderAt, size int64, limits Limits) (*plan, error) {
+func read(r io.ReaderAt, size int64, limits Limits, others ...*io.SectionReader) (*plan, error) {
 	zr, err := Open(r, size, limits)
 	if err != nil {
 		return nil, err
+	}
+	for _, other := range others { // one plan checks the names and links of all
+		more, err := Open(other, other.Size(), limits)
+		if err != nil {
+			return nil, err
+		}
+		zr.File = append(zr.File, more.File...)
 	}
 	return newPlan(zr, limits)
 }

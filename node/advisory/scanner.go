@@ -103,10 +103,18 @@ func (s *Scanner) readOne(ctx context.Context, a *clusterpb.Artifact) (inv *sbom
 	if a.GetImage() != nil {
 		return sbom.ReadImage(ctx, state.LayerDigests(a), func(digest string) (io.ReadCloser, error) { return s.openFile(ctx, digest) }, s.scratch)
 	}
-	err = s.open(ctx, a.GetDigest(), func(f *os.File, size int64) (err error) {
-		inv, err = sbom.Read(ctx, f, size, s.scratch)
-		return err
-	})
+	inv = new(sbom.Inventory)
+	for _, digest := range append([]string{a.GetDigest()}, state.LayerDigests(a)...) {
+		err = cmp.Or(err, s.open(ctx, digest, func(f *os.File, size int64) error {
+			part, err := sbom.Read(ctx, f, size, s.scratch)
+			if err == nil {
+				inv.Languages = slices.Compact(slices.Sorted(slices.Values(append(inv.Languages, part.Languages...))))
+				inv.Incomplete = cmp.Or(inv.Incomplete, part.Incomplete)
+				inv.Add(part.Packages)
+			}
+			return err
+		}))
+	}
 	return inv, err
 }
 

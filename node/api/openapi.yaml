@@ -3356,6 +3356,9 @@ components:
       description: Artifact is the code of a version for one operating system and architecture.
       properties:
         arch: {description: '`os` and `arch` are Go''s names; empty means any.', type: string}
+        dependencies:
+          $ref: '#/components/schemas/Layer'
+          description: '`dependencies` is a second zip, which nodes unpack together with the code. Upload both as layers.'
         digest:
           description: '`digest` is "sha256:" and the hexadecimal digest, as the upload returned it.'
           type: string

@@ -32,7 +32,10 @@ func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
 		cfg.Provisioned = append(cfg.Provisioned, provisionOf(p))
 	}
 	for _, a := range spec.Artifacts {
-		cfg.Artifacts = append(cfg.Artifacts, &clusterpb.Artifact{Os: a.OS, Arch: a.Arch, Digest: a.Digest, Size: a.Size, Image: imageOf(a.Image)})
+		out := &clusterpb.Artifact{Os: a.OS, Arch: a.Arch, Digest: a.Digest, Size: a.Size, Image: imageOf(a.Image)}
+		if cfg.Artifacts = append(cfg.Artifacts, out); a.Dependencies != nil {
+			out.Dependencies = &clusterpb.Layer{Digest: a.Dependencies.Digest, Size: a.Dependencies.Size}
+		}
 	}
 	return cfg, err
 }
@@ -55,7 +58,11 @@ func SpecOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 		spec.Provisioned = append(spec.Provisioned, provisionView(p))
 	}
 	for _, a := range cfg.GetArtifacts() {
-		spec.Artifacts = append(spec.Artifacts, wire.Artifact{OS: a.GetOs(), Arch: a.GetArch(), Digest: a.GetDigest(), Size: a.GetSize(), Image: imageView(a.GetImage())})
+		out := wire.Artifact{OS: a.GetOs(), Arch: a.GetArch(), Digest: a.GetDigest(), Size: a.GetSize(), Image: imageView(a.GetImage())}
+		if d := a.GetDependencies(); d != nil {
+			out.Dependencies = &wire.Layer{Digest: d.GetDigest(), Size: d.GetSize()}
+		}
+		spec.Artifacts = append(spec.Artifacts, out)
 	}
 	return spec
 }

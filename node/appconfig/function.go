@@ -146,12 +146,12 @@ func sandboxLevel(stored *uint32) setting.Text {
 // range, and a port.
 const networkEntry = `^((\*\.)?([\w-]+\.)*[0-9]*[A-Za-z_-][\w-]*\.?|([0-9]+\.){3}[0-9/]+|\[?[0-9A-Fa-f]*:[0-9A-Fa-f:./]+\]?)(:[0-9]+)?$`
 
-// variable matches portable environment variable names.
-var variable = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+// variable matches the names of environment variables, which may have dots and hyphens as in Docker.
+var variable = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
 
 func checkVariable(name string) error {
 	if !variable.MatchString(name) {
-		return fmt.Errorf("%q is not a valid variable name: use letters, digits and '_'", name)
+		return fmt.Errorf("%q is not a valid variable name: use letters, digits, '_', '.' and '-'", name)
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 			return err
 		}
 		for _, a := range cfg.GetArtifacts() { // it may have been uploaded as a layer
-			if a.GetSize() > uint64(d.MaxCode) {
+			if a.GetSize()+a.GetDependencies().GetSize() > uint64(d.MaxCode) {
 				return &http.MaxBytesError{Limit: d.MaxCode}
 			}
 		}

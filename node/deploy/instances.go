@@ -82,12 +82,13 @@ func (s *Instances) prefetch(ctx context.Context, view *state.View, have map[str
 				continue
 			}
 			artifact := self.Artifact(ver.Config)
-			if artifact == nil || artifact.GetSize() > budget {
+			size := artifact.GetSize() + artifact.GetDependencies().GetSize()
+			if artifact == nil || size > budget {
 				continue
 			}
-			budget -= artifact.GetSize()
-			spec := executor.Spec{Runtime: ver.Config.GetRuntime(), Digest: artifact.GetDigest(), Handler: ver.Config.GetHandler()}
-			id := spec.Runtime + " " + spec.Digest
+			budget -= size
+			spec := executor.Spec{Runtime: ver.Config.GetRuntime(), Digest: artifact.GetDigest(), Layers: state.LayerDigests(artifact), Handler: ver.Config.GetHandler()}
+			id := spec.Runtime + " " + spec.Digest + artifact.GetDependencies().GetDigest()
 			if have[id] || ctx.Err() != nil {
 				continue
 			}

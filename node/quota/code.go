@@ -83,7 +83,7 @@ func (q *Quotas) recordUpload(ctx context.Context, app string, d blob.Digest, si
 
 // Deploy runs propose if the caller may deploy the artifacts and they fit the app's quota.
 func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, artifacts []*clusterpb.Artifact, propose func() error) error {
-	if caller.App != "" || slices.ContainsFunc(artifacts, func(a *clusterpb.Artifact) bool { return a.GetImage() != nil }) {
+	if caller.App != "" || slices.ContainsFunc(artifacts, func(a *clusterpb.Artifact) bool { return len(state.Layers(a)) > 0 }) {
 		return q.deployOwn(ctx, app, artifacts, propose)
 	}
 	have, added := deployed(q.cfg.View(), app), uint64(0)
@@ -124,7 +124,7 @@ func (q *Quotas) deployOwn(ctx context.Context, app string, artifacts []*cluster
 	}
 	for _, a := range artifacts {
 		a.Size = sizes[a.GetDigest()]
-		for _, l := range a.GetImage().GetLayers() {
+		for _, l := range state.Layers(a) {
 			l.Size = sizes[l.GetDigest()]
 		}
 	}

@@ -182,6 +182,9 @@ func (n *Net) answer(w dns.ResponseWriter, query *dns.Msg) {
 	if n.records[name] == nil {
 		reply.Rcode = dns.RcodeNameError
 	}
+	for len(n.records[name]) == 1 && n.records[name][0].Header().Rrtype == dns.TypeCNAME {
+		reply.Answer, name = append(reply.Answer, n.records[name][0]), n.records[name][0].(*dns.CNAME).Target
+	}
 	for _, rr := range n.records[name] {
 		if rr.Header().Rrtype == q.Qtype {
 			reply.Answer = append(reply.Answer, rr)

@@ -252,7 +252,7 @@ func (s *Store) inUse() iter.Seq[blob.Digest] {
 		for _, ver := range f.Versions {
 			for _, a := range ver.Config.GetArtifacts() {
 				if f.Aliased(ver.Key.Number) {
-					digests = append(digests, a.GetDigest())
+					digests = append(digests, a.GetDigest(), a.GetDependencies().GetDigest())
 				}
 			}
 		}

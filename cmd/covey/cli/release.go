@@ -168,10 +168,18 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 		}
 		spec.Runtime, spec.Handler, spec.Artifacts, code.files = made.Runtime, made.Handler, nil, made.Artifacts
 		for _, file := range made.Artifacts {
-			artifact, err := hashArtifact(file)
+			own, err := hashFile(file.Path)
+			artifact := wire.Artifact{OS: file.OS, Arch: file.Arch, Digest: own.Digest, Size: own.Size}
+			if err == nil && file.Dependencies != "" {
+				own, err = hashFile(file.Dependencies)
+				artifact.Dependencies = &own
+			}
 			if spec.Artifacts = append(spec.Artifacts, artifact); err != nil {
 				return err
 			}
+		}
+		if made.Static {
+			r.serveFiles(src.Manifest)
 		}
 	}
 	r.mu.Lock()
@@ -180,15 +188,28 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 	return nil
 }
 
-func hashArtifact(file build.Artifact) (wire.Artifact, error) {
-	f, err := os.Open(file.Path)
+// serveFiles gives a static site its route, unless the file has triggers for it. Only domains make it public.
+func (r *release) serveFiles(m *manifest.Manifest) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t := wire.TriggerSpec{Function: m.Name, Route: "GET /" + m.Name + "/{path*}", StaticDir: "."}
+	if len(m.Domains) > 0 {
+		t.Route, t.Auth, t.Domains = "GET /{path*}", "public", m.Domains
+	}
+	if len(m.Triggers) == 0 {
+		r.spec.Triggers[manifest.DefaultRoute(m.Name)] = t
+	}
+}
+
+func hashFile(path string) (wire.Layer, error) {
+	f, err := os.Open(path)
 	if err != nil {
-		return wire.Artifact{}, fmt.Errorf("read code: %w", err)
+		return wire.Layer{}, fmt.Errorf("read code: %w", err)
 	}
 	defer f.Close()
 	sum := sha256.New()
 	size, err := io.Copy(sum, f)
-	return wire.Artifact{OS: file.OS, Arch: file.Arch, Digest: fmt.Sprintf("sha256:%x", sum.Sum(nil)), Size: uint64(size)}, err
+	return wire.Layer{Digest: fmt.Sprintf("sha256:%x", sum.Sum(nil)), Size: uint64(size)}, err
 }
 
 // compare gets the plan from the cluster.
@@ -257,8 +278,10 @@ func (r *release) send(ctx context.Context, sess *session, code *packaged, spec 
 		return uploadImage(ctx, sess, r.c, r.app, code.image)
 	}
 	for i, file := range code.files {
-		once, _ := sent.LoadOrStore(spec.Artifacts[i].Digest, sync.OnceValue(func() error {
-			if r.file.Whole {
+		once, _ := sent.LoadOrStore(fmt.Sprint(spec.Artifacts[i].Digest, spec.Artifacts[i].Dependencies), sync.OnceValue(func() error {
+			if file.Dependencies != "" {
+				return r.sendParts(ctx, sess, file, spec.Artifacts[i])
+			} else if r.file.Whole {
 				sess.say("uploading %s", size(spec.Artifacts[i].Size))
 			}
 			_, err := upload(ctx, sess, r.c, r.app, file)
@@ -269,6 +292,21 @@ func (r *release) send(ctx context.Context, sess *session, code *packaged, spec 
 		}
 	}
 	return nil
+}
+
+// sendParts uploads a function's code and its dependencies, as far as the app lacks them.
+func (r *release) sendParts(ctx context.Context, sess *session, file build.Artifact, a wire.Artifact) error {
+	missing, err := r.c.MissingLayers(ctx, r.app, []string{a.Digest, a.Dependencies.Digest})
+	for i, part := range []wire.Layer{*a.Dependencies, {Digest: a.Digest, Size: a.Size}} {
+		if what := []string{"dependencies", "code"}[i]; err == nil && slices.Contains(missing, part.Digest) {
+			sess.say("uploading %s of %s", size(part.Size), what)
+			err = r.c.UploadLayer(ctx, r.app, part, func() (io.ReadCloser, error) {
+				f, err := os.Open([]string{file.Dependencies, file.Path}[i])
+				return withProgress(sess, f, what, int64(part.Size)), err
+			})
+		}
+	}
+	return err
 }
 
 // createMissing creates the plan's new sources that a failed start names, because a function may use one as it

@@ -46,8 +46,8 @@ func (g secretCommands) setCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use: "set [APP/]NAME", Short: "Create a secret or change its value",
-		Long: `Read a value of up to 32 KiB from a hidden prompt, standard input or a file. Standard input
-loses one trailing newline; a file is taken as it is. No command shows the value again.
+		Long: `Read a value of up to 32 KiB from a hidden prompt, standard input or a file. A single line on
+standard input loses its newline; all else is taken as it is. No command shows the value again.
 
 A function gets the secrets that its covey.yaml lists under secrets or secretFiles. A new value
 replaces its instances gradually, without a deploy. A NAME with a slash needs the APP.`,
@@ -86,7 +86,7 @@ func (g secretCommands) readValue(ctx context.Context, file, name string) ([]byt
 		return readHidden(ctx, in)
 	}
 	value, err := io.ReadAll(io.LimitReader(g.env.Stdin, enough))
-	if line, ok := bytes.CutSuffix(value, []byte("\n")); ok {
+	if line, ok := bytes.CutSuffix(value, []byte("\n")); ok && !bytes.Contains(line, []byte("\n")) {
 		value = bytes.TrimSuffix(line, []byte("\r"))
 	}
 	return value, err

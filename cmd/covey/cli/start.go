@@ -33,6 +33,7 @@ type daemon struct {
 	cfg       node.Config
 	memory    bytesValue
 	maxBody   bytesValue
+	maxCode   bytesValue
 	inflight  bytesValue
 	blobCache bytesValue
 	labels    []string
@@ -43,7 +44,7 @@ type daemon struct {
 // newDaemon starts from the node's defaults, so that help shows them.
 func newDaemon() *daemon {
 	d := &daemon{cfg: node.DefaultConfig()}
-	d.maxBody, d.blobCache = bytesValue(d.cfg.MaxBody), bytesValue(d.cfg.BlobCache)
+	d.maxBody, d.maxCode, d.blobCache = bytesValue(d.cfg.MaxBody), bytesValue(d.cfg.MaxCode), bytesValue(d.cfg.BlobCache)
 	return d
 }
 
@@ -119,11 +120,12 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.Var(&d.memory, "node-memory", "memory available to functions on this node (default 80% of its memory)")
 	f.StringSliceVar(&d.cfg.Runtimes, "runtimes", nil, "runtimes to offer besides go (default all that work on this machine)")
 	f.Var(&d.maxBody, "max-body", "maximum size of a call's request or response")
+	f.Var(&d.maxCode, "max-code", "maximum unpacked size of a function with its dependencies")
 	f.Var(&d.inflight, "inflight-memory", "memory for requests, responses and host calls in flight (default 25% of the machine's or the cgroup's)")
 	f.IntVar(&d.cfg.MaxConnections, "max-connections", 0, "maximum number of client connections (default one per 32KiB of --inflight-memory)")
 	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "private networks, such as 10.0.0.0/8, that callbacks and destinations may reach")
 	nodeFlags(f, &d.labels, &d.cfg.NeverVote)
-	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "runtimes", "max-body", "inflight-memory", "max-connections", "allow-outbound", "node-label", "never-vote"} {
+	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "runtimes", "max-body", "max-code", "inflight-memory", "max-connections", "allow-outbound", "node-label", "never-vote"} {
 		configurable(f, name)
 	}
 }
@@ -135,7 +137,7 @@ func (d *daemon) config(sess *session) (node.Config, error) {
 		return cfg, err
 	}
 	cfg.DataDir, cfg.Memory, cfg.MaxBody = sess.dataDir, int64(d.memory), int64(d.maxBody)
-	cfg.InflightMemory, cfg.BlobCache = int64(d.inflight), int64(d.blobCache)
+	cfg.InflightMemory, cfg.MaxCode, cfg.BlobCache = int64(d.inflight), int64(d.maxCode), int64(d.blobCache)
 	var err error
 	if cfg.Labels, err = pairs("--node-label", d.labels); err != nil {
 		return cfg, err

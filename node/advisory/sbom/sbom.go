@@ -71,7 +71,9 @@ const (
 	// maxText limits a package's name, version and path. npm allows names of 214 bytes.
 	maxText = 256
 	// maxInflated limits the bytes that Read decompresses, and so its time and scratch space.
-	maxInflated = 3 * archive.MaxBytes
+	maxInflated = 3 * maxNested
+	// maxNested limits an archive or program within the code.
+	maxNested = 250 << 20
 	// maxDepth is how many archives may enclose a file, as in zip, war and jar.
 	maxDepth = 3
 	// maxEntries limits the entries of all open archives, whose directories are in memory.
@@ -279,10 +281,10 @@ func (r *reader) nested(content io.Reader, at string, depth int) error {
 	if err := os.Remove(f.Name()); err != nil { // a crash then leaves nothing behind
 		return err
 	}
-	size, err := io.Copy(f, io.LimitReader(content, archive.MaxBytes+1))
+	size, err := io.Copy(f, io.LimitReader(content, maxNested+1))
 	if err != nil {
 		return err
-	} else if size > archive.MaxBytes {
+	} else if size > maxNested {
 		return errdefs.ErrTooLarge
 	}
 	return r.archive(f, size, at, depth)

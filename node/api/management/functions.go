@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -291,7 +292,18 @@ func (s *Functions) downloadCode(c *rest.Request) error {
 	}
 	defer code.Close() // read-only
 	c.W.Header().Set("Content-Type", "application/octet-stream")
-	http.ServeContent(c.W, c.R, "", time.Time{}, code)
+	if artifact.GetDependencies() == nil {
+		http.ServeContent(c.W, c.R, "", time.Time{}, code)
+		return nil
+	}
+	dependencies, err := s.Code.Open(c.R.Context(), artifact.GetDependencies().GetDigest())
+	if err != nil {
+		return fmt.Errorf("open dependencies: %w", err)
+	}
+	defer dependencies.Close() // read-only
+	if archive.Join(c.W, code, dependencies) != nil {
+		panic(http.ErrAbortHandler) // the client must not take a part for the whole
+	}
 	return nil
 }
 

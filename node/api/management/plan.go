@@ -431,7 +431,7 @@ func (p *planner) versionChanges(before *state.Version, cfg *clusterpb.VersionCo
 func codeOf(cfg *clusterpb.VersionConfig) string {
 	var all []string
 	for _, a := range cfg.GetArtifacts() {
-		all = append(all, fmt.Sprintf("%.16s", strings.TrimPrefix(a.GetDigest(), "sha256:")))
+		all = append(all, strings.TrimSuffix(fmt.Sprintf("%.16s/%.16s", strings.TrimPrefix(a.GetDigest(), "sha256:"), strings.TrimPrefix(a.GetDependencies().GetDigest(), "sha256:")), "/"))
 	}
 	slices.Sort(all)
 	return strings.Join(all, "+")

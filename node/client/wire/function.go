@@ -18,6 +18,8 @@ type Artifact struct {
 	Size   uint64 `json:"size"`
 	// Image is set for a container image. Digest is then that of its OCI configuration.
 	Image *Image `json:"image,omitempty"`
+	// Dependencies is a second zip, which nodes unpack together with the code. Upload both as layers.
+	Dependencies *Layer `json:"dependencies,omitempty"`
 }
 
 // Image is a container image for one platform.

@@ -50,7 +50,7 @@ func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
 			modules[spec] = "latest"
 		}
 	}
-	npm, _ := json.Marshal(packageJSON{Dependencies: modules}) // it holds only strings
+	npm, _ := json.Marshal(map[string]any{"dependencies": modules}) // it holds only strings
 	p := opts.targets("")[0]
 	inputs := fmt.Sprint("aws-sdk", time.Now().Format("2006-01"), p.Versions, opts.Languages, opts.Pip, string(npm))
 	dir, err := cached([]string{inputs}, func(out string) error {
@@ -63,8 +63,10 @@ func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
 		}
 		if slices.Contains(opts.Languages, manifest.NodeJS) && err == nil {
 			sayf(opts.Output, "installing AWS's SDKs for JavaScript, v2 and v3")
-			project := &nodeProject{dir: out, files: map[string]string{"package.json": string(npm)}}
-			err = project.install(ctx, p, filepath.Join(out, "nodejs/node_modules"), opts.Output)
+			dir := filepath.Join(out, "nodejs")
+			if err = os.WriteFile(filepath.Join(dir, "package.json"), npm, 0o600); err == nil {
+				_, err = (&nodeProject{dir: dir, root: dir, tool: "npm"}).installHere(ctx, p, false, opts.Output)
+			}
 		}
 		for _, jar := range []string{"runtime-interface-client:2.6.0", "core:1.2.3", "serialization:1.1.5"} {
 			if slices.Contains(opts.Languages, Java) && err == nil {
@@ -77,7 +79,7 @@ func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
 			return fmt.Errorf("install AWS's SDKs: %w; --languages leaves one out", err)
 		}
 		// Type declarations and bundles for browsers are three quarters of the size.
-		return compress(out, "/python/bin", ".bin", "*.d.ts", "dist-types", "/nodejs/node_modules/aws-sdk/dist*")
+		return compress(out, "/python/bin", "/nodejs/package*.json", ".bin", "*.d.ts", "dist-types", "/nodejs/node_modules/aws-sdk/dist*")
 	})
 	return dir + ".zip", err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"go/parser"
 	"go/token"
+	"io"
 	"io/fs"
 	"path"
 	"path/filepath"
@@ -24,6 +25,22 @@ const (
 
 // choice is a candidate runtime and the file that suggests it.
 type choice struct{ runtime, evidence string }
+
+// detectRuntime completes code from the files, and from a command if it has one.
+func (t *target) detectRuntime(code *Code, output io.Writer) (err error) {
+	code.Runtime, err = t.detect()
+	switch command := strings.Contains(code.Handler, " "); {
+	case command && (err != nil || code.Runtime == manifest.Python || code.Runtime == manifest.NodeJS):
+		code.Runtime = manifest.HTTP
+		sayf(output, "runtime http, because it has a command; for a program that does not serve HTTP, set runtime: exec")
+	case err != nil && code.Handler == "" && t.has("index.html"):
+		code.Runtime, code.Handler, code.Static = manifest.Exec, "true", true // the function only holds the files
+		sayf(output, "serving the files as they are, because there is an index.html and no program")
+	default:
+		return err
+	}
+	return nil
+}
 
 // detect infers the runtime from the files. It fails if several runtimes match.
 func (t *target) detect() (string, error) {

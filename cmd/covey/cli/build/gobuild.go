@@ -26,9 +26,7 @@ func (s *Source) build(ctx context.Context, output io.Writer) error {
 	if command == "" {
 		return nil
 	}
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = s.Dir, output, output
-	if err := cmd.Run(); err != nil {
+	if err := runTool(ctx, s.Dir, output, "/bin/sh", "-c", command); err != nil {
 		return fmt.Errorf("build %s with %q: %w", s.Path, command, err)
 	}
 	return nil
@@ -100,9 +98,9 @@ func compile(ctx context.Context, path, out string, p wire.Platform, progress io
 	var output bytes.Buffer
 	run := func(flags ...string) error {
 		output.Reset()
-		cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", out}, flags, []string{pkg})...)
-		cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &output, &output
-		cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0", "GOOS="+p.OS, "GOARCH="+p.Arch)
+		cmd := tool(ctx, dir, slices.Concat([]string{"go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", out}, flags, []string{pkg})...)
+		cmd.Stdout, cmd.Stderr = &output, &output
+		cmd.Env = append(cmd.Env, "CGO_ENABLED=0", "GOOS="+p.OS, "GOARCH="+p.Arch)
 		return cmd.Run()
 	}
 	sayf(progress, "compiling for %s/%s", p.OS, p.Arch)

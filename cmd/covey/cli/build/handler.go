@@ -37,7 +37,7 @@ func (t *target) pythonHandler(given string) (string, error) {
 		}
 	}
 	if given == "" {
-		return "", inputf("%s: cannot detect the handler: set --handler module.function or handler in %s", t.path, manifest.FileName)
+		return "", inputf("%s: cannot detect the handler: set --handler module.function or handler in %s; for a web app, set its command", t.path, manifest.FileName)
 	}
 	module, ok := pythonModule(given)
 	if !ok {
@@ -63,6 +63,9 @@ func pythonModule(handler string) (string, bool) {
 // nodeExtensions lists the module extensions in lookup order.
 var nodeExtensions = []string{".js", ".mjs", ".cjs"}
 
+// usualModules lists the files in which a handler is looked for, without their extensions.
+var usualModules = []string{"index", "worker", "dist/index", "src/index", "src/worker", "handler", "src/handler"}
+
 // nodeFile returns the path of a handler's file, without the extension. The export name
 // starts after the first dot in the base name.
 func nodeFile(handler string) (string, bool) {
@@ -76,13 +79,13 @@ func (t *target) nodeHandler(given string) (string, error) {
 	if given == "" && t.kind == single {
 		given = strings.TrimSuffix(t.names[0].Name, path.Ext(t.names[0].Name)) + ".handler"
 	}
-	for _, usual := range []string{"index", "worker", "dist/index", "src/index", "src/worker", "handler", "src/handler"} {
+	for _, usual := range usualModules {
 		if given == "" && t.hasModule(usual) {
 			given = usual + ".handler"
 		}
 	}
 	if given == "" {
-		return "", inputf("%s: cannot detect the handler: set --handler file.export or handler in %s", t.path, manifest.FileName)
+		return "", inputf("%s: cannot detect the handler: set --handler file.export or handler in %s; for a web app, set its command", t.path, manifest.FileName)
 	}
 	file, ok := nodeFile(given)
 	if !ok {

@@ -1,14 +1,18 @@
 package build
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
@@ -16,14 +20,20 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// accessKeyPrefix starts the IDs of the access keys that Covey issues.
+const accessKeyPrefix = "CVKA"
+
 // cacheTTL is how long the cache keeps an installation that no deploy uses.
 const cacheTTL = 30 * 24 * time.Hour
+
+// notesFile holds what each deploy of an installation should say, also when it comes from the cache.
+const notesFile = "notes"
 
 // installer installs the dependencies that a project declares.
 type installer interface {
 	// inputs returns everything that affects the result, besides the platform.
 	inputs() []string
-	// install creates the directory out. It may use out's parent for temporary files.
+	// install creates the directory out. It may use out's parent for temporary files, and for notesFile.
 	install(ctx context.Context, p wire.Platform, out string, output io.Writer) error
 }
 
@@ -40,7 +50,7 @@ func Install(ctx context.Context, dir, language string, p wire.Platform, output 
 	if language == manifest.NodeJS {
 		read = readNodeProject
 	}
-	project, err := read(dir)
+	project, err := read(ctx, dir)
 	if project == nil || err != nil {
 		return "", err
 	}
@@ -50,7 +60,7 @@ func Install(ctx context.Context, dir, language string, p wire.Platform, output 
 		if err := project.install(ctx, p, out, output); err != nil {
 			return fmt.Errorf("install dependencies for %s: %w; to deploy packages that you installed yourself, use --no-install", label, err)
 		}
-		return compress(out)
+		return compress(out, ".package-lock.json", ".modules.yaml", ".pnpm-workspace-state*", ".yarn-state.yml", ".yarn-integrity")
 	})
 }
 
@@ -60,7 +70,7 @@ func compress(dir string, exclude ...string) error {
 	if err != nil {
 		return err
 	}
-	err = archive.Pack(f, os.DirFS(dir), archive.Options{Exclude: append([]string{"!*", "__pycache__", "/.lock", "/.package-lock.json"}, exclude...)})
+	err = archive.Pack(f, os.DirFS(dir), archive.Options{Exclude: append([]string{"!*", "__pycache__", "/.lock"}, exclude...)})
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("pack dependencies: %w", err)
 	}
@@ -104,30 +114,79 @@ func cached(inputs []string, create func(dir string) error) (string, error) {
 }
 
 // fingerprint hashes a file or directory that a project depends on.
-func fingerprint(path string) (string, error) {
+func fingerprint(path string, exclude ...string) (string, error) {
 	h := sha256.New()
-	f, err := os.Open(path)
+	info, err := os.Stat(path)
 	if err != nil {
 		return "", inputf("read local dependency: %w", err)
+	} else if !info.IsDir() {
+		text, err := os.ReadFile(path)
+		return fmt.Sprintf("%x", sha256.Sum256(text)), err
 	}
-	defer f.Close() // read-only
-	if exists(path + "/.") {
-		err = archive.Pack(h, os.DirFS(path), archive.Options{Exclude: []string{"node_modules", "*.egg-info", "/build/lib/"}})
-	} else {
-		_, err = io.Copy(h, f)
-	}
+	err = walkProject(path, append(exclude, "node_modules", "*.egg-info", "/build/lib/"), func(f archive.File) error {
+		if fmt.Fprintln(h, f); f.Link != "" {
+			return nil
+		}
+		text, err := os.ReadFile(filepath.Join(path, f.Name))
+		h.Write(text)
+		return err
+	})
 	return fmt.Sprintf("%x", h.Sum(nil)), err
+}
+
+// walkProject visits the files that a directory would deploy, and its tools' settings.
+func walkProject(dir string, exclude []string, visit func(archive.File) error) error {
+	files, err := archive.List(os.DirFS(dir), archive.Options{Exclude: append([]string{"!.npmrc", "!/.covey/"}, exclude...), Anywhere: true})
+	for _, f := range files {
+		err = cmp.Or(err, visit(f))
+	}
+	return err
+}
+
+// tool returns a command that runs in dir without Covey's credentials, because it may run other people's code.
+func tool(ctx context.Context, dir string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Dir, cmd.WaitDelay = dir, 5*time.Second
+	ownKey := strings.HasPrefix(os.Getenv("AWS_ACCESS_KEY_ID"), accessKeyPrefix)
+	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "COVEY_") || ownKey && strings.HasPrefix(v, "AWS_")
+	})
+	cmd.Env = append(cmd.Env, "PIP_ROOT_USER_ACTION=ignore", "PIP_DISABLE_PIP_VERSION_CHECK=1", "PIP_REQUIRE_VIRTUALENV=0", "PIP_USER=0",
+		"npm_config_update_notifier=false", "YARN_NODE_LINKER=node-modules")
+	return cmd
 }
 
 // runTool runs a program in dir.
 func runTool(ctx context.Context, dir string, output io.Writer, args ...string) error {
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = dir, output, output, 5*time.Second
-	cmd.Env = append(cmd.Environ(), "PIP_ROOT_USER_ACTION=ignore", "PIP_DISABLE_PIP_VERSION_CHECK=1", "PIP_REQUIRE_VIRTUALENV=0", "PIP_USER=0")
+	cmd := tool(ctx, dir, args...)
+	cmd.Stdout, cmd.Stderr = output, output
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s: %w", args[0], err)
 	}
 	return nil
+}
+
+// needTool refuses a project whose own tool is missing. Another tool could install other packages.
+func needTool(name, because string) error {
+	if _, err := exec.LookPath(name); err != nil {
+		return inputf("%s needs %s, which is not on the PATH; install it, or install the packages yourself and use --no-install", because, name)
+	}
+	return nil
+}
+
+// ancestors yields dir and the directories above it, up to the root of its repository.
+func ancestors(dir string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for at := dir; yield(at) && at != filepath.Dir(at) && !exists(filepath.Join(at, ".git")); {
+			at = filepath.Dir(at)
+		}
+	}
+}
+
+// isMember reports whether a workspace's patterns select dir.
+func isMember(root, dir string, patterns []string) bool {
+	name, _ := filepath.Rel(root, dir) // both are absolute
+	return archive.Selects(patterns, filepath.ToSlash(name))
 }
 
 // readText returns a text file's content, or "" if it does not exist.

@@ -1,10 +1,9 @@
 package build
 
 import (
-	"archive/zip"
-	"errors"
+	"bytes"
 	"fmt"
-	"io/fs"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -32,14 +31,22 @@ func makeFor(t *testing.T, dir string, nodes ...wire.Platform) (*Code, string) {
 	return code, output.String()
 }
 
-func unzip(t *testing.T, a Artifact) fs.FS {
+// unzip unpacks an artifact as a node would.
+func unzip(t *testing.T, a Artifact) string {
 	t.Helper()
-	zr, err := zip.OpenReader(a.Path)
-	if err != nil {
+	var parts []*io.SectionReader
+	for _, path := range slices.DeleteFunc([]string{a.Path, a.Dependencies}, func(path string) bool { return path == "" }) {
+		content, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		parts = append(parts, io.NewSectionReader(bytes.NewReader(content), 0, int64(len(content))))
+	}
+	dir := filepath.Join(t.TempDir(), "code")
+	if err := archive.Unpack(t.Context(), parts[0], parts[0].Size(), dir, archive.DefaultLimits(), parts[1:]...); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = zr.Close() })
-	return zr
+	return dir
 }
 
 func save(t *testing.T, dir, name, content string) {
@@ -94,7 +101,7 @@ func TestIntegrationPythonPackagesFitTheNodes(t *testing.T) {
 					t.Fatalf("%+v: got %+v\n%s", step, code, output)
 				}
 				for i, a := range code.Artifacts {
-					if got, err := fs.ReadFile(unzip(t, a), "vendor/quail/__init__.py"); string(got) != step.version+" "+tags[i] || a.Arch != nodes[i].Arch {
+					if got, err := os.ReadFile(unzip(t, a) + "/vendor/quail/__init__.py"); string(got) != step.version+" "+tags[i] || a.Arch != nodes[i].Arch {
 						t.Errorf("%+v: %s has %q, %v", step, a.Arch, got, err)
 					}
 				}
@@ -105,20 +112,18 @@ func TestIntegrationPythonPackagesFitTheNodes(t *testing.T) {
 
 func TestPythonProjectFormats(t *testing.T) {
 	t.Parallel()
-	const lock = "[[package]]\nname = 'a'\nversion = '1'\n[[package]]\nname = 'b-c'\nversion = '1'\n"
 	for want, files := range map[string]map[string]string{
-		"[a==1 --hash=x b] [c<2]":          {"requirements.txt": "\ufeffa==1 \\\r\n--hash=x # why\r\ncovey>=1\n-r r/base.txt", "r/base.txt": "b\n-c max.txt", "r/max.txt": "c<2"},
-		"[a] []":                           {"requirements.txt": "\xff\xfea\x00\r\x00\n\x00"},
-		"[./lib] []":                       {"requirements.txt": "-e ./lib", "lib/setup.py": ""},
-		"[a B_c==2] [a==1]":                {"pyproject.toml": "[project]\ndependencies = ['a', 'B_c==2']", "uv.lock": lock},
-		"[a>=0.2.1,==0.2.* b==1.0 c>1] []": {"pyproject.toml": "[tool.poetry.dependencies]\npython = '^3'\na = '^0.2.1'\nb = '1.0'\nc = '>1'"},
+		"[a==1 --hash=x b] [c<2]": {"requirements.txt": "\ufeffa==1 \\\r\n--hash=x # why\r\ncovey>=1\n-r r/base.txt", "r/base.txt": "b\n-c max.txt", "r/max.txt": "c<2"},
+		"[a] []":                  {"requirements.txt": "\xff\xfea\x00\r\x00\n\x00"},
+		"[./lib] []":              {"requirements.txt": "-e ./lib", "lib/setup.py": ""},
+		"[a B_c==2] []":           {"pyproject.toml": "[project]\ndependencies = ['a', 'B_c==2']"},
 	} {
-		got, err := readPythonProject(tree(t, files))
+		got, err := readPythonProject(t.Context(), tree(t, files))
 		if p, ok := got.(*pythonProject); !ok || fmt.Sprint(p.requirements, p.constraints) != want {
 			t.Errorf("got %+v, %v; want %s", got, err, want)
 		}
 	}
-	if _, err := readPythonProject(tree(t, map[string]string{"requirements.txt": "-r requirements.txt"})); err == nil {
+	if _, err := readPythonProject(t.Context(), tree(t, map[string]string{"requirements.txt": "-r requirements.txt"})); err == nil {
 		t.Error("a circular include was accepted")
 	}
 }
@@ -129,20 +134,21 @@ func TestIntegrationTypeScriptRunsWithItsPackages(t *testing.T) {
 	t.Setenv("npm_config_offline", "true")
 	root := tree(t, map[string]string{
 		"bird/package.json":            `{"name": "bird", "version": "1.0.0", "type": "module", "exports": {"import": "./index.js"}}`,
-		"f/package.json":               `{"dependencies": {"bird": "file:../bird"}, "devDependencies": {"absent": "1"}, "scripts": {"prepare": "false"}}`,
+		"f/package.json":               `{"dependencies": {"bird": "file:../bird"}, "devDependencies": {"absent": "1"}}`,
 		"f/node_modules/bird/index.js": "stale",
 		"f/src/index.js":               "stale",
 		"f/src/index.ts":               "import {name} from 'bird'; import {loud} from './loud'; console.log(loud(name), typeof __dirname)",
-		"f/src/loud.ts":                "export const loud = (s: string) => s.toUpperCase()",
+		"f/src/mail/mark.txt":          "!",
+		"f/src/mail/mark.ts":           "import fs from 'node:fs'; export const mark = fs.readFileSync(__dirname + '/mark.txt', 'utf8') + fs.readFileSync(new URL('mark.txt', import.meta.url))",
+		"f/src/loud.ts":                "import {mark} from './mail/mark'; export const loud = (s: string) => s.toUpperCase() + mark",
 	})
 	for _, name := range []string{"quail", "owl"} {
 		save(t, root, "bird/index.js", "export const name = '"+name+"'")
 		code, _ := makeFor(t, filepath.Join(root, "f"))
-		dir := t.TempDir()
-		copied := os.CopyFS(dir, unzip(t, code.Artifacts[0]))
+		dir := unzip(t, code.Artifacts[0])
 		out, err := exec.CommandContext(t.Context(), "node", dir+"/src/index.mjs").CombinedOutput()
-		if string(out) != strings.ToUpper(name)+" string\n" || exists(dir+"/src/index.js") || code.Handler != "src/index.handler" {
-			t.Errorf("%+v: %s, %v", code, out, errors.Join(copied, err))
+		if string(out) != strings.ToUpper(name)+"!! string\n" || exists(dir+"/src/index.js") || code.Handler != "src/index.handler" {
+			t.Errorf("%+v: %s, %v", code, out, err)
 		}
 	}
 	if exists(root + "/f/package-lock.json") {

@@ -15,109 +15,334 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidwall/gjson"
+	"go.yaml.in/yaml/v3"
+
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // packageJSON is the part of package.json that affects a build.
 type packageJSON struct {
-	Type         string            `json:"type,omitempty"`
-	Dependencies map[string]string `json:"dependencies,omitempty"`
-	Optional     map[string]string `json:"optionalDependencies,omitempty"`
-	Dev          map[string]string `json:"devDependencies,omitempty"`
-	Overrides    json.RawMessage   `json:"overrides,omitempty"`
-	AllowScripts json.RawMessage   `json:"allowScripts,omitempty"`
-	Workspaces   json.RawMessage   `json:"workspaces,omitempty"`
+	Name, Version, Type, PackageManager string
+	Dependencies, Scripts               map[string]string
+	Optional                            map[string]string `json:"optionalDependencies"`
+	Dev                                 map[string]string `json:"devDependencies"`
+	Peer                                map[string]string `json:"peerDependencies"`
+	text                                string
 }
 
 // readPackageJSON returns the zero value if dir has no package.json.
 func readPackageJSON(dir string) (file packageJSON, err error) {
-	text, err := readText(dir, "package.json")
-	if err = cmp.Or(err, json.Unmarshal([]byte(cmp.Or(text, "{}")), &file)); err != nil {
+	file.text, err = readText(dir, "package.json")
+	if err = cmp.Or(err, json.Unmarshal([]byte(cmp.Or(file.text, "{}")), &file)); err != nil {
 		return file, inputf("read %s: %w", filepath.Join(dir, "package.json"), err)
 	}
 	return file, nil
 }
 
-// nodeProject is a copy of the files that npm reads.
+// installScripts returns the scripts that an installation runs, in order. Only a project's own prepare runs.
+func (f packageJSON) installScripts(own bool) []string {
+	return slices.DeleteFunc([]string{"preinstall", "install", "postinstall", "prepare"}, func(name string) bool {
+		return f.Scripts[name] == "" || name == "prepare" && !own
+	})
+}
+
+// nodeProject is a package, with the workspace and the tool that install it.
 type nodeProject struct {
-	dir   string
-	files map[string]string
-	local []string // fingerprints of local packages
+	// dir is the package, and root its workspace or else the same.
+	dir, root string
+	// tool is npm, pnpm or yarn. lock is its lock file, or "".
+	tool, lock string
+	// local lists the packages that file: and link: dependencies name.
+	local []string
+	// allowed holds the dependencies whose scripts may run, as NAME or NAME@VERSION.
+	allowed map[string]bool
+	// scripted means that it has install scripts of its own, which may need any file and development dependencies.
+	scripted bool
+	sums     []string
 }
 
 // readNodeProject returns nil if the project needs no package at run time.
-func readNodeProject(dir string) (installer, error) {
+func readNodeProject(_ context.Context, dir string) (installer, error) {
 	file, err := readPackageJSON(dir)
-	delete(file.Dependencies, "covey") // the runtime provides the SDK
-	if err != nil || len(file.Dependencies)+len(file.Optional) == 0 {
+	if delete(file.Dependencies, "covey"); err != nil || len(file.Dependencies)+len(file.Optional) == 0 { // the runtime provides the SDK
 		return nil, err
 	}
-	if file.Workspaces != nil { // npm would look for the workspaces' names in the registry
-		return nil, inputf("%s uses npm workspaces: run `npm install` and deploy with --no-install", dir)
+	p, err := findNodeProject(dir)
+	if err != nil {
+		return nil, err
 	}
-	p := &nodeProject{dir: dir, files: map[string]string{}}
-	for _, list := range []map[string]string{file.Dependencies, file.Optional} {
-		for _, name := range slices.Sorted(maps.Keys(list)) {
-			if path, ok := strings.CutPrefix(list[name], "file:"); ok || strings.IndexAny(path, "./") == 0 {
-				list[name] = "file:" + resolve(dir, path)
-				sum, err := fingerprint(resolve(dir, path))
-				if err != nil {
-					return nil, err
+	return p, p.fingerprint()
+}
+
+// findNodeProject finds the workspace of the package in dir, and its tool.
+func findNodeProject(dir string) (*nodeProject, error) {
+	p := &nodeProject{dir: dir, root: dir, allowed: map[string]bool{}}
+	var pnpm struct {
+		Packages    []string
+		OnlyBuilt   []string       `yaml:"onlyBuiltDependencies"`
+		AllowBuilds map[string]any `yaml:"allowBuilds"`
+	}
+	for at := range ancestors(dir) {
+		file, _ := readText(at, "package.json") // a broken one above is no workspace
+		text, _ := readText(at, "pnpm-workspace.yaml")
+		own := pnpm
+		if err := yaml.Unmarshal([]byte(text), &own); err != nil {
+			return nil, inputf("read %s/pnpm-workspace.yaml: %w", at, err)
+		}
+		members := slices.Concat(own.Packages, texts(file, "workspaces"), texts(file, "workspaces.packages"))
+		if isMember(at, dir, members) || at == dir && (text != "" || len(members) > 0) {
+			p.root, pnpm = at, own
+			break
+		}
+	}
+	top, err := readPackageJSON(p.root)
+	own, other := readPackageJSON(dir)
+	if err := cmp.Or(err, other); err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Concat(pnpm.OnlyBuilt, texts(top.text, "pnpm.onlyBuiltDependencies")) {
+		p.allowed[name] = true
+	}
+	for name, allowed := range pnpm.AllowBuilds {
+		p.allowed[name] = allowed == true
+	}
+	for _, list := range []string{"allowScripts", "dependenciesMeta"} {
+		for name, value := range gjson.Get(top.text, list).Map() {
+			p.allowed[name] = value.Type == gjson.True || value.Get("built").Bool()
+		}
+	}
+	for at, file := range map[string]packageJSON{p.root: top, dir: own} {
+		p.scripted = p.scripted || len(file.installScripts(true)) > 0
+		for _, list := range []map[string]string{file.Dependencies, file.Optional, file.Dev} {
+			for _, version := range list {
+				if m := regexp.MustCompile(`^(?:(?:file|link|portal):(.+)|([./].*))$`).FindStringSubmatch(version); m != nil && exists(resolve(at, m[1]+m[2])) {
+					p.local = append(p.local, resolve(at, m[1]+m[2]))
 				}
-				p.local = append(p.local, sum)
 			}
 		}
 	}
-	for _, name := range []string{"package-lock.json", "npm-shrinkwrap.json", "yarn.lock", ".npmrc"} {
-		if text, err := readText(dir, name); err != nil {
-			return nil, err
-		} else if text != "" {
-			p.files[name] = text
+	slices.Sort(p.local)
+	return p, p.chooseTool(top)
+}
+
+// texts returns the strings in a list of a JSON document.
+func texts(document, path string) (all []string) {
+	for _, item := range gjson.Get(document, path).Array() {
+		if item.Type == gjson.String {
+			all = append(all, item.Str)
 		}
 	}
-	file.Dev = nil
-	text, err := json.Marshal(file)
-	p.files["package.json"] = string(text)
-	return p, err
+	return all
 }
 
-func (p *nodeProject) inputs() []string {
-	return append([]string{fmt.Sprintf("%q", p.files)}, p.local...)
-}
-
-func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out string, output io.Writer) error {
-	work := out + "-npm"
-	defer os.RemoveAll(work) // .npmrc may contain a token
-	err := os.MkdirAll(filepath.Join(work, "node_modules"), 0o755)
-	for name, text := range p.files {
-		err = errors.Join(err, os.WriteFile(filepath.Join(work, name), []byte(text), 0o600))
+func (p *nodeProject) chooseTool(top packageJSON) error {
+	named, _, _ := strings.Cut(top.PackageManager, "@")
+	for _, l := range [][2]string{
+		{"npm", "npm-shrinkwrap.json"}, {"npm", "package-lock.json"}, {"pnpm", "pnpm-lock.yaml"}, {"yarn", "yarn.lock"}, {"bun", "bun.lock"}, {"bun", "bun.lockb"},
+	} {
+		switch {
+		case !exists(filepath.Join(p.root, l[1])) || l[0] == p.tool || named != "" && named != l[0]:
+		case p.tool != "":
+			return inputf("%s has both %s and %s; delete the one that you do not use, or set packageManager in package.json", p.root, p.lock, l[1])
+		default:
+			p.tool, p.lock = l[0], l[1]
+		}
 	}
+	if p.tool = cmp.Or(p.tool, named); p.tool == "" && exists(filepath.Join(p.root, "pnpm-workspace.yaml")) {
+		p.tool = "pnpm"
+	}
+	if p.tool = cmp.Or(p.tool, "npm"); !slices.Contains([]string{"npm", "pnpm", "yarn"}, p.tool) {
+		return inputf("%s uses %s, and Covey runs only npm, pnpm and Yarn; install the packages yourself, and use --no-install", p.root, p.tool)
+	}
+	return nil
+}
+
+// fingerprint covers what can change an installation. The package's own code can only through its scripts.
+func (p *nodeProject) fingerprint() error {
+	own, _ := filepath.Rel(p.root, p.dir) // root is above it
+	own = strings.TrimPrefix("/"+filepath.ToSlash(own), "/.")
+	exclude := []string{own + "/*"}
+	for _, name := range []string{"package.json", p.lock, ".npmrc", ".yarn*", "pnpm-workspace.yaml", ".pnpmfile.*", "patches"} {
+		exclude = append(exclude, "!"+own+"/"+cmp.Or(name, "package.json"))
+	}
+	if p.scripted {
+		exclude = nil
+	}
+	sum, err := fingerprint(p.root, append(exclude, manifest.FileName)...)
+	p.sums = []string{p.tool, own, sum}
+	for _, path := range p.local {
+		sum, failed := fingerprint(path)
+		p.sums, err = append(p.sums, sum), cmp.Or(err, failed)
+	}
+	return err
+}
+
+func (p *nodeProject) inputs() []string { return p.sums }
+
+// install runs the project's tool in a copy of the workspace, and keeps what the package needs.
+func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out string, output io.Writer) error {
+	work, base := out+"-work", p.root
+	defer os.RemoveAll(work) // .npmrc may contain a token
+	for _, path := range p.local {
+		for !isWithin(base, path) {
+			base = filepath.Dir(base)
+		}
+	}
+	if err := os.Mkdir(work, 0o700); err != nil {
+		return err
+	}
+	work, _ = filepath.EvalSymlinks(work) // it exists
+	mirror := func(path string) string { return filepath.Join(work, strings.TrimPrefix(path, base)) }
+	err := copyProject(p.root, mirror(p.root), "node_modules")
+	for _, path := range p.local {
+		if !isWithin(p.root, path) { // no tool installs its dependencies, so it keeps its own
+			err = cmp.Or(err, copyProject(path, mirror(path)))
+		}
+	}
+	clone := *p
+	clone.dir, clone.root = mirror(p.dir), mirror(p.root)
+	if err := cmp.Or(err, clone.dropSDK()); err != nil {
+		return err
+	}
+	notes, err := clone.installHere(ctx, platform, p.scripted, output)
 	if err != nil {
 		return err
 	}
-	if exists(filepath.Join(p.dir, "pnpm-lock.yaml")) || exists(filepath.Join(p.dir, "bun.lock")) {
-		sayf(output, "warning: npm does not read the lock files of pnpm and Bun, so versions may differ")
+	if p.scripted {
+		if err := walkProject(clone.dir, []string{"node_modules", ".*", "*lock*"}, func(f archive.File) error {
+			if _, err := os.Lstat(filepath.Join(p.dir, f.Name)); err != nil {
+				return inputf("the project's install scripts write %s, which your folder lacks; run `%s install` first", f.Name, p.tool)
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return errors.Join(extract(work, clone.dir, out), os.WriteFile(filepath.Join(filepath.Dir(out), notesFile), []byte(notes), 0o600))
+}
+
+// dropSDK keeps a project without a lock file from looking for the SDK in a registry.
+func (p *nodeProject) dropSDK() error {
+	var file map[string]any
+	text, err := readText(p.dir, "package.json")
+	if err != nil || p.lock != "" || json.Unmarshal([]byte(text), &file) != nil {
+		return err
+	}
+	dependencies, _ := file["dependencies"].(map[string]any)
+	if delete(dependencies, "covey"); !p.scripted {
+		delete(file, "devDependencies")
+	}
+	edited, _ := json.Marshal(file) // it was decoded from JSON
+	return os.WriteFile(filepath.Join(p.dir, "package.json"), edited, 0o600)
+}
+
+// installHere installs in the project's directory, and runs the scripts that may run. It returns notes for the user.
+func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, dev bool, output io.Writer) (notes string, err error) {
+	if err := needTool(p.tool, filepath.Base(cmp.Or(p.lock, "package.json"))); err != nil {
+		return "", err
+	} else if p.lock == "" {
+		notes = "note: there is no lock file, so the versions may differ from those that you tested\n"
+	}
+	args, err := p.command(platform, dev)
+	if err != nil {
+		return "", err
+	} else if err := runTool(ctx, p.root, output, args...); err != nil {
+		return "", fmt.Errorf("%w; if the lock file is out of date, run `%s install`", err, p.tool)
 	}
 	// Install scripts build for the machine that runs them.
 	var local strings.Builder
-	_ = runTool(ctx, work, &local, "node", "--version") // npm reports a missing node
+	_ = runTool(ctx, p.root, &local, "node", "--version") // the tool has found it
 	alike := platform.OS == runtime.GOOS && platform.Arch == runtime.GOARCH && strings.HasPrefix(local.String(), "v"+platform.Versions[manifest.NodeJS])
-	// Unlike `npm ci`, this also works when package.json is newer than the lock file.
-	args := []string{
-		"npm", "install", "--prefix", work, "--omit=dev", "--install-links", "--package-lock", "--no-audit", "--no-fund", "--no-update-notifier",
-		"--os=" + platform.OS, "--cpu=" + strings.Replace(platform.Arch, "amd64", "x64", 1), "--libc=glibc",
+	var skipped []string
+	packages := closure(p.dir, dev)
+	if p.root != p.dir && dev {
+		packages = append(slices.DeleteFunc(closure(p.root, true), func(dir string) bool { return dir == p.root || slices.Contains(packages, dir) }), append(packages, p.root)...)
 	}
-	if !alike {
-		args = append(args, "--ignore-scripts")
-	}
-	if err := runTool(ctx, work, output, args...); err != nil {
-		return err
-	}
-	if lock, _ := readText(work, "package-lock.json"); !alike {
-		for _, m := range regexp.MustCompile(`"node_modules/([^"]+)": \{[^{}]*"hasInstallScript"`).FindAllStringSubmatch(lock, -1) {
-			sayf(output, "warning: skipped the install script of %s, because this machine's platform or Node.js differs from the nodes'", m[1])
+	for _, dir := range packages {
+		file, _ := readPackageJSON(dir) // Node.js reports a broken one
+		own := isWithin(p.root, dir) && !isInstalled(strings.TrimPrefix(dir, p.root))
+		var commands [][]string
+		for _, name := range file.installScripts(own) {
+			if own && p.tool != "npm" { // a script may insist on the tool
+				commands = append(commands, []string{p.tool, "run", name})
+			} else {
+				commands = append(commands, []string{"npm", "run", "--ignore-scripts", "--prefix", dir, name})
+			}
+		}
+		if exists(filepath.Join(dir, "binding.gyp")) && file.Scripts["install"]+file.Scripts["preinstall"] == "" && gjson.Get(file.text, "gypfile").Raw != "false" {
+			commands = append([][]string{{"npm", "exec", "--prefix", dir, "-c", "node-gyp rebuild"}}, commands...)
+		}
+		// The package could claim another's name, so the name of its directory must agree.
+		named := strings.HasSuffix(filepath.ToSlash(dir), "/"+file.Name) && (p.allowed[file.Name] || p.allowed[file.Name+"@"+file.Version])
+		switch {
+		case len(commands) == 0 || !own && !isInstalled(dir): // a linked directory is as its developer left it
+			continue
+		case !own && !named:
+			skipped = append(skipped, file.Name)
+			continue
+		case !own && !alike:
+			notes += fmt.Sprintf("warning: skipped the install script of %s, because this machine's platform or Node.js differs from the nodes'\n", file.Name)
+			continue
+		}
+		for _, command := range commands {
+			if err := runTool(ctx, dir, output, command...); err != nil {
+				return "", fmt.Errorf("an install script of %s: %w", cmp.Or(file.Name, "the project"), err)
+			}
 		}
 	}
-	return os.Rename(filepath.Join(work, "node_modules"), out)
+	if slices.Sort(skipped); len(skipped) > 0 {
+		how := map[string]string{"npm": "allowScripts in package.json", "pnpm": "onlyBuiltDependencies", "yarn": "dependenciesMeta in package.json, with built: true"}
+		notes += fmt.Sprintf("note: skipped the install scripts of %s; to run one, name its package under %s\n", strings.Join(slices.Compact(skipped), ", "), how[p.tool])
+	}
+	return notes, nil
+}
+
+// command returns the tool's command that installs exactly what is locked, and runs no script.
+func (p *nodeProject) command(platform wire.Platform, dev bool) ([]string, error) {
+	cpu, foreign := strings.Replace(platform.Arch, "amd64", "x64", 1), platform.OS != runtime.GOOS || platform.Arch != runtime.GOARCH
+	target := []string{"--os=" + platform.OS, "--cpu=" + cpu, "--libc=glibc"}
+	member, _ := filepath.Rel(p.root, p.dir) // root is above it
+	lock, _ := readText(p.root, "yarn.lock")
+	settings, err := readText(p.root, ".yarnrc.yml")
+	var args []string
+	add := func(condition bool, more ...string) {
+		if condition {
+			args = append(args, more...)
+		}
+	}
+	switch {
+	case p.tool == "npm":
+		args = append([]string{"npm", map[bool]string{true: "install", false: "ci"}[p.lock == ""], "--prefix", p.root, "--ignore-scripts", "--no-audit", "--no-fund"}, target...)
+		add(true, map[bool]string{true: "--include=dev", false: "--omit=dev"}[dev])
+		add(member != ".", "--workspace", member, "--include-workspace-root")
+		add(member == "." && p.lock == "", "--install-links")
+	case p.tool == "pnpm":
+		args = []string{"pnpm", "install", "--ignore-scripts", "--package-import-method=copy", fmt.Sprint("--prod=", !dev), fmt.Sprint("--frozen-lockfile=", p.lock != "")}
+		add(member != ".", "--filter", "{./"+filepath.ToSlash(member)+"}...", "--filter", "{.}")
+		add(foreign, target...)
+	case settings == "" && !strings.Contains(lock, "\n__metadata:"): // Yarn 1
+		args = []string{"yarn", "install", "--ignore-scripts", "--non-interactive", fmt.Sprint("--production=", !dev)}
+		add(p.lock != "", "--frozen-lockfile")
+		add(foreign, "--ignore-platform")
+	default:
+		args = []string{"yarn", "install", "--mode=skip-build"}
+		add(p.lock != "", "--immutable")
+		if foreign && !strings.Contains(settings, "supportedArchitectures") {
+			settings += fmt.Sprintf("\nsupportedArchitectures: {os: [%s], cpu: [%s], libc: [glibc]}\n", platform.OS, cpu)
+			err = os.WriteFile(filepath.Join(p.root, ".yarnrc.yml"), []byte(settings), 0o600)
+		}
+	}
+	return args, err
+}
+
+// names returns the packages that a package may load.
+func (f packageJSON) names(dev bool) []string {
+	all := map[string]string{}
+	for _, list := range []map[string]string{f.Dependencies, f.Optional, f.Peer, map[bool]map[string]string{true: f.Dev}[dev]} {
+		maps.Copy(all, list)
+	}
+	return slices.Sorted(maps.Keys(all))
 }

@@ -39,11 +39,17 @@ func (s *Source) project(t *target, files ...string) string {
 }
 
 // npmProject returns the directory whose package.json replaces the developer's
-// node_modules, or "". A build command may have changed that directory, so it is then kept.
+// node_modules, or "". That directory is kept if a build may have made it, unless it is part of a workspace.
 func (s *Source) npmProject(t *target) string {
 	dir := s.project(t, "package.json")
-	if dir == "" || s.Manifest.Build != "" && exists(filepath.Join(t.dir, "node_modules")) {
+	if dir == "" {
 		return ""
+	}
+	if (s.Manifest.Build != "" || t.dir != s.Dir) && exists(filepath.Join(t.dir, nodeModules)) {
+		absolute, _ := filepath.Abs(dir) // it was just read
+		if p, err := findNodeProject(absolute); err != nil || p.root == p.dir {
+			return ""
+		}
 	}
 	if file, err := readPackageJSON(dir); err == nil && len(file.Dependencies)+len(file.Optional)+len(file.Dev) == 0 {
 		return ""
@@ -92,7 +98,7 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	}
 	for _, p := range opts.targets(own.Arch) {
 		a := Artifact{Path: filepath.Join(opts.Dir, p.Arch+".zip"), OS: own.OS, Arch: own.Arch}
-		native, err := t.pack(ctx, a.Path, deps, p, opts.Output)
+		native, err := t.pack(ctx, &a, deps, p, opts.Output)
 		if err != nil {
 			return nil, err
 		}
@@ -106,9 +112,10 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	return all, nil
 }
 
-// pack writes the archive for one platform, and reports whether it added native code.
-func (t *target) pack(ctx context.Context, out string, deps []dependencies, p wire.Platform, output io.Writer) (native bool, err error) {
-	own := slices.Clone(t.names)
+// pack writes the archives for one platform, and reports whether it added native code. Dependencies and
+// layers get their own, unless a.Dependencies is a.Path already.
+func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p wire.Platform, output io.Writer) (native bool, err error) {
+	out, own := a.Path, slices.Clone(t.names)
 	if native = t.goBuild; native {
 		if err := compile(ctx, t.path, out+".bin", p, output); err != nil {
 			return false, err
@@ -117,9 +124,9 @@ func (t *target) pack(ctx context.Context, out string, deps []dependencies, p wi
 			return false, err
 		}
 	}
-	var installed []*zip.File
+	var zipped, installed []*zip.File
 	if zr, ok := t.files.(*zip.Reader); ok {
-		own, installed = nil, zr.File
+		own, zipped = nil, zr.File
 	}
 	for _, d := range deps {
 		dir, err := Install(ctx, d.project, d.language, p, output)
@@ -127,6 +134,9 @@ func (t *target) pack(ctx context.Context, out string, deps []dependencies, p wi
 			return false, err
 		} else if dir == "" {
 			continue
+		}
+		if notes, _ := readText(filepath.Dir(dir), notesFile); notes != "" {
+			sayf(output, "%s", strings.TrimSpace(notes))
 		}
 		zr, err := zip.OpenReader(dir + ".zip")
 		if err != nil {
@@ -153,10 +163,24 @@ func (t *target) pack(ctx context.Context, out string, deps []dependencies, p wi
 	for _, name := range slices.Sorted(maps.Keys(t.generated)) {
 		err = cmp.Or(err, w.AddContent(archive.File{Name: name, Exec: name == bootstrap}, bytes.NewReader(t.generated[name])))
 	}
-	if err := errors.Join(err, w.Add(t.files, own), w.Copy(installed), t.packLayers(w), w.Close(), f.Close()); err != nil {
+	if err := errors.Join(err, w.Add(t.files, own), w.Copy(zipped), t.packDependencies(w, a, installed), w.Close(), f.Close()); err != nil {
 		return false, fmt.Errorf("pack %s: %w", t.path, err)
 	}
 	return native, nil
+}
+
+// packDependencies adds what changes less often than the code that is in w.
+func (t *target) packDependencies(w *archive.Writer, a *Artifact, installed []*zip.File) error {
+	if a.Dependencies == a.Path || len(installed)+len(t.layers) == 0 {
+		return errors.Join(w.Copy(installed), t.packLayers(w))
+	}
+	a.Dependencies = a.Path + ".dependencies"
+	f, err := os.Create(a.Dependencies)
+	if err != nil {
+		return err
+	}
+	w = w.Split(f)
+	return errors.Join(w.Copy(installed), t.packLayers(w), w.Close(), f.Close())
 }
 
 // packageOf returns the first element of a path, without a version.

@@ -1,6 +1,7 @@
 package build
 
 import (
+	"cmp"
 	"debug/elf"
 	"encoding/binary"
 	"io"
@@ -144,4 +145,9 @@ func inspect(path string) (Artifact, error) {
 		}
 	}
 	return Artifact{Path: path, OS: "linux", Arch: arch}, nil
+}
+
+// machineOf returns the name that uname gives a platform's architecture.
+func machineOf(p wire.Platform) string {
+	return cmp.Or(map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[p.Arch], p.Arch)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,22 +30,22 @@ const (
 type pythonProject struct {
 	dir                       string
 	requirements, constraints []string
-	// needsUV is set if pyproject.toml names sources or indexes that only uv understands.
-	needsUV bool
+	// locked means that the requirements are a tool's export of its lock file, and so complete.
+	locked bool
 	// otherInputs covers local packages and settings.
 	otherInputs []string
 }
 
-// readPythonProject reads requirements.txt, or else pyproject.toml. It returns nil if
-// neither lists a dependency.
-func readPythonProject(dir string) (installer, error) {
+// readPythonProject reads requirements.txt, or else pyproject.toml and its lock file. It returns
+// nil if neither lists a dependency.
+func readPythonProject(ctx context.Context, dir string) (installer, error) {
 	p := &pythonProject{dir: dir}
 	var err error
 	if path := filepath.Join(dir, "requirements.txt"); exists(path) {
 		err = p.readRequirements(path, &p.requirements, 0)
 	}
 	if err == nil && len(p.requirements) == 0 {
-		err = p.readPyproject()
+		err = p.readPyproject(ctx)
 	}
 	if err != nil || len(p.requirements) == 0 {
 		return nil, err
@@ -67,6 +66,11 @@ func (p *pythonProject) readRequirements(path string, list *[]string, depth int)
 	if err != nil {
 		return err
 	}
+	return p.parse(text, filepath.Dir(path), list, depth)
+}
+
+// parse is readRequirements for the text of a file in dir.
+func (p *pythonProject) parse(text, dir string, list *[]string, depth int) (err error) {
 	include := regexp.MustCompile(`^(?:--(r)equirement|--constraint|-(r)|-c)[\s=]*([^:]+)$`)
 	for line := range strings.Lines(regexp.MustCompile(`(?m)(^|[ \t])#.*|\\\r?\n`).ReplaceAllString(text, "")) {
 		line = strings.TrimSpace(line)
@@ -75,7 +79,7 @@ func (p *pythonProject) readRequirements(path string, list *[]string, depth int)
 			if m[1]+m[2] == "" {
 				into = &p.constraints
 			}
-			err = p.readRequirements(resolve(filepath.Dir(path), m[3]), into, depth+1)
+			err = p.readRequirements(resolve(dir, m[3]), into, depth+1)
 		} else if line != "" {
 			err = p.add(list, line)
 		}
@@ -111,97 +115,75 @@ func (p *pythonProject) addLocal(path string) error {
 	return err
 }
 
-// readPyproject reads the project's dependencies, and pins them to its lock file.
-func (p *pythonProject) readPyproject() error {
-	var file struct {
-		Project struct{ Dependencies []string }
-		Tool    struct {
-			UV     map[string]any
-			Poetry struct {
-				Dependencies map[string]any
-				Source       []any
-			}
+// pyproject is the part of pyproject.toml that affects a build.
+type pyproject struct {
+	Project struct{ Dependencies []string }
+	Tool    struct {
+		UV struct {
+			Sources   map[string]any
+			Index     []any
+			Workspace struct{ Members, Exclude []string }
 		}
+		Poetry struct{ Dependencies map[string]any }
 	}
-	if err := p.readTOML("pyproject.toml", &file); err != nil {
+}
+
+func readPyproject(dir string) (file pyproject, err error) {
+	text, err := readText(dir, "pyproject.toml")
+	if err = cmp.Or(err, toml.Unmarshal([]byte(text), &file)); err != nil {
+		return file, inputf("read %s: %w", filepath.Join(dir, "pyproject.toml"), err)
+	}
+	return file, nil
+}
+
+// readPyproject has the project's own tool export its lock file. Without one, it reads the dependencies.
+func (p *pythonProject) readPyproject(ctx context.Context) error {
+	own, root := p.dir, p.dir
+	file, err := readPyproject(own)
+	if delete(file.Tool.Poetry.Dependencies, "python"); err != nil || len(file.Project.Dependencies)+len(file.Tool.Poetry.Dependencies) == 0 {
 		return err
 	}
-	lines, poetry := file.Project.Dependencies, file.Tool.Poetry
-	delete(poetry.Dependencies, "python")
-	for _, name := range slices.Sorted(maps.Keys(poetry.Dependencies)) {
-		version, ok := poetry.Dependencies[name].(string)
-		if !ok || len(poetry.Source) > 0 {
-			return inputf("pyproject.toml: only Poetry can resolve %s; run `poetry export -o requirements.txt`", name)
-		}
-		lines = append(lines, name+poetrySpecifier(version))
-	}
-	var errs []error
-	for _, line := range lines {
-		errs = append(errs, p.add(&p.requirements, line))
-	}
-	sources, _ := file.Tool.UV["sources"].(map[string]any)
-	for _, name := range slices.Sorted(maps.Keys(sources)) {
-		source, _ := sources[name].(map[string]any)
-		if path, ok := source["path"].(string); ok {
-			errs = append(errs, p.addLocal(resolve(p.dir, path)))
-		}
-	}
-	p.needsUV = len(sources) > 0 || file.Tool.UV["index"] != nil
-	p.otherInputs = append(p.otherInputs, fmt.Sprint(file.Tool.UV))
-	return errors.Join(append(errs, p.readLock())...)
-}
-
-// poetrySpecifier converts one of Poetry's version constraints to a standard one.
-func poetrySpecifier(constraint string) string {
-	version := strings.TrimLeft(constraint, "^~ ")
-	parts, fixed := strings.Split(version, "."), 2
-	switch {
-	case version == "" || version == "*":
-		return ""
-	case strings.ContainsAny(version, "<>="):
-		return constraint
-	case version == constraint:
-		return "==" + version
-	case constraint[0] == '^':
-		fixed = cmp.Or(slices.IndexFunc(parts, func(s string) bool { return s != "0" })+1, len(parts))
-	}
-	return ">=" + version + ",==" + strings.Join(parts[:min(fixed, len(parts))], ".") + ".*"
-}
-
-// readLock turns a lock file into constraints. It skips the packages that are locked at
-// several versions, and those that the project pins itself.
-func (p *pythonProject) readLock() error {
-	var lock struct {
-		Package []struct{ Name, Version string }
-	}
-	for _, name := range []string{"uv.lock", "poetry.lock", "pdm.lock"} {
-		if err := p.readTOML(name, &lock); err != nil {
-			return err
-		} else if len(lock.Package) > 0 {
+	for at := range ancestors(own) {
+		above, _ := readPyproject(at) // a broken one above is no workspace
+		if w := above.Tool.UV.Workspace; isMember(at, own, w.Members) && !isMember(at, own, w.Exclude) {
+			root = at
 			break
 		}
 	}
-	pins := map[string]int{}
-	for _, m := range regexp.MustCompile(`(?m)^([\w.-]+)[^;,\n]*==`).FindAllStringSubmatch(strings.Join(p.requirements, "\n"), -1) {
-		pins[strings.ToLower(strings.NewReplacer("_", "-", ".", "-").Replace(m[1]))]++
+	exports := map[string][][]string{
+		"uv.lock":     {{"uv", "export", "--locked", "--no-default-groups", "--no-emit-project", "--no-editable", "--no-header", "--emit-index-url", "--emit-find-links"}},
+		"poetry.lock": {{"poetry", "export", "--with-credentials"}},
+		"pdm.lock":    {{"pdm", "lock", "--check"}, {"pdm", "export", "--prod", "--expandvars"}},
 	}
-	for _, locked := range lock.Package {
-		pins[locked.Name]++
+	locks := slices.DeleteFunc([]string{"uv.lock", "poetry.lock", "pdm.lock"}, func(name string) bool { return !exists(filepath.Join(root, name)) })
+	switch {
+	case len(locks) > 1:
+		return inputf("%s has both %s and %s; delete the one that you do not use", root, locks[0], locks[1])
+	case len(locks) == 0 && len(file.Tool.Poetry.Dependencies) > 0:
+		return inputf("only Poetry can resolve the dependencies of %s; run `poetry lock`", own)
+	case len(locks) == 0 && (root != own || len(file.Tool.UV.Sources)+len(file.Tool.UV.Index) > 0):
+		return inputf("only uv can resolve the dependencies of %s; run `uv lock`", own)
+	case len(locks) == 0:
+		return p.parse(strings.Join(file.Project.Dependencies, "\n"), own, &p.requirements, 0)
 	}
-	for _, locked := range lock.Package {
-		if pins[locked.Name] == 1 && locked.Version != "" {
-			p.constraints = append(p.constraints, locked.Name+"=="+locked.Version)
+	var text []byte
+	for _, args := range exports[locks[0]] {
+		if err := needTool(args[0], locks[0]); err != nil {
+			return err
+		}
+		var said strings.Builder
+		cmd := tool(ctx, own, args...)
+		cmd.Stderr = &said
+		if text, err = cmd.Output(); err != nil && strings.Contains(said.String(), "unexpected argument '--emit-") { // an older uv
+			text, err = tool(ctx, own, args[:len(args)-2]...).Output()
+		}
+		if err != nil {
+			return inputf("`%s` cannot read %s: %w\n%s%s", strings.Join(args[:2], " "), locks[0], err, said.String(),
+				map[bool]string{true: "Poetry needs its plugin for that: poetry self add poetry-plugin-export"}[args[0] == "poetry" && strings.Contains(said.String(), "export")])
 		}
 	}
-	return nil
-}
-
-func (p *pythonProject) readTOML(name string, into any) error {
-	text, err := readText(p.dir, name)
-	if err = cmp.Or(err, toml.Unmarshal([]byte(text), into)); err != nil {
-		return inputf("read %s: %w", name, err)
-	}
-	return nil
+	p.dir, p.locked = root, true // uv's paths start at the workspace
+	return p.parse(string(text), root, &p.requirements, 0)
 }
 
 func (p *pythonProject) install(ctx context.Context, platform wire.Platform, out string, output io.Writer) error {
@@ -216,19 +198,19 @@ func (p *pythonProject) install(ctx context.Context, platform wire.Platform, out
 		os.WriteFile(constraints, []byte(strings.Join(p.constraints, "\n")), 0o600)); err != nil {
 		return err
 	}
-	if p.needsUV {
-		requirements = "pyproject.toml"
-	}
 	inputs, target := []string{"-r", requirements}, []string{"--target", out}
 	if len(p.constraints) > 0 {
 		inputs = append(inputs, "-c", constraints)
+	}
+	if p.locked {
+		inputs = append(inputs, "--no-deps")
 	}
 	version := platform.Versions[manifest.Python]
 	if version != "" {
 		target = append(target, "--python-version", version)
 	}
-	machine := cmp.Or(map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[platform.Arch], platform.Arch)
-	if _, err := exec.LookPath("uv"); err == nil || p.needsUV {
+	machine := machineOf(platform)
+	if _, err := exec.LookPath("uv"); err == nil {
 		uv := []string{"uv", "pip", "install", "--link-mode=copy", fmt.Sprintf("--python-platform=%s-manylinux_2_%d", machine, glibcMinor)}
 		return runTool(ctx, p.dir, output, slices.Concat(uv, target, inputs)...)
 	}
@@ -236,6 +218,12 @@ func (p *pythonProject) install(ctx context.Context, platform wire.Platform, out
 	pip, err := findPip(ctx, version)
 	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(p.requirements, func(line string) bool { return strings.Contains(line, ";") }) {
+		same := fmt.Sprintf("import sys, platform; sys.exit(not (sys.version + '.').startswith(%q) or sys.platform != 'linux' or platform.machine() != %q)", version, machine)
+		if tool(ctx, p.dir, pip[0], "-c", same).Run() != nil {
+			return inputf("some requirements have conditions, which pip would evaluate for this machine instead of the nodes; install uv")
+		}
 	}
 	install := slices.Concat(pip, []string{"install", "--only-binary=:all:", "--no-compile", "--no-warn-conflicts", "--find-links", work}, target, inputs)
 	for minor := glibcMinor; minor >= 5; minor-- {

@@ -86,11 +86,15 @@ type Options struct {
 type Code struct {
 	Runtime, Handler string
 	Artifacts        []Artifact
+	// Static means that the files are a site to serve as they are.
+	Static bool
 }
 
 // Artifact is code for one platform.
 type Artifact struct {
 	Path string
+	// Dependencies is the path of a second archive, which nodes unpack together with the first, or "".
+	Dependencies string
 	// OS and Arch use Go's names. Empty means any.
 	OS, Arch string
 }
@@ -106,6 +110,10 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err := s.build(ctx, opts.Output); err != nil {
 		return nil, err
 	}
+	s, err := s.recognize(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
 	t, err := s.target(opts.Dir)
 	if err != nil {
 		return nil, err
@@ -116,7 +124,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	}
 	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler}
 	if code.Runtime == "" {
-		if code.Runtime, err = t.detect(); err != nil {
+		if err := t.detectRuntime(code, opts.Output); err != nil {
 			return nil, err
 		}
 	}

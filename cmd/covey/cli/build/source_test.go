@@ -306,11 +306,11 @@ func TestSizeLimitIsCheckedBeforePacking(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(big.Truncate(251<<20), big.Close()); err != nil {
+	if err := errors.Join(big.Truncate(17<<30), big.Close()); err != nil {
 		t.Fatal(err)
 	}
 	_, err = loadAndMake(t, dir, flags{})
-	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "model.bin 251 MiB") || !strings.Contains(err.Error(), ".coveyignore") {
+	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "model.bin 17408 MiB") || !strings.Contains(err.Error(), ".coveyignore") {
 		t.Errorf("got %v", err)
 	}
 }

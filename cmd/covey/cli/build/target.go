@@ -67,14 +67,11 @@ func (s *Source) target(out string) (*target, error) {
 		err = t.openDir(s)
 	case filepath.Ext(at) == ".zip":
 		err = t.openZip(at)
-	case filepath.Ext(at) == ".jar":
+	case filepath.Ext(at) == ".jar" && s.Manifest.Runtime != manifest.HTTP && s.Manifest.Runtime != manifest.Exec:
 		err = t.openJar(filepath.Join(out, "jar.zip"))
 	default:
 		t.kind, t.files = single, os.DirFS(filepath.Dir(at))
 		t.names = []archive.File{{Name: filepath.Base(at), Exec: info.Mode()&0o111 != 0, Size: info.Size()}}
-		if info.Size() > archive.MaxBytes {
-			err = inputf("%s exceeds the size limit of %d MiB", at, archive.MaxBytes>>20)
-		}
 	}
 	if err != nil {
 		t.close()
@@ -132,7 +129,7 @@ func (t *target) openZip(name string) error {
 	if err != nil {
 		return fmt.Errorf("read code: %w", err)
 	}
-	if err := archive.Check(f, size, archive.DefaultLimits()); err != nil {
+	if err := archive.Check(f, size, archive.Limits{Bytes: archive.MaxPacked, Files: archive.DefaultLimits().Files}); err != nil {
 		return t.inputError(err)
 	}
 	zr, err := zip.NewReader(f, size)

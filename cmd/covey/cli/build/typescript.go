@@ -3,6 +3,7 @@ package build
 import (
 	"context"
 	"fmt"
+	"os"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -22,7 +23,33 @@ var typeScriptExtensions = []string{".ts", ".mts", ".cts", ".tsx"}
 
 // commonJSGlobals defines in an ES module what bundled CommonJS code expects.
 const commonJSGlobals = `import {createRequire as __coveyRequire} from "node:module"; const require = __coveyRequire(import.meta.url);` +
-	` const __coveyFile = decodeURIComponent(new URL(import.meta.url).pathname), __coveyDir = require("node:path").dirname(__coveyFile);`
+	` const __dirname = require("node:path").dirname(require("node:url").fileURLToPath(import.meta.url));`
+
+// locate is appended to a bundle. It returns the location of a source file, given its path from the bundle.
+const locate = `function __coveyLocate(name) { const file = require("node:path").join(__dirname, name);` +
+	` return {file, dir: require("node:path").dirname(file), url: require("node:url").pathToFileURL(file).href}; }`
+
+// ownLocations lets each file in a bundle find the files beside it. dir is the bundle's directory.
+func ownLocations(opts *esbuild.BuildOptions, dir string) {
+	opts.Footer = map[string]string{"js": locate}
+	opts.Define = map[string]string{
+		"__dirname": "__coveyOwn.dir", "__filename": "__coveyOwn.file",
+		"import.meta.dirname": "__coveyOwn.dir", "import.meta.filename": "__coveyOwn.file", "import.meta.url": "__coveyOwn.url",
+	}
+	load := func(file esbuild.OnLoadArgs) (esbuild.OnLoadResult, error) {
+		text, err := os.ReadFile(file.Path)
+		if err != nil || !regexp.MustCompile(`__dirname|__filename|import\.meta`).Match(text) {
+			return esbuild.OnLoadResult{}, nil // esbuild reads it itself
+		}
+		name, _ := filepath.Rel(dir, file.Path) // both are absolute
+		// The declaration shares the first line, so that stack traces keep their line numbers.
+		source := fmt.Sprintf("const __coveyOwn = __coveyLocate(%q); %s", filepath.ToSlash(name), regexp.MustCompile(`^#!`).ReplaceAll(text, []byte("//")))
+		return esbuild.OnLoadResult{Contents: &source, Loader: esbuild.LoaderDefault}, nil
+	}
+	opts.Plugins = []esbuild.Plugin{{Name: "locations", Setup: func(b esbuild.PluginBuild) {
+		b.OnLoad(esbuild.OnLoadOptions{Filter: `\.[mc]?[jt]sx?$`, Namespace: "file"}, load)
+	}}}
+}
 
 // transpile compiles an entry point that Node.js cannot load as it is: TypeScript, or a
 // module that relies on a bundler, as those written for Cloudflare Workers do.
@@ -104,7 +131,8 @@ func (t *target) bundle(ctx context.Context, s *Source, entry string, build Opti
 	if err != nil {
 		return "", err
 	}
-	dir, err := filepath.Abs(t.dir)
+	dir, _ := filepath.Abs(t.dir) // it was just read
+	dir, err = filepath.EvalSymlinks(dir)
 	if err != nil {
 		return "", err
 	}
@@ -115,11 +143,11 @@ func (t *target) bundle(ctx context.Context, s *Source, entry string, build Opti
 		Sourcemap: esbuild.SourceMapLinked, SourcesContent: esbuild.SourcesContentExclude,
 		LogOverride: map[string]esbuild.LogLevel{"empty-import-meta": esbuild.LogLevelError},
 	}
+	ownLocations(&opts, filepath.Join(dir, path.Dir(entry)))
 	result := esbuild.Build(opts)
-	// Top-level await and import.meta are errors in CommonJS.
+	// Top-level await is an error in CommonJS.
 	if ext := path.Ext(entry); module || len(result.Errors) > 0 || ext == ".mts" || ext == ".js" || file.Type == "module" && ext != ".cts" {
 		opts.Outfile, opts.Format, opts.Banner = stem+".mjs", esbuild.FormatESModule, map[string]string{"js": commonJSGlobals}
-		opts.Define = map[string]string{"__dirname": "__coveyDir", "__filename": "__coveyFile"}
 		result = esbuild.Build(opts)
 	}
 	if len(result.Errors) > 0 {

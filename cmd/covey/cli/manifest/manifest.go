@@ -82,7 +82,7 @@ func (m *Manifest) RouteDomains(function string) error {
 	if called || len(m.Domains) == 0 {
 		return nil
 	}
-	name := fmt.Sprintf("%.55s.default", function)
+	name := DefaultRoute(function)
 	spec := wire.TriggerSpec{Route: route.Default, Auth: "public", Domains: m.Domains}
 	t, err := trigger.Parse("", name, "", setting.StructOf(&spec))
 	if err != nil {
@@ -94,6 +94,9 @@ func (m *Manifest) RouteDomains(function string) error {
 	m.Triggers = all
 	return nil
 }
+
+// DefaultRoute returns the name of the route that a function gets without declaring it.
+func DefaultRoute(function string) string { return fmt.Sprintf("%.55s.default", function) }
 
 // Override replaces settings with the values in flags. Maps are merged by name.
 func (m *Manifest) Override(flags setting.Input) error {

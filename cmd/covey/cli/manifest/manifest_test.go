@@ -157,7 +157,7 @@ covey.yaml:8: min: must be an integer, 0 or greater
 covey.yaml:9: maxQueued: must be an integer, 0 or greater
 covey.yaml:10: idempotent: must be true or false
 covey.yaml:11: minSandbox: unknown value "strong"; choose from none, hidden, isolated, limited
-covey.yaml:14: "9" is not a valid variable name: use letters, digits and '_'
+covey.yaml:14: "9" is not a valid variable name: use letters, digits, '_', '.' and '-'
 covey.yaml:15: LIST must be a string; write "" for an empty one
 covey.yaml:16: code: "../x" is outside the function's directory
 covey.yaml:17: duplicate key "name", first used on line 1

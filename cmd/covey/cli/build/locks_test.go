@@ -1,0 +1,268 @@
+package build
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"crypto/sha1"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// registry serves npm packages and Python wheels, whose modules hold their names and versions.
+type registry struct {
+	t   *testing.T
+	url string
+
+	mu       sync.Mutex
+	files    map[string][]byte         // guarded by mu
+	versions map[string]map[string]any // guarded by mu
+}
+
+func newRegistry(t *testing.T) *registry {
+	r := &registry{t: t, files: map[string][]byte{}, versions: map[string]map[string]any{}}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if content, ok := r.files[req.URL.Path]; ok {
+			_, _ = w.Write(content)
+		} else {
+			http.NotFound(w, req)
+		}
+	}))
+	t.Cleanup(server.Close)
+	r.url = server.URL
+	return r
+}
+
+func (r *registry) publishNPM(name, version, postinstall string) {
+	file := map[string]any{"name": name, "version": version}
+	if postinstall != "" {
+		file["scripts"] = map[string]string{"postinstall": postinstall}
+	}
+	text, _ := json.Marshal(file)
+	var content bytes.Buffer
+	zipped := gzip.NewWriter(&content)
+	w := tar.NewWriter(zipped)
+	for path, text := range map[string]string{"package.json": string(text), "index.js": fmt.Sprintf("module.exports = '%s@%s'", name, version)} {
+		_ = w.WriteHeader(&tar.Header{Name: "package/" + path, Size: int64(len(text)), Mode: 0o644})
+		_, _ = io.WriteString(w, text)
+	}
+	_, _ = w.Close(), zipped.Close()
+	path := fmt.Sprintf("/%s/-/%[1]s-%s.tgz", name, version)
+	file["dist"] = map[string]string{"tarball": r.url + path, "shasum": fmt.Sprintf("%x", sha1.Sum(content.Bytes()))}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := map[string]any{version: file}
+	maps.Copy(all, r.versions[name])
+	times := map[string]string{}
+	for v := range all {
+		times[v] = "2020-01-01T00:00:00Z" // some tools distrust new releases
+	}
+	r.versions[name], r.files[path] = all, content.Bytes()
+	r.files["/"+name], _ = json.Marshal(map[string]any{"name": name, "versions": all, "time": times, "dist-tags": map[string]string{"latest": version}})
+}
+
+func (r *registry) publishWheel(name, version, requires string) {
+	info := name + "-" + version + ".dist-info/"
+	var wheel bytes.Buffer
+	if err := archive.Pack(&wheel, os.DirFS(tree(r.t, map[string]string{
+		name + ".py": fmt.Sprintf("VERSION = '%s@%s'", name, version), info + "RECORD": "",
+		info + "METADATA": fmt.Sprintf("Metadata-Version: 2.1\nName: %s\nVersion: %s\n%s", name, version, requires),
+		info + "WHEEL":    "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
+	})), archive.Options{}); err != nil {
+		r.t.Fatal(err)
+	}
+	file, index := name+"-"+version+"-py3-none-any.whl", "/simple/"+name+"/"
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.files["/"+file] = wheel.Bytes()
+	r.files[index] = fmt.Appendf(r.files[index], `<a href="/%s#sha256=%x">%[1]s</a>`, file, sha256.Sum256(wheel.Bytes()))
+}
+
+func sh(t *testing.T, dir, script string) string {
+	t.Helper()
+	cmd := tool(t.Context(), dir, "/bin/sh", "-ec", script)
+	var said strings.Builder
+	cmd.Stderr = &said
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s%s", script, err, out, &said)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// isolate gives a test its own caches, and a credential that no tool may see.
+func isolate(t *testing.T, path string) {
+	home := t.TempDir()
+	for name, value := range map[string]string{"HOME": home, "XDG_CACHE_HOME": home + "/cache", "npm_config_cache": home + "/npm", "PATH": path + ":/usr/bin:/bin", "COVEY_TOKEN": "hunter2", "CI": ""} {
+		t.Setenv(name, value)
+	}
+}
+
+func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
+	testenv.Program(t, "/usr/bin/npm")
+	for name, c := range map[string]struct{ tool, sibling, settings string }{
+		"npm":    {"npm", "*", `"allowScripts": {"trusted": true}`},
+		"pnpm":   {"pnpm", "workspace:*", `"pnpm": {"onlyBuiltDependencies": ["trusted"]}`},
+		"yarn-1": {"yarn", "*", `"dependenciesMeta": {"trusted": {"built": true}}`},
+		"yarn-4": {"yarn", "workspace:*", `"dependenciesMeta": {"trusted": {"built": true}}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, bin := newRegistry(t), "/usr/bin"
+			if name != "npm" {
+				bin = testenv.Dependency(t, name) + "/node_modules/.bin"
+			}
+			isolate(t, bin)
+			for _, variable := range []string{"npm_config_registry", "NPM_CONFIG_REGISTRY", map[bool]string{true: "YARN_NPM_REGISTRY_SERVER", false: "YARN_REGISTRY"}[name == "yarn-4"]} {
+				t.Setenv(variable, r.url)
+			}
+			t.Setenv("YARN_UNSAFE_HTTP_WHITELIST", "127.0.0.1")
+			for _, p := range [][3]string{
+				{"dep", "1.0.0"},
+				{"dep", "2.0.0"},
+				{"tester", "1.0.0"},
+				{"unrelated", "1.0.0"},
+				{"billing", "1.0.0"},
+				{"trusted", "1.0.0", `echo "; module.exports += ' built${COVEY_TOKEN:-}'" >> index.js`},
+				{"stranger", "1.0.0", "touch ran"},
+			} {
+				r.publishNPM(p[0], p[1], p[2])
+			}
+			files := map[string]string{
+				"package.json": `{"private": true, "workspaces": ["api", "billing", "other"], ` + c.settings + `}`,
+				"api/package.json": `{"name": "api", "version": "1.0.0", "devDependencies": {"tester": "1"}, "scripts": {"postinstall": "node patch.js"},
+					"dependencies": {"dep": "^1.0.0", "trusted": "1", "stranger": "1", "billing": "` + c.sibling + `"}}`,
+				"api/patch.js":         `require('tester'); const fs = require('fs'), f = require.resolve('stranger'); fs.unlinkSync(f); fs.writeFileSync(f, "module.exports = 'patched'")`,
+				"api/index.js":         `exports.handler = () => {}; console.log(['dep', 'billing', 'trusted', 'stranger'].map(name => require(name)).join())`,
+				"billing/package.json": `{"name": "billing", "version": "1.0.0", "dependencies": {"dep": "^2.0.0"}}`,
+				"billing/index.js":     `module.exports = 'ours with ' + require('dep')`,
+				"other/package.json":   `{"name": "other", "version": "1.0.0", "dependencies": {"unrelated": "1"}}`,
+			}
+			if name == "pnpm" {
+				files["pnpm-workspace.yaml"] = "packages: [api, billing, other]"
+			}
+			root := tree(t, files)
+			sh(t, root, c.tool+" install")
+			r.publishNPM("dep", "1.1.0", "")
+			r.publishNPM("dep", "2.1.0", "")
+			code, said := makeFor(t, root+"/api")
+			deployed := unzip(t, code.Artifacts[0])
+			if here, there := sh(t, root+"/api", "node index.js"), sh(t, deployed, "node index.js"); here != there || here != "dep@1.0.0,ours with dep@2.0.0,trusted@1.0.0 built,patched" {
+				t.Errorf("here %s, deployed %s\n%s", here, there, said)
+			}
+			if extra := sh(t, deployed, "find . -name tester -o -name unrelated -o -name ran -o -name other"); extra != "" || !strings.Contains(said, "skipped the install scripts of stranger;") {
+				t.Errorf("also deployed: %s\n%s", extra, said)
+			}
+			save(t, root, "api/package.json", strings.Replace(files["api/package.json"], "^1.0.0", "^1.1.0", 1))
+			if s, _ := loadOne(root + "/api"); name != "yarn-1" { // it does not check a workspace's lock file
+				if _, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard}); !strings.Contains(fmt.Sprint(err), "out of date") {
+					t.Errorf("a stale lock file: %v", err)
+				}
+			}
+		})
+	}
+}
+
+func TestIntegrationPythonPackagesAreThoseOfTheProjectsTool(t *testing.T) {
+	for name, c := range map[string]struct{ settings, install string }{
+		"uv":     {"[[tool.uv.index]]\nurl = 'URL'\ndefault = true", "uv sync -q"},
+		"poetry": {"[tool.poetry]\npackage-mode = false\n[[tool.poetry.source]]\nname = 'own'\nurl = 'URL'", "python3 -m venv --without-pip .venv; poetry install -q"},
+		"pdm":    {"[[tool.pdm.source]]\nname = 'pypi'\nurl = 'URL'", "python3 -m venv --without-pip .venv; pdm install -q --no-self"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRegistry(t)
+			tools := t.TempDir() // without their own Python. Without uv, pip installs the export.
+			if err := os.Symlink(testenv.Dependency(t, name)+"/bin/"+name, filepath.Join(tools, name)); err != nil {
+				t.Fatal(err)
+			}
+			isolate(t, tools)
+			t.Setenv("PDM_CHECK_UPDATE", "false")
+			for _, variable := range []string{"PIP_INDEX_URL", "UV_INDEX_URL", "UV_DEFAULT_INDEX", "PDM_PYPI_URL"} {
+				if t.Setenv(variable, ""); os.Unsetenv(variable) != nil {
+					t.Fatal(variable)
+				}
+			}
+			r.publishWheel("seed", "1.0", "")
+			r.publishWheel("tester", "1.0", "")
+			r.publishWheel("quail", "1.0", "Requires-Dist: seed\n")
+			project := "[project]\nname = 'api'\nversion = '0'\nrequires-python = '>=3.9'\ndependencies = ['quail']\n[dependency-groups]\ndev = ['tester']\n" +
+				strings.Replace(c.settings, "URL", r.url+"/simple", 1)
+			dir := tree(t, map[string]string{"pyproject.toml": project, "main.py": "import quail, seed; print(quail.VERSION, seed.VERSION)"})
+			sh(t, dir, c.install)
+			r.publishWheel("seed", "2.0", "")
+			r.publishWheel("quail", "2.0", "Requires-Dist: seed\n")
+			code, said := makeFor(t, dir)
+			deployed := unzip(t, code.Artifacts[0])
+			if here, there := sh(t, dir, ".venv/bin/python main.py"), sh(t, deployed, "PYTHONPATH=vendor python3 -B main.py"); here != there || exists(deployed+"/vendor/tester.py") {
+				t.Errorf("here %s, deployed %s\n%s", here, there, said)
+			}
+			// A change to the code leaves the dependencies' archive as it is.
+			save(t, dir, "main.py", "")
+			if again, _ := makeFor(t, dir); sh(t, dir, "cmp "+again.Artifacts[0].Dependencies+" "+code.Artifacts[0].Dependencies) != "" || len(listZip(t, again.Artifacts[0].Path)) > 4 {
+				t.Errorf("the code has %q", listZip(t, again.Artifacts[0].Path))
+			}
+			save(t, dir, "pyproject.toml", strings.Replace(project, "'quail'", "'quail>=2'", 1))
+			if _, err := readPythonProject(t.Context(), dir); err == nil {
+				t.Error("a stale lock file was accepted")
+			}
+		})
+	}
+}
+
+func TestALockFileNeedsItsTool(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	const npm, python = `{"dependencies": {"a": "1"}}`, "[project]\ndependencies = ['a']"
+	for want, files := range map[string]map[string]string{
+		"needs pnpm":   {"index.js": "", "package.json": npm, "pnpm-lock.yaml": ""},
+		"uses bun":     {"index.js": "", "package.json": npm, "bun.lock": ""},
+		"has both":     {"index.js": "", "package.json": npm, "yarn.lock": "", "package-lock.json": ""},
+		"needs poetry": {"main.py": "", "pyproject.toml": python, "poetry.lock": ""},
+		"`uv lock`":    {"main.py": "", "pyproject.toml": python + "\n[tool.uv.sources]\na = {workspace = true}"},
+	} {
+		s, _ := loadOne(tree(t, files))
+		if _, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestWebAppsAreRecognized(t *testing.T) {
+	t.Parallel()
+	var jar strings.Builder
+	if err := archive.PackFile(&jar, "META-INF/MANIFEST.MF", strings.NewReader("Main-Class: App\n"), false); err != nil {
+		t.Fatal(err)
+	}
+	const start = `{"scripts": {"start": "node index.js"}}`
+	for want, files := range map[string]map[string]string{
+		"http node index.js":                         {"package.json": start, "index.js": "listen()"},
+		"nodejs index.handler":                       {"package.json": start, "index.js": "exports.handler = f"},
+		"http sh -c 'A=1 node index.js'":             {"package.json": strings.Replace(start, "node", "A=1 node", 1), "index.js": "", "Procfile": "web: npm start"},
+		"http gunicorn -b :$PORT app":                {"Procfile": "release: migrate\nweb: gunicorn -b :$PORT app\n", "app.py": ""},
+		"http python3 app.py":                        {"covey.yaml": "command: python3 app.py", "app.py": ""},
+		"http java -Dserver.port=$PORT -jar app.jar": {"covey.yaml": "code: app.jar", "app.jar": jar.String()},
+		"lambda ":   {"covey.yaml": "code: resize", "resize": amd64 + "AWS_LAMBDA_RUNTIME_API"},
+		"exec true": {"index.html": "<h1>"},
+	} {
+		code, said := makeFor(t, tree(t, files))
+		if got := code.Runtime + " " + code.Handler; got != want || (said == "") != (code.Runtime == "nodejs") || code.Static != (want == "exec true") {
+			t.Errorf("got %q, want %q: %s", got, want, said)
+		} else if strings.HasSuffix(want, ".jar") && !exists(filepath.Join(unzip(t, code.Artifacts[0]), "app.jar")) {
+			t.Error("the jar was unpacked")
+		}
+	}
+}

@@ -1,0 +1,160 @@
+package build
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/archive"
+)
+
+// This file reads what a tool has installed in the way that Node.js does, so it knows no lock file.
+
+const (
+	nodeModules = "node_modules"
+	// workspaceDir, within node_modules, holds the parts of a workspace that lie outside the package.
+	workspaceDir = ".workspace"
+)
+
+func isWithin(dir, path string) bool {
+	name, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(name)
+}
+
+// isInstalled reports whether a path leads through node_modules.
+func isInstalled(path string) bool {
+	return slices.Contains(strings.Split(filepath.ToSlash(path), "/"), nodeModules)
+}
+
+// copyProject copies a file, or a directory as far as a tool may read it.
+func copyProject(from, to string, exclude ...string) error {
+	copyFile := func(f archive.File) error {
+		path := filepath.Join(to, f.Name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil || f.Link != "" {
+			return cmp.Or(err, os.Symlink(f.Link, path))
+		}
+		content, err := os.ReadFile(filepath.Join(from, f.Name))
+		return cmp.Or(err, os.WriteFile(path, content, map[bool]fs.FileMode{true: 0o755, false: 0o644}[f.Exec]))
+	}
+	if !exists(from + "/.") {
+		return copyFile(archive.File{})
+	}
+	return walkProject(from, exclude, copyFile)
+}
+
+// closure returns the real directories of the packages that the one in dir can load by name, each
+// after its own dependencies, and then dir. With dev, that includes its development dependencies.
+func closure(dir string, dev bool) (all []string) {
+	seen := map[string]bool{}
+	var visit func(dir string, dev bool)
+	visit = func(dir string, dev bool) {
+		seen[dir] = true
+		file, _ := readPackageJSON(dir) // it keeps the fields that it could read
+		for _, name := range file.names(dev) {
+			for at := dir; filepath.IsLocal(name) && name != "covey" && at != filepath.Dir(at); at = filepath.Dir(at) {
+				found, err := filepath.EvalSymlinks(filepath.Join(at, nodeModules, name))
+				if err == nil && !seen[found] {
+					visit(found, dev && !isInstalled(found))
+				}
+				if err == nil {
+					break
+				}
+			}
+		}
+		all = append(all, dir)
+	}
+	visit(dir, dev)
+	return all
+}
+
+// slots returns the names in a node_modules directory, as NAME, @SCOPE/NAME or .bin/NAME.
+func slots(modules string) (names []string) {
+	for _, pattern := range []string{"[^.@]*", "@*/*", ".bin/*"} {
+		found, _ := fs.Glob(os.DirFS(modules), pattern) // the pattern is valid
+		names = append(names, found...)
+	}
+	return names
+}
+
+// extract turns out into a node_modules that has all that the package in dir needs at run time, and
+// nothing outside it. It consumes work, in which dir and its dependencies lie.
+func extract(work, dir, out string) error {
+	needed := slices.DeleteFunc(closure(dir, false), func(path string) bool { return path == dir || !isWithin(work, path) })
+	if err := prune(work, needed); err != nil {
+		return err
+	}
+	own := filepath.Join(dir, nodeModules)
+	if !slices.ContainsFunc(needed, func(path string) bool { return !isWithin(own, path) }) {
+		return cmp.Or(os.MkdirAll(own, 0o755), os.Rename(own, out))
+	}
+	// Each package keeps its place relative to the others, and so finds the same dependencies.
+	inside := func(path string) string { return filepath.Join(workspaceDir, strings.TrimPrefix(path, work)) }
+	var errs []error
+	for at := dir; isWithin(work, at); at = filepath.Dir(at) { // the nearest one gets the name
+		for _, name := range slots(filepath.Join(at, nodeModules)) {
+			link := filepath.Join(out, name)
+			target, _ := filepath.Rel(filepath.Dir(name), inside(filepath.Join(at, nodeModules, name))) // both are relative
+			if err := cmp.Or(os.MkdirAll(filepath.Dir(link), 0o755), os.Symlink(target, link)); !errors.Is(err, fs.ErrExist) {
+				errs = append(errs, err)
+			}
+		}
+	}
+	moved := slices.DeleteFunc(slices.Clone(needed), func(path string) bool { return isInstalled(strings.TrimPrefix(path, work)) })
+	for _, path := range append(slices.Clone(moved), dir) {
+		for at := path; isWithin(work, at); at = filepath.Dir(at) {
+			moved = append(moved, filepath.Join(at, nodeModules))
+		}
+	}
+	slices.Sort(moved)
+	for _, path := range moved {
+		if to := filepath.Join(out, inside(path)); exists(path) { // or it has moved with its parent
+			_ = os.Remove(filepath.Join(path, ".npmrc")) // it may contain a token
+			errs = append(errs, cmp.Or(os.MkdirAll(filepath.Dir(to), 0o755), os.Rename(path, to)))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// prune deletes the installed packages that are not needed, and the links to them.
+func prune(work string, needed []string) error {
+	keep := map[string]bool{}
+	for _, dir := range needed {
+		keep[dir] = true
+	}
+	var commands []string
+	err := filepath.WalkDir(work, func(modules string, d fs.DirEntry, err error) error {
+		// A package may also ship a node_modules in one of its own folders.
+		if err != nil || d.Name() != nodeModules || !d.IsDir() || isShipped(modules, work, keep) {
+			return err
+		}
+		for _, name := range slots(modules) {
+			path := filepath.Join(modules, name)
+			if real, _ := filepath.EvalSymlinks(path); strings.HasPrefix(name, ".bin/") { // a dangling link has no real path
+				commands = append(commands, path)
+			} else if !keep[real] {
+				err = cmp.Or(err, os.RemoveAll(path))
+			}
+		}
+		return err
+	})
+	for _, path := range commands {
+		if !exists(path) {
+			err = cmp.Or(err, os.Remove(path))
+		}
+	}
+	return err
+}
+
+// isShipped reports whether a node_modules lies deeper in an installed package than at its top.
+func isShipped(modules, work string, packages map[string]bool) bool {
+	for at := filepath.Dir(modules); isWithin(work, at); at = filepath.Dir(at) {
+		if packages[at] {
+			return at != filepath.Dir(modules) && isInstalled(strings.TrimPrefix(at, work))
+		}
+	}
+	return false
+}
