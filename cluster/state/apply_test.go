@@ -234,8 +234,9 @@ func TestLimitsOfAnApp(t *testing.T) {
 	limits := func(lim *clusterpb.Limits) *clusterpb.Command {
 		return &clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "shop", Limits: lim}}}
 	}
-	l.ok(limits(&clusterpb.Limits{Functions: 1, MemoryBytes: 256 << 20, TimeoutMs: 30_000}))
+	l.ok(limits(&clusterpb.Limits{Functions: 1, MemoryBytes: 256 << 20, TimeoutMs: 30_000, StorageBytes: 1 << 30}))
 	l.ok(deploy("a"))
+	l.no(deploy("a", func(c *clusterpb.VersionConfig) { c.ScratchBytes = 2 << 30 }), codeLimit, "--max-storage")
 	l.no(deploy("b"), codeLimit, "1 functions")
 	l.ok(deploy("a"))
 	l.no(deploy("a", func(c *clusterpb.VersionConfig) { c.MemoryBytes++ }), codeLimit, "--max-memory")
