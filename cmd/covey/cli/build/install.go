@@ -60,7 +60,7 @@ func Install(ctx context.Context, dir, language string, p wire.Platform, output 
 		if err := project.install(ctx, p, out, output); err != nil {
 			return fmt.Errorf("install dependencies for %s: %w; to deploy packages that you installed yourself, use --no-install", label, err)
 		}
-		return compress(out, ".package-lock.json", ".modules.yaml", ".pnpm-workspace-state*", ".yarn-state.yml", ".yarn-integrity")
+		return compress(out, append([]string{".pnpm-workspace-state*"}, stateFiles...)...)
 	})
 }
 
@@ -136,7 +136,9 @@ func fingerprint(path string, exclude ...string) (string, error) {
 
 // walkProject visits the files that a directory would deploy, and its tools' settings.
 func walkProject(dir string, exclude []string, visit func(archive.File) error) error {
-	files, err := archive.List(os.DirFS(dir), archive.Options{Exclude: append([]string{"!.npmrc", "!/.covey/"}, exclude...), Anywhere: true})
+	// Without its lock file a tool would choose other versions, so ignoring that has no effect here.
+	settings := []string{"!.npmrc", "!/.covey/", "!package.json", "!/package-lock.json", "!/npm-shrinkwrap.json", "!/pnpm-*.yaml", "!/yarn.lock", "!/.yarnrc*"}
+	files, err := archive.List(os.DirFS(dir), archive.Options{Exclude: append(settings, exclude...), Anywhere: true})
 	for _, f := range files {
 		err = cmp.Or(err, visit(f))
 	}

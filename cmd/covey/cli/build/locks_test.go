@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"context"
 	"crypto/sha1"
 	"crypto/sha256"
 	"encoding/json"
@@ -135,6 +136,7 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 				{"dep", "1.0.0"},
 				{"dep", "2.0.0"},
 				{"tester", "1.0.0"},
+				{"shared", "1.0.0"},
 				{"unrelated", "1.0.0"},
 				{"billing", "1.0.0"},
 				{"trusted", "1.0.0", `echo "; module.exports += ' built${COVEY_TOKEN:-}'" >> index.js`},
@@ -143,13 +145,17 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 				r.publishNPM(p[0], p[1], p[2])
 			}
 			files := map[string]string{
-				"package.json": `{"private": true, "workspaces": ["api", "billing", "other"], ` + c.settings + `}`,
+				"package.json": `{"private": true, "workspaces": ["api", "billing", "other"], "dependencies": {"shared": "1"}, ` + c.settings + `}`,
 				"api/package.json": `{"name": "api", "version": "1.0.0", "devDependencies": {"tester": "1"}, "scripts": {"postinstall": "node patch.js"},
 					"dependencies": {"dep": "^1.0.0", "trusted": "1", "stranger": "1", "billing": "` + c.sibling + `"}}`,
 				"api/patch.js":         `require('tester'); const fs = require('fs'), f = require.resolve('stranger'); fs.unlinkSync(f); fs.writeFileSync(f, "module.exports = 'patched'")`,
-				"api/index.js":         `exports.handler = () => {}; console.log(['dep', 'billing', 'trusted', 'stranger'].map(name => require(name)).join())`,
+				"api/index.js":         `exports.handler = () => {}; require('shared'); console.log(['dep', 'billing', 'trusted', 'stranger'].map(name => require(name)).join())`,
 				"billing/package.json": `{"name": "billing", "version": "1.0.0", "dependencies": {"dep": "^2.0.0"}}`,
 				"billing/index.js":     `module.exports = 'ours with ' + require('dep')`,
+				".coveyignore":         "*lock*",
+				"billing/.coveyignore": "private",
+				"billing/private":      "",
+				"billing/old/.npmrc":   "_authToken=x",
 				"other/package.json":   `{"name": "other", "version": "1.0.0", "dependencies": {"unrelated": "1"}}`,
 			}
 			if name == "pnpm" {
@@ -164,16 +170,58 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			if here, there := sh(t, root+"/api", "node index.js"), sh(t, deployed, "node index.js"); here != there || here != "dep@1.0.0,ours with dep@2.0.0,trusted@1.0.0 built,patched" {
 				t.Errorf("here %s, deployed %s\n%s", here, there, said)
 			}
-			if extra := sh(t, deployed, "find . -name tester -o -name unrelated -o -name ran -o -name other"); extra != "" || !strings.Contains(said, "skipped the install scripts of stranger;") {
+			if extra := sh(t, deployed, "find . -name tester -o -name unrelated -o -name ran -o -name other -o -name private -o -name .npmrc"); extra != "" || !strings.Contains(said, "skipped the install scripts of stranger;") {
 				t.Errorf("also deployed: %s\n%s", extra, said)
 			}
 			save(t, root, "api/package.json", strings.Replace(files["api/package.json"], "^1.0.0", "^1.1.0", 1))
-			if s, _ := loadOne(root + "/api"); name != "yarn-1" { // it does not check a workspace's lock file
-				if _, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard}); !strings.Contains(fmt.Sprint(err), "out of date") {
-					t.Errorf("a stale lock file: %v", err)
-				}
+			s, _ := loadOne(root + "/api")
+			if _, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard}); !strings.Contains(fmt.Sprint(err), "out of date") {
+				t.Errorf("a stale lock file: %v", err)
 			}
 		})
+	}
+}
+
+func TestScriptsRunOnlyForThePackageThatIsNamed(t *testing.T) {
+	t.Parallel()
+	p := nodeProject{allowed: map[string]bool{"esbuild": true, "esbuild@2": false, "sharp@1": true}}
+	for _, c := range []struct {
+		dir, name, version string
+		want               bool
+	}{
+		{"esbuild", "esbuild", "1", true},
+		{"esbuild", "esbuild", "2", false},
+		{"@evil/esbuild", "esbuild", "1", false},
+		{"sharp", "sharp", "1", true},
+		{"sharp", "sharp", "2", false},
+	} {
+		if got := p.allows("/app/node_modules/"+c.dir, packageJSON{Name: c.name, Version: c.version}); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}
+
+func TestCachedPackagesFollowMembersAndIndexes(t *testing.T) {
+	root := tree(t, map[string]string{
+		"package.json": `{"workspaces": ["a"], "dependencies": {"a": "*"}}`, "a/package.json": `{"name": "a"}`, "a/index.js": "old", "requirements.txt": "corp",
+	})
+	changes := func(read func(context.Context, string) (installer, error), change func()) bool {
+		inputs := func() string {
+			p, err := read(t.Context(), root)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return fmt.Sprint(p.inputs())
+		}
+		before := inputs()
+		change()
+		return inputs() != before
+	}
+	if !changes(readNodeProject, func() { save(t, root, "a/index.js", "new") }) {
+		t.Error("a workspace's root would ship a member's old code")
+	}
+	if !changes(readPythonProject, func() { t.Setenv("PIP_INDEX_URL", "http://127.0.0.1:1/private") }) {
+		t.Error("a package of another index would be reused")
 	}
 }
 

@@ -53,10 +53,14 @@ func (f packageJSON) installScripts(own bool) []string {
 type nodeProject struct {
 	// dir is the package, and root its workspace or else the same.
 	dir, root string
+	// workspace means that root has members.
+	workspace bool
 	// tool is npm, pnpm or yarn. lock is its lock file, or "".
 	tool, lock string
 	// local lists the packages that file: and link: dependencies name.
 	local []string
+	// git lists the direct dependencies that come from a repository.
+	git []string
 	// allowed holds the dependencies whose scripts may run, as NAME or NAME@VERSION.
 	allowed map[string]bool
 	// scripted means that it has install scripts of its own, which may need any file and development dependencies.
@@ -94,7 +98,7 @@ func findNodeProject(dir string) (*nodeProject, error) {
 		}
 		members := slices.Concat(own.Packages, texts(file, "workspaces"), texts(file, "workspaces.packages"))
 		if isMember(at, dir, members) || at == dir && (text != "" || len(members) > 0) {
-			p.root, pnpm = at, own
+			p.root, p.workspace, pnpm = at, true, own
 			break
 		}
 	}
@@ -117,7 +121,10 @@ func findNodeProject(dir string) (*nodeProject, error) {
 	for at, file := range map[string]packageJSON{p.root: top, dir: own} {
 		p.scripted = p.scripted || len(file.installScripts(true)) > 0
 		for _, list := range []map[string]string{file.Dependencies, file.Optional, file.Dev} {
-			for _, version := range list {
+			for name, version := range list {
+				if regexp.MustCompile(`^(git|bitbucket:|[\w-]+/[\w.-]+(#|$))`).MatchString(version) {
+					p.git = append(p.git, name)
+				}
 				if m := regexp.MustCompile(`^(?:(?:file|link|portal):(.+)|([./].*))$`).FindStringSubmatch(version); m != nil && exists(resolve(at, m[1]+m[2])) {
 					p.local = append(p.local, resolve(at, m[1]+m[2]))
 				}
@@ -168,7 +175,7 @@ func (p *nodeProject) fingerprint() error {
 	for _, name := range []string{"package.json", p.lock, ".npmrc", ".yarn*", "pnpm-workspace.yaml", ".pnpmfile.*", "patches"} {
 		exclude = append(exclude, "!"+own+"/"+cmp.Or(name, "package.json"))
 	}
-	if p.scripted {
+	if p.scripted || p.workspace && own == "" { // the root's files include its members'
 		exclude = nil
 	}
 	sum, err := fingerprint(p.root, append(exclude, manifest.FileName)...)
@@ -221,7 +228,7 @@ func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out s
 			return err
 		}
 	}
-	return errors.Join(extract(work, clone.dir, out), os.WriteFile(filepath.Join(filepath.Dir(out), notesFile), []byte(notes), 0o600))
+	return errors.Join(extract(work, clone.root, clone.dir, out), os.WriteFile(filepath.Join(filepath.Dir(out), notesFile), []byte(notes), 0o600))
 }
 
 // dropSDK keeps a project without a lock file from looking for the SDK in a registry.
@@ -249,7 +256,7 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 	args, err := p.command(platform, dev)
 	if err != nil {
 		return "", err
-	} else if err := runTool(ctx, p.root, output, args...); err != nil {
+	} else if err := p.runLocked(ctx, args, output); err != nil {
 		return "", fmt.Errorf("%w; if the lock file is out of date, run `%s install`", err, p.tool)
 	}
 	// Install scripts build for the machine that runs them.
@@ -275,12 +282,13 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 		if exists(filepath.Join(dir, "binding.gyp")) && file.Scripts["install"]+file.Scripts["preinstall"] == "" && gjson.Get(file.text, "gypfile").Raw != "false" {
 			commands = append([][]string{{"npm", "exec", "--prefix", dir, "-c", "node-gyp rebuild"}}, commands...)
 		}
-		// The package could claim another's name, so the name of its directory must agree.
-		named := strings.HasSuffix(filepath.ToSlash(dir), "/"+file.Name) && (p.allowed[file.Name] || p.allowed[file.Name+"@"+file.Version])
+		if !own && file.Scripts["prepare"] != "" && slices.Contains(p.git, file.Name) {
+			notes += fmt.Sprintf("warning: skipped the prepare script of %s, which comes from Git; if it builds the package, install it yourself and use --no-install\n", file.Name)
+		}
 		switch {
 		case len(commands) == 0 || !own && !isInstalled(dir): // a linked directory is as its developer left it
 			continue
-		case !own && !named:
+		case !own && !p.allows(dir, file):
 			skipped = append(skipped, file.Name)
 			continue
 		case !own && !alike:
@@ -298,6 +306,46 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 		notes += fmt.Sprintf("note: skipped the install scripts of %s; to run one, name its package under %s\n", strings.Join(slices.Compact(skipped), ", "), how[p.tool])
 	}
 	return notes, nil
+}
+
+// allows reports whether the project names the installed package in dir, and nowhere denies it.
+func (p *nodeProject) allows(dir string, file packageJSON) bool {
+	always, hasName := p.allowed[file.Name]
+	exactly, hasVersion := p.allowed[file.Name+"@"+file.Version]
+	// The package could claim another's name, so the name of its directory must agree.
+	return strings.HasSuffix(filepath.ToSlash(dir), "/"+nodeModules+"/"+file.Name) && (always || exactly) && always == hasName && exactly == hasVersion
+}
+
+// runLocked runs the tool, and fails if it chose a package that the lock file lacks. Yarn 1 does
+// not check that itself for the members of a workspace.
+func (p *nodeProject) runLocked(ctx context.Context, args []string, output io.Writer) error {
+	if p.lock != "yarn.lock" {
+		return runTool(ctx, p.root, output, args...)
+	}
+	before, err := readText(p.root, p.lock)
+	err = cmp.Or(err, runTool(ctx, p.root, output, args...))
+	after, _ := readText(p.root, p.lock) // it was just read
+	if after == before {
+		return err
+	}
+	for _, m := range regexp.MustCompile(`(?m)^  resolved "([^"#]+)`).FindAllStringSubmatch(after, -1) {
+		if !strings.Contains(before, m[1]) {
+			err = cmp.Or(err, inputf("%s does not have %s", p.lock, filepath.Base(m[1])))
+		}
+	}
+	return errors.Join(err, os.WriteFile(filepath.Join(p.root, p.lock), []byte(before), 0o644))
+}
+
+// isCurrent reports whether the tool has installed in the project's own folder since its lock file changed.
+func (p *nodeProject) isCurrent() bool {
+	lock, err := os.Stat(filepath.Join(p.root, p.lock))
+	if p.lock == "" || err != nil {
+		return exists(filepath.Join(p.dir, nodeModules)) || exists(filepath.Join(p.root, nodeModules))
+	}
+	return slices.ContainsFunc(stateFiles, func(name string) bool {
+		info, err := os.Stat(filepath.Join(p.root, nodeModules, name))
+		return err == nil && !info.ModTime().Before(lock.ModTime())
+	})
 }
 
 // command returns the tool's command that installs exactly what is locked, and runs no script.
@@ -325,7 +373,7 @@ func (p *nodeProject) command(platform wire.Platform, dev bool) ([]string, error
 		add(foreign, target...)
 	case settings == "" && !strings.Contains(lock, "\n__metadata:"): // Yarn 1
 		args = []string{"yarn", "install", "--ignore-scripts", "--non-interactive", fmt.Sprint("--production=", !dev)}
-		add(p.lock != "", "--frozen-lockfile")
+		add(p.lock != "" && !p.workspace, "--frozen-lockfile") // see runLocked
 		add(foreign, "--ignore-platform")
 	default:
 		args = []string{"yarn", "install", "--mode=skip-build"}

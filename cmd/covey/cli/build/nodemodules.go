@@ -20,6 +20,9 @@ const (
 	workspaceDir = ".workspace"
 )
 
+// stateFiles are what the tools write into node_modules about an installation.
+var stateFiles = []string{".package-lock.json", ".modules.yaml", ".yarn-state.yml", ".yarn-integrity"}
+
 func isWithin(dir, path string) bool {
 	name, err := filepath.Rel(dir, path)
 	return err == nil && filepath.IsLocal(name)
@@ -81,9 +84,12 @@ func slots(modules string) (names []string) {
 }
 
 // extract turns out into a node_modules that has all that the package in dir needs at run time, and
-// nothing outside it. It consumes work, in which dir and its dependencies lie.
-func extract(work, dir, out string) error {
-	needed := slices.DeleteFunc(closure(dir, false), func(path string) bool { return path == dir || !isWithin(work, path) })
+// nothing outside it. It consumes work, in which dir and its dependencies lie. A member can also load
+// the dependencies of its workspace's root.
+func extract(work, root, dir, out string) error {
+	shared := closure(root, false)
+	needed := slices.Compact(slices.Sorted(slices.Values(append(closure(dir, false), shared[:len(shared)-1]...))))
+	needed = slices.DeleteFunc(needed, func(path string) bool { return path == dir || !isWithin(work, path) })
 	if err := prune(work, needed); err != nil {
 		return err
 	}
@@ -105,6 +111,9 @@ func extract(work, dir, out string) error {
 	}
 	moved := slices.DeleteFunc(slices.Clone(needed), func(path string) bool { return isInstalled(strings.TrimPrefix(path, work)) })
 	for _, path := range append(slices.Clone(moved), dir) {
+		if path != dir {
+			errs = append(errs, dropIgnored(path))
+		}
 		for at := path; isWithin(work, at); at = filepath.Dir(at) {
 			moved = append(moved, filepath.Join(at, nodeModules))
 		}
@@ -112,11 +121,31 @@ func extract(work, dir, out string) error {
 	slices.Sort(moved)
 	for _, path := range moved {
 		if to := filepath.Join(out, inside(path)); exists(path) { // or it has moved with its parent
-			_ = os.Remove(filepath.Join(path, ".npmrc")) // it may contain a token
 			errs = append(errs, cmp.Or(os.MkdirAll(filepath.Dir(to), 0o755), os.Rename(path, to)))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// dropIgnored deletes the files that a local package would not deploy itself, such as an .npmrc with a token.
+func dropIgnored(dir string) error {
+	files, err := archive.List(os.DirFS(dir), archive.Options{Exclude: []string{nodeModules}, Anywhere: true})
+	if err != nil {
+		return err
+	}
+	keep := map[string]bool{"package.json": true}
+	for _, f := range files {
+		keep[f.Name] = true
+	}
+	return fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil || keep[name] || d.IsDir() && d.Name() != nodeModules:
+			return err
+		case d.IsDir():
+			return fs.SkipDir
+		}
+		return os.Remove(filepath.Join(dir, name))
+	})
 }
 
 // prune deletes the installed packages that are not needed, and the links to them.

@@ -54,7 +54,28 @@ func readPythonProject(ctx context.Context, dir string) (installer, error) {
 }
 
 func (p *pythonProject) inputs() []string {
-	return slices.Concat(p.requirements, []string{"-c"}, p.constraints, p.otherInputs)
+	return slices.Concat(p.requirements, []string{"-c"}, p.constraints, p.otherInputs, p.indexSettings())
+}
+
+// indexSettings returns what can make pip or uv take a package of the same name from elsewhere.
+func (p *pythonProject) indexSettings() []string {
+	settings := slices.DeleteFunc(os.Environ(), func(v string) bool { return !strings.HasPrefix(v, "PIP_") && !strings.HasPrefix(v, "UV_") })
+	slices.Sort(settings)
+	config, _ := os.UserConfigDir() // without these, the files are missing
+	home, _ := os.UserHomeDir()
+	paths := []string{os.Getenv("PIP_CONFIG_FILE"), os.Getenv("UV_CONFIG_FILE"), home + "/.pip/pip.conf", "/etc/pip.conf"}
+	for _, dir := range []string{config, home + "/.config", "/etc/xdg", "/etc"} {
+		paths = append(paths, dir+"/pip/pip.conf", dir+"/uv/uv.toml")
+	}
+	for dir := range ancestors(p.dir) {
+		paths = append(paths, dir+"/uv.toml", dir+"/pyproject.toml")
+	}
+	for _, path := range paths {
+		if text, err := os.ReadFile(path); err == nil && (filepath.Base(path) != "pyproject.toml" || strings.Contains(string(text), "tool.uv")) {
+			settings = append(settings, string(text))
+		}
+	}
+	return settings
 }
 
 // readRequirements appends a file's lines to list, following -r and -c.
@@ -246,7 +267,7 @@ func (p *pythonProject) install(ctx context.Context, platform wire.Platform, out
 // for the interpreter that runs it.
 func findPip(ctx context.Context, version string) ([]string, error) {
 	for _, python := range []string{"python" + version, "python3"} {
-		if exec.CommandContext(ctx, python, "-c", "import pip").Run() == nil {
+		if tool(ctx, "", python, "-c", "import pip").Run() == nil {
 			return []string{python, "-m", "pip"}, nil
 		}
 	}

@@ -174,7 +174,7 @@ func (s *Source) runBuildScript(ctx context.Context, dir string, file packageJSO
 	if err == nil {
 		err = needTool(p.tool, "the build script")
 	}
-	if err == nil && !exists(filepath.Join(dir, nodeModules)) && !exists(filepath.Join(p.root, nodeModules)) && len(file.names(true)) > 0 {
+	if err == nil && !p.isCurrent() && len(file.names(true)) > 0 {
 		var notes string
 		notes, err = p.installHere(ctx, wire.Platform{OS: runtime.GOOS, Arch: runtime.GOARCH}, true, opts.Output)
 		sayf(opts.Output, "%sinstalled the packages for the build", notes)
