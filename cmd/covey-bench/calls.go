@@ -97,7 +97,7 @@ func (b *bench) calls(ctx context.Context) error {
 		return err
 	}
 	// Drain all but the first node, so that a call to the second takes exactly one hop.
-	if err := b.drainOthers(ctx, true); err != nil {
+	if err := b.cluster.drainOthers(ctx, true); err != nil {
 		return err
 	}
 	hello, helloAddr, err := startHello()
@@ -129,7 +129,7 @@ func (b *bench) calls(ctx context.Context) error {
 	for _, callers := range []int{usualCallers, 500, 2000} {
 		crowds = append(crowds, target{name: "overload", run: targets[2].run, cpu: targets[2].cpu, callers: callers})
 	}
-	return errors.Join(b.compare(ctx, crowds, 0, 100), b.drainOthers(ctx, false))
+	return errors.Join(b.compare(ctx, crowds, 0, 100), b.cluster.drainOthers(ctx, false))
 }
 
 // http returns a load function that sends authenticated POST requests.

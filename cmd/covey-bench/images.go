@@ -21,6 +21,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
+	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -61,7 +62,7 @@ func (b *bench) images(ctx context.Context) error {
 			return err
 		}
 	}
-	samples, err := measureColds(ctx, node, images, func() (float64, error) {
+	samples, err := measureColds(ctx, []*client.Client{node}, images, func() (float64, error) {
 		defer func() { zips = zips[1:] }()
 		first, again, err := coldStart(ctx, node, zips[0])
 		return first - again, err
@@ -69,7 +70,7 @@ func (b *bench) images(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.report.add(samples.rows("cold_start_zip", "cold_start_image", "the same web server from a zip")...)
+	b.report.add(samples[0].rows("cold_start_zip", "cold_start_image", "the same web server from a zip")...)
 	cpu := func() time.Duration { return treeCPU(here.pid()) }
 	return b.compare(ctx, []target{
 		{name: "web_zip", run: b.http(here.api, "/function/"+names("zip", 1)[0]+"/"), cpu: cpu},

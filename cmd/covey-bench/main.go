@@ -128,7 +128,7 @@ func run(args []string) (err error) {
 	flags.StringVar(&o.parts, "parts", "", "comma-separated name prefixes of the parts to run")
 	only := flags.String("only", "", "run only the steps that match this regular expression, such as 'spike nodejs|paths go-tls'")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
-	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare starts per second and Kafka's rate with")
+	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare cold starts, starts per second and Kafka's rate with")
 	flags.StringVar(&o.functions, "functions", "build/functions", "directory of the built examples and bench-handler")
 	flags.StringVar(&o.out, "out", "build/bench.json", "output file for the results")
 	flags.StringVar(&o.document, "write", "", "document in which to replace the tables and charts")
@@ -196,6 +196,7 @@ func (b *bench) steps() []step {
 		{name: "growth", nodes: 1, run: b.growth},
 		{name: "repair", nodes: 1, run: b.repair},
 		{name: "events alone", nodes: 1, run: func(ctx context.Context) error { return b.accepted(ctx, "on one node") }},
+		{name: "starts web", nodes: 1, run: b.webColds},
 		{name: "starts", run: b.starts},
 		{name: "cluster spread", run: b.spread},
 		b.sickNode("sick", "Fails on node-2", wire.FunctionSpec{}),

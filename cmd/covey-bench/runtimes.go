@@ -96,9 +96,9 @@ func (b *bench) warmLoad(ctx context.Context, m *member, name string) (func(cont
 }
 
 // drainOthers drains or resumes all nodes except the first.
-func (b *bench) drainOthers(ctx context.Context, drain bool) error {
-	for _, m := range b.cluster.members[1:] {
-		if err := b.cluster.client.Drain(ctx, m.name, drain); err != nil {
+func (c *nodes) drainOthers(ctx context.Context, drain bool) error {
+	for _, m := range c.members[1:] {
+		if err := c.client.Drain(ctx, m.name, drain); err != nil {
 			return err
 		}
 	}
@@ -136,11 +136,11 @@ func (b *bench) subject(ctx context.Context, s subject) error {
 	if err := b.cluster.deployAll(ctx, colds, path, spec); err != nil {
 		return err
 	}
-	samples, err := measureColds(ctx, b.cluster.client, colds, func() (float64, error) { return execFloor(ctx, s.floor) })
+	samples, err := measureColds(ctx, []*client.Client{b.cluster.client}, colds, func() (float64, error) { return execFloor(ctx, s.floor) })
 	if err != nil {
 		return err
 	}
-	b.report.add(samples.rows("exec_floor_"+s.name(), "cold_start_"+s.name(), filepath.Base(s.floor[0]))...)
+	b.report.add(samples[0].rows("exec_floor_"+s.name(), "cold_start_"+s.name(), filepath.Base(s.floor[0]))...)
 	pss := instances(here.pid(), before)
 	b.report.add(row{Name: "instance_pss_" + s.name(), Unit: "MiB", Value: median(pss), spread: [2]float64{quantile(pss, 0), quantile(pss, 1)}})
 	if s.runtime == "python" || s.runtime == "nodejs" {

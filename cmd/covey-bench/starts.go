@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
@@ -19,51 +20,87 @@ const coldPause = 50 * time.Millisecond
 // functions, their differences, and the floor.
 type coldSamples struct{ cold, warm, added, floor []float64 }
 
+// coldSubject is a program to cold-start. floor times it without a node, in milliseconds.
+type coldSubject struct {
+	name, program string
+	spec          wire.FunctionSpec
+	floor         func() (float64, error)
+}
+
 // colds measures cold-start overhead: a function's first call minus the median of the
 // next five. All nodes but one are drained, and a discarded first start puts the code
 // on that node. The floor is the same program without a node or sandbox, timed from
-// fork to its first response.
-func (b *bench) colds(ctx context.Context) (err error) {
-	if err := b.drainOthers(ctx, true); err != nil {
-		return err
+// fork to its first response. With -baseline, a cluster of that binary takes turns with this one.
+func (b *bench) colds(ctx context.Context, s coldSubject) (err error) {
+	clusters := []*nodes{b.cluster}
+	if b.baseline != "" {
+		old, err := startCluster(ctx, b.baseline, b.dir, len(b.cluster.members))
+		if err != nil {
+			return fmt.Errorf("baseline: %w", err)
+		}
+		defer old.stop()
+		clusters = append(clusters, old)
 	}
-	defer func() { err = errors.Join(err, b.drainOthers(ctx, false)) }()
-	node, err := b.cluster.clientOf(b.cluster.members[0])
-	if err != nil {
-		return err
-	}
-	defer node.Close()
+	defer func() { err = errors.Join(err, b.cluster.drainOthers(ctx, false)) }()
 	colds := names("cold", b.plan.colds+1)
-	if err := b.cluster.deployAll(ctx, colds, b.echo, wire.FunctionSpec{MemoryBytes: 64 << 20}); err != nil {
-		return err
+	var firsts []*client.Client
+	for _, on := range clusters {
+		node, err := on.clientOf(on.members[0])
+		if err != nil {
+			return err
+		}
+		defer node.Close()
+		if err := errors.Join(on.drainOthers(ctx, true), on.deployAll(ctx, colds, s.program, s.spec)); err != nil {
+			return err
+		}
+		firsts = append(firsts, node)
 	}
-	samples, err := measureColds(ctx, node, colds, func() (float64, error) { return b.floor(ctx) })
+	samples, err := measureColds(ctx, firsts, colds, s.floor)
 	if err != nil {
 		return err
 	}
-	b.report.add(samples.rows("exec_floor", "cold_start_go", "same program, no node, no sandbox")...)
+	b.report.add(samples[0].rows("exec_floor_"+s.name, "cold_start_"+s.name, "same program, no node, no sandbox")...)
+	for _, old := range samples[1:] {
+		x := old.rows("", "cold_start_"+s.name+"_baseline", "")[1]
+		x.note = fmt.Sprintf("the baseline binary; this one takes %.2f of its time", median(samples[0].added)/x.Value)
+		b.report.add(x)
+	}
 	return nil
 }
 
-// measureColds cold-starts each function and discards the first sample.
-func measureColds(ctx context.Context, node *client.Client, names []string, floor func() (float64, error)) (*coldSamples, error) {
-	f := &coldSamples{}
+// webColds measures the cold starts of a web app. It needs its own node, because the step
+// "starts" takes all instances for those of one program.
+func (b *bench) webColds(ctx context.Context) error {
+	code, err := b.pack(subject{runtime: "http", file: "server", code: file(os.Args[0])})
+	if err != nil {
+		return err
+	}
+	return b.colds(ctx, coldSubject{"web", code, wire.FunctionSpec{MemoryBytes: 64 << 20, Runtime: "http", Handler: "server hello $PORT"}, webFloor})
+}
+
+// measureColds cold-starts each function on each node, and returns the nodes' samples without the first.
+// The nodes take turns to go first, so that neither always follows the other's background work.
+func measureColds(ctx context.Context, nodes []*client.Client, names []string, floor func() (float64, error)) ([]coldSamples, error) {
+	all := make([]coldSamples, len(nodes))
 	for i, name := range names {
-		<-time.After(coldPause)
-		first, again, err := coldStart(ctx, node, name)
-		if err != nil {
-			return nil, err
-		}
-		<-time.After(coldPause)
-		bare, err := floor()
-		if err != nil {
-			return nil, err
-		}
-		if i > 0 {
-			f.cold, f.warm, f.added, f.floor = append(f.cold, first), append(f.warm, again), append(f.added, first-again), append(f.floor, bare)
+		for turn := range nodes {
+			n := (i + turn) % len(nodes)
+			<-time.After(coldPause)
+			first, again, err := coldStart(ctx, nodes[n], name)
+			if err != nil {
+				return nil, err
+			}
+			<-time.After(coldPause)
+			bare, err := floor()
+			if err != nil {
+				return nil, err
+			}
+			if f := &all[n]; i > 0 {
+				f.cold, f.warm, f.added, f.floor = append(f.cold, first), append(f.warm, again), append(f.added, first-again), append(f.floor, bare)
+			}
 		}
 	}
-	return f, nil
+	return all, nil
 }
 
 // rows returns the floor and cold-start rows under the given names.
@@ -120,6 +157,17 @@ func (b *bench) floor(ctx context.Context) (float64, error) {
 	return micros(time.Since(started)) / 1000, err
 }
 
+// webFloor times the echo server from fork until it listens.
+func webFloor() (float64, error) {
+	started := time.Now()
+	p, _, err := startHello()
+	if err != nil {
+		return 0, err
+	}
+	defer p.kill()
+	return micros(time.Since(started)) / 1000, nil
+}
+
 // starters is the number of concurrent callers in a burst.
 const starters = 8
 
@@ -163,10 +211,11 @@ type footprint struct {
 // starts measures idle nodes, cold starts of Go functions, and the idle instances that they leave.
 func (b *bench) starts(ctx context.Context) error {
 	fresh, err := b.footprint(ctx)
-	if err := errors.Join(err, b.colds(ctx)); err != nil {
+	echo := coldSubject{"go", b.echo, wire.FunctionSpec{MemoryBytes: 64 << 20}, func() (float64, error) { return b.floor(ctx) }}
+	if err := errors.Join(err, b.colds(ctx, echo)); err != nil {
 		return err
 	}
-	rate, err := b.startRate(ctx, b.cluster, b.echo, wire.FunctionSpec{MemoryBytes: 64 << 20})
+	rate, err := b.startRate(ctx, b.cluster, echo.program, echo.spec)
 	if err != nil {
 		return err
 	}

@@ -44,10 +44,10 @@ func (b *bench) webApp(ctx context.Context) (err error) {
 	if err := b.cluster.deploy(ctx, "web", code, wire.FunctionSpec{Runtime: "http", Handler: "server hello $PORT"}); err != nil {
 		return err
 	}
-	if err := b.drainOthers(ctx, true); err != nil {
+	if err := b.cluster.drainOthers(ctx, true); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, b.drainOthers(ctx, false)) }()
+	defer func() { err = errors.Join(err, b.cluster.drainOthers(ctx, false)) }()
 	hello, helloAddr, err := startHello()
 	if err != nil {
 		return err
