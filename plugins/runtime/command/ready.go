@@ -27,7 +27,7 @@ const (
 // awaitReady waits until the server listens and passes its health check. The node enforces
 // the start timeout.
 func (s *server) awaitReady(search *portSearch) error {
-	began, explainAt := time.Now(), slowStart
+	began, waiting := time.Now(), waitLog{output: os.Stderr}
 	for backoff := minPollInterval; ; backoff = min(2*backoff, maxPollInterval) {
 		at, err := search.wanted()
 		if err != nil {
@@ -47,10 +47,7 @@ func (s *server) awaitReady(search *portSearch) error {
 				return nil
 			}
 		}
-		if time.Since(began) > explainAt {
-			explainAt = 2 * time.Since(began)
-			fmt.Fprintln(os.Stderr, "covey: still waiting, because", err)
-		}
+		waiting.explain(time.Since(began), err)
 		select {
 		case <-s.dead:
 			advice := ""
@@ -60,6 +57,21 @@ func (s *server) awaitReady(search *portSearch) error {
 			return covey.Errorf("StartFailed", "the server exited with status %d before listening on $PORT%s", s.exitCode(), advice)
 		case <-time.After(backoff):
 		}
+	}
+}
+
+// waitLog explains a slow start.
+type waitLog struct {
+	output io.Writer
+	reason string        // the last one that it wrote
+	at     time.Duration // when it did
+}
+
+// explain writes a reason that has changed. The pauses double, because a health check's output may differ each time.
+func (l *waitLog) explain(waited time.Duration, reason error) {
+	if text := fmt.Sprint(reason); waited > max(slowStart, 2*l.at) && text != l.reason {
+		l.reason, l.at = text, waited
+		fmt.Fprintln(l.output, "covey: still waiting, because", text)
 	}
 }
 

@@ -106,3 +106,20 @@ func TestServerIsReadyWhenHealthyAndStopsGracefully(t *testing.T) {
 		t.Errorf("the instance ended with %v and wrote:\n%s", err, &output)
 	}
 }
+
+func TestASlowStartGivesEachReasonOnce(t *testing.T) {
+	t.Parallel()
+	var output strings.Builder
+	log := waitLog{output: &output}
+	for _, reason := range []struct {
+		text     string
+		from, to time.Duration
+	}{{"it is early", 0, 2}, {"no port", 3, 30}, {"unhealthy", 31, 300}} {
+		for second := reason.from; second <= reason.to; second++ {
+			log.explain(second*time.Second, errors.New(reason.text))
+		}
+	}
+	if want := "covey: still waiting, because no port\ncovey: still waiting, because unhealthy\n"; output.String() != want {
+		t.Errorf("got:\n%s", &output)
+	}
+}
