@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/cmd/covey/cli/pull"
@@ -30,17 +32,20 @@ func inputf(format string, args ...any) error { return &InputError{fmt.Errorf(fo
 type Source struct {
 	// Path is the path that the user gave.
 	Path string
-	// Dir is Path or, for a file, its parent directory.
+	// Dir is the directory of the manifest. Without one it is Path or, for a file, its parent.
 	Dir string
 	// ImageDir replaces Dir as the base of an image's path.
 	ImageDir string
 	// Manifest is empty without a covey.yaml.
 	Manifest *manifest.Manifest
+
+	// borrowed means that Path is a built file, and Manifest is that of the working directory.
+	borrowed bool
 }
 
 // Load reads the app or the function at path, which need not have a manifest. The sources are
 // parallel to the app's functions. The path is empty for an image without files, and so may
-// environment be.
+// environment be. A built file may get the manifest of the working directory; see isBuiltHere.
 func Load(path, environment string) (*manifest.App, []*Source, error) {
 	dir, app := path, &manifest.App{Functions: []manifest.Function{{Manifest: new(manifest.Manifest)}}}
 	info, err := os.Stat(path)
@@ -50,6 +55,16 @@ func Load(path, environment string) (*manifest.App, []*Source, error) {
 		return nil, nil, inputf("read %s: %w", path, err)
 	case !info.IsDir():
 		dir = filepath.Dir(path)
+		if name, ok := isBuiltHere(path); ok {
+			project, err := manifest.LoadApp(".", environment)
+			if err != nil {
+				return nil, nil, &InputError{err}
+			} else if m := project.Functions; !project.Whole && m[0].Image == "" {
+				// The file is all of the code, so it lies at the top of the package.
+				m[0].Code, m[0].Handler = "", strings.ReplaceAll(m[0].Handler, name, filepath.Base(path))
+				return project, []*Source{{Path: path, Dir: ".", Manifest: m[0].Manifest, borrowed: true}}, nil
+			}
+		}
 	case exists(filepath.Join(path, manifest.FileName)):
 		if app, err = manifest.LoadApp(path, environment); err != nil {
 			return nil, nil, &InputError{err}
@@ -66,6 +81,22 @@ func Load(path, environment string) (*manifest.App, []*Source, error) {
 		all = append(all, &Source{Path: f.Dir, Dir: f.Dir, Manifest: f.Manifest})
 	}
 	return app, all, nil
+}
+
+// isBuiltHere reports whether a file is an archive, a module or a program whose nearest manifest is in
+// the working directory, and returns its name there. A script is a function of its own.
+func isBuiltHere(path string) (name string, ok bool) {
+	here, _ := os.Getwd() // without it, no file is within
+	name, err := filepath.Rel(here, resolve(here, path))
+	if err != nil || !filepath.IsLocal(name) || !slices.Contains([]string{".jar", ".zip", ".wasm", ""}, filepath.Ext(name)) {
+		return "", false
+	}
+	for dir := filepath.Dir(name); dir != "."; dir = filepath.Dir(dir) {
+		if exists(filepath.Join(dir, manifest.FileName)) {
+			return "", false
+		}
+	}
+	return filepath.ToSlash(name), exists(manifest.FileName)
 }
 
 // Options control a build. The runtime and the handler come from the manifest, or are
@@ -106,6 +137,9 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		if !regexp.MustCompile(`^\w+/\w+$`).MatchString(platform) {
 			return nil, inputf("--platform %q is not OS/ARCH", platform)
 		}
+	}
+	if s.borrowed {
+		sayf(opts.Output, "using the settings in ./%s for %s", manifest.FileName, s.Path)
 	}
 	if err := s.build(ctx, opts.Output); err != nil {
 		return nil, err

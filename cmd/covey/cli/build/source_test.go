@@ -334,3 +334,29 @@ func loadOne(path string) (*Source, error) {
 	_, sources, err := Load(path, "")
 	return append(sources, nil)[0], err
 }
+
+func TestABuiltFileGetsTheManifestOfItsProject(t *testing.T) {
+	const own, java = "name: shop\ncode: other.jar\ncommand: java -jar target/a.jar", "shop java -jar a.jar"
+	for _, c := range []struct{ name, manifest, path, want string }{
+		{"jar", own, "target/a.jar", java},
+		{"program", "name: shop", "target/server", "shop "},
+		{"script", own, "tools/clean.py", " "},
+		{"of another function", own, "other/b.jar", " "},
+		{"outside", own, "../c.jar", " "},
+		{"whole app", "functions: {shop: other}", "target/a.jar", " "},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Chdir(tree(t, map[string]string{
+				"shop/covey.yaml": c.manifest, "shop/target/a.jar": "", "shop/target/server*": "", "shop/tools/clean.py": "",
+				"shop/other/covey.yaml": "memory: 1GiB", "shop/other/b.jar": "", "c.jar": "",
+			}) + "/shop")
+			s, err := loadOne(c.path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := s.Manifest.Name + " " + s.Manifest.Handler; got != c.want || s.Path != c.path || s.Manifest.Code != "" {
+				t.Errorf("got %q and %+v, want %q", got, s, c.want)
+			}
+		})
+	}
+}
