@@ -155,6 +155,8 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 				".coveyignore":         "*lock*",
 				"billing/.coveyignore": "private",
 				"billing/private":      "",
+				"billing/keys/id_rsa":  "",
+				"other/id_rsa":         "",
 				"billing/old/.npmrc":   "_authToken=x",
 				"other/package.json":   `{"name": "other", "version": "1.0.0", "dependencies": {"unrelated": "1"}}`,
 			}
@@ -172,6 +174,9 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			}
 			if extra := sh(t, deployed, "find . -name tester -o -name unrelated -o -name ran -o -name other -o -name private -o -name .npmrc"); extra != "" || !strings.Contains(said, "skipped the install scripts of stranger;") {
 				t.Errorf("also deployed: %s\n%s", extra, said)
+			}
+			if !strings.Contains(said, "billing/keys/id_rsa looks like a secret") || strings.Count(said, "looks like a secret") != 1 {
+				t.Errorf("want a warning about the key of billing only:\n%s", said)
 			}
 			save(t, root, "api/package.json", strings.Replace(files["api/package.json"], "^1.0.0", "^1.1.0", 1))
 			s, _ := loadOne(root + "/api")

@@ -228,7 +228,13 @@ func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out s
 			return err
 		}
 	}
-	return errors.Join(extract(work, clone.root, clone.dir, out), os.WriteFile(filepath.Join(filepath.Dir(out), notesFile), []byte(notes), 0o600))
+	if err := extract(work, clone.root, clone.dir, out); err != nil {
+		return err
+	}
+	for _, name := range siblingSecrets(out) {
+		notes += fmt.Sprintf("warning: %s looks like a secret and is packaged; list it in its package's .coveyignore to leave it out\n", filepath.Join(base, name))
+	}
+	return os.WriteFile(filepath.Join(filepath.Dir(out), notesFile), []byte(notes), 0o600)
 }
 
 // dropSDK keeps a project without a lock file from looking for the SDK in a registry.

@@ -127,6 +127,13 @@ func extract(work, root, dir, out string) error {
 	return errors.Join(errs...)
 }
 
+// siblingSecrets returns the files that look like credentials in the local packages that extract has put into out.
+func siblingSecrets(out string) []string {
+	t := &target{files: os.DirFS(filepath.Join(out, workspaceDir))}
+	t.names, _ = archive.List(t.files, archive.Options{Exclude: []string{"!*", nodeModules}, Anywhere: true}) // there may be none
+	return t.secrets()
+}
+
 // dropIgnored deletes the files that a local package would not deploy itself, such as an .npmrc with a token.
 func dropIgnored(dir string) error {
 	files, err := archive.List(os.DirFS(dir), archive.Options{Exclude: []string{nodeModules}, Anywhere: true})

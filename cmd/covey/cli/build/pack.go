@@ -206,12 +206,18 @@ func warnAboutVersions(opts Options, language string) {
 // maxKeyFile is the size up to which a file is searched for a private key.
 const maxKeyFile = 16 << 10
 
-// warnAboutSecrets names the files that look like credentials. It skips dependencies,
-// which often contain test keys.
+// warnAboutSecrets names the files that look like credentials.
 func (t *target) warnAboutSecrets(output io.Writer) {
 	if _, err := fs.Stat(t.files, ".env"); err == nil && t.kind == directory && !t.has(".env") {
 		sayf(output, "note: .env is not packaged; --env-file sets variables from a file")
 	}
+	for _, name := range t.secrets() {
+		sayf(output, "warning: %s looks like a secret and is packaged; list it in .coveyignore to leave it out", name)
+	}
+}
+
+// secrets returns up to ten files that look like credentials. It skips dependencies, which often contain test keys.
+func (t *target) secrets() []string {
 	name := regexp.MustCompile(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|(credentials|secrets?)(\.(json|ya?ml|toml|txt|csv))?|kubeconfig|\.env\..*|.*\.(env|key|p12|pfx|jks|tfstate|tfvars|token))$`)
 	key := regexp.MustCompile(`PRIVATE KEY-----(\s|\\n)+[\w+/]|\bAKIA[A-Z2-7]{16}\b`)
 	vendored := regexp.MustCompile(`(^|/)(node_modules|vendor|site-packages|botocore)/`)
@@ -225,7 +231,5 @@ func (t *target) warnAboutSecrets(output io.Writer) {
 		}
 		return name.MatchString(path.Base(f.Name)) || (bytes.Contains(text, []byte("KEY--")) || bytes.Contains(text, []byte("AKIA"))) && key.Match(text)
 	})
-	for _, name := range found[:min(len(found), 10)] {
-		sayf(output, "warning: %s looks like a secret and is packaged; list it in .coveyignore to leave it out", name)
-	}
+	return found[:min(len(found), 10)]
 }
