@@ -2,6 +2,7 @@ package build
 
 import (
 	"archive/tar"
+	"archive/zip"
 	"bytes"
 	"compress/gzip"
 	"context"
@@ -111,6 +112,11 @@ func isolate(t *testing.T, path string) {
 	home := t.TempDir()
 	for name, value := range map[string]string{"HOME": home, "XDG_CACHE_HOME": home + "/cache", "npm_config_cache": home + "/npm", "PATH": path + ":/usr/bin:/bin", "COVEY_TOKEN": "hunter2", "CI": ""} {
 		t.Setenv(name, value)
+	}
+	for _, variable := range []string{"PIP_INDEX_URL", "UV_INDEX_URL", "UV_DEFAULT_INDEX", "PDM_PYPI_URL"} {
+		if t.Setenv(variable, ""); os.Unsetenv(variable) != nil {
+			t.Fatal(variable)
+		}
 	}
 }
 
@@ -244,11 +250,6 @@ func TestIntegrationPythonPackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			}
 			isolate(t, tools)
 			t.Setenv("PDM_CHECK_UPDATE", "false")
-			for _, variable := range []string{"PIP_INDEX_URL", "UV_INDEX_URL", "UV_DEFAULT_INDEX", "PDM_PYPI_URL"} {
-				if t.Setenv(variable, ""); os.Unsetenv(variable) != nil {
-					t.Fatal(variable)
-				}
-			}
 			r.publishWheel("seed", "1.0", "")
 			r.publishWheel("tester", "1.0", "")
 			r.publishWheel("quail", "1.0", "Requires-Dist: seed\n")
@@ -273,6 +274,122 @@ func TestIntegrationPythonPackagesAreThoseOfTheProjectsTool(t *testing.T) {
 				t.Error("a stale lock file was accepted")
 			}
 		})
+	}
+}
+
+// pipProject has a range, an extra, a constraint, an included file and conditions.
+func pipProject(index string) map[string]string {
+	return map[string]string{
+		"requirements.txt": "--index-url " + index + "\n-r base/common.txt\nwindows; sys_platform == 'win32'\nlinux ; sys_platform == 'linux' # a comment\n",
+		"base/common.txt":  "-c limits.txt\nquail[fast]>=1,\\\n<3\n",
+		"base/limits.txt":  "seed<2\nunused==1.0\n",
+		"main.py":          "",
+	}
+}
+
+func TestIntegrationPipPackagesAreThoseOfTheProjectsTool(t *testing.T) {
+	testenv.Program(t, "/usr/bin/python3", "-c", "import pip")
+	r, uv := newRegistry(t), testenv.Dependency(t, "uv")+"/bin"
+	for _, name := range []string{"seed", "speedup", "windows", "linux", "unused"} {
+		r.publishWheel(name, "1.0", "")
+		r.publishWheel(name, "2.0", "")
+	}
+	for _, version := range []string{"1.0", "2.0", "3.0"} {
+		r.publishWheel("quail", version, "Provides-Extra: fast\nRequires-Dist: seed\nRequires-Dist: speedup; extra == 'fast'\n")
+	}
+	isolate(t, t.TempDir())
+	dir, own := tree(t, pipProject(r.url+"/simple")), t.TempDir()
+	sh(t, dir, "python3 -m pip install -q --no-compile -r requirements.txt --target "+own)
+	const list = "cat *.py; echo; echo *.dist-info"
+	want := sh(t, own, list)
+	if !strings.HasSuffix(want, "\nlinux-2.0.dist-info quail-2.0.dist-info seed-1.0.dist-info speedup-2.0.dist-info") {
+		t.Errorf("pip installed %s", want)
+	}
+	for name, path := range map[string]string{"with pip": t.TempDir(), "with uv": uv} {
+		t.Run(name, func(t *testing.T) {
+			isolate(t, path)
+			code, said := makeFor(t, dir)
+			if got := sh(t, unzip(t, code.Artifacts[0])+"/vendor", list); got != want {
+				t.Errorf("here %s, deployed %s\n%s", want, got, said)
+			}
+		})
+	}
+}
+
+func (r *registry) publishModule(name, version, requires string) {
+	path, mod := "corp.test/"+name, "module corp.test/"+name+"\n"+requires
+	var content bytes.Buffer
+	w := zip.NewWriter(&content)
+	for file, text := range map[string]string{"go.mod": mod, "a.go": fmt.Sprintf("package %s; const Version = %q", name, version)} {
+		f, _ := w.Create(path + "@" + version + "/" + file)
+		_, _ = io.WriteString(f, text)
+	}
+	_ = w.Close()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	at := "/" + path + "/@v/"
+	r.files[at+"list"] = fmt.Appendln(r.files[at+"list"], version)
+	r.files[at+version+".mod"], r.files[at+version+".zip"] = []byte(mod), content.Bytes()
+	r.files[at+version+".info"] = fmt.Appendf(nil, `{"Version": %q}`, version)
+}
+
+func TestGoModulesAreThoseOfTheProjectsTool(t *testing.T) {
+	r := newRegistry(t)
+	for _, version := range []string{"v1.0.0", "v1.1.0", "v1.2.0"} {
+		r.publishModule("dep", version, "")
+	}
+	r.publishModule("billing", "v1.0.0", "")
+	cache := sh(t, "", "go env GOCACHE") // it is kept, or Go would compile its runtime again
+	for name, value := range map[string]string{
+		"GOCACHE": cache, "XDG_CACHE_HOME": t.TempDir(), "GOMODCACHE": t.TempDir(), "GOFLAGS": "-modcacherw", "CGO_ENABLED": "0",
+		"GOPROXY": r.url, "GONOPROXY": "none", "GOSUMDB": "off", "GOWORK": "",
+	} {
+		t.Setenv(name, value)
+	}
+	for _, c := range []struct{ name, prepare, want string }{
+		{"module", "true", "v1.0.0 v1.0.0"},
+		{"replaced", "go mod edit -replace corp.test/billing=../billing; go mod tidy", "v1.1.0 ours"},
+		{"workspace", "cd ..; go work init api billing", "v1.1.0 ours"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			dir := tree(t, map[string]string{
+				"api/go.mod":     "module api\ngo 1.21\nrequire (\ncorp.test/dep v1.0.0\ncorp.test/billing v1.0.0\n)",
+				"api/main.go":    `package main; import ("corp.test/billing"; "corp.test/dep"); func main() { println(dep.Version, billing.Version) }`,
+				"api/covey.yaml": "runtime: exec",
+				"billing/go.mod": "module corp.test/billing\ngo 1.21\nrequire corp.test/dep v1.1.0",
+				"billing/a.go":   `package billing; const Version = "ours"`,
+			}) + "/api"
+			sh(t, dir, "go mod tidy; "+c.prepare)
+			own := t.TempDir()
+			sh(t, dir, "go build -trimpath -buildvcs=false -o "+own+"/bootstrap")
+			code, said := makeFor(t, dir)
+			const describe = "./bootstrap 2>&1; go version -m bootstrap | grep -w -e dep -e '=>'"
+			if here, there := sh(t, own, describe), sh(t, unzip(t, code.Artifacts[0]), describe); here != there || !strings.HasPrefix(here, c.want+"\n") {
+				t.Errorf("here %s\ndeployed %s\n%s", here, there, said)
+			}
+		})
+	}
+}
+
+func TestIntegrationABuildScriptGetsTheLockedPackages(t *testing.T) {
+	testenv.Program(t, "/usr/bin/npm")
+	r := newRegistry(t)
+	isolate(t, "/usr/bin")
+	t.Setenv("npm_config_registry", r.url)
+	t.Setenv("NPM_CONFIG_REGISTRY", r.url)
+	r.publishNPM("bundler", "1.0.0", "")
+	r.publishNPM("bundler", "2.0.0", "")
+	dir := tree(t, map[string]string{
+		"package.json": `{"scripts": {"start": "node out.js", "build": "cp node_modules/bundler/index.js out.js"}, "devDependencies": {"bundler": "1.0.0"}}`,
+	})
+	// As after a git pull, the lock file is newer than node_modules.
+	sh(t, dir, `npm install --no-audit; cp -a node_modules old; npm install --no-audit -D bundler@2.0.0
+		rm -r node_modules; mv old node_modules; touch -t 202001010000 node_modules/.package-lock.json`)
+	for _, stale := range []bool{true, false} {
+		code, said := makeFor(t, dir)
+		if got := sh(t, unzip(t, code.Artifacts[0]), "cat out.js"); !strings.Contains(got, "bundler@2.0.0") || strings.Contains(said, "installed the packages for the build") != stale {
+			t.Errorf("stale is %t, and the build wrote %s\n%s", stale, got, said)
+		}
 	}
 }
 
