@@ -1,0 +1,2 @@
+domains: [next.example.com]
+memory: 1GiB

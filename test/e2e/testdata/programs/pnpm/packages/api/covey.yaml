@@ -1,0 +1,1 @@
+domains: [pnpm.example.com]

@@ -1,0 +1,1 @@
+exports.greet = () => 'back in ' + require('ms')(60000);

@@ -1,0 +1,2 @@
+domains: [spring.example.com]
+memory: 512MiB
