@@ -88,7 +88,9 @@ func Load(path, environment string) (*manifest.App, []*Source, error) {
 func isBuiltHere(path string) (name string, ok bool) {
 	here, _ := os.Getwd() // without it, no file is within
 	name, err := filepath.Rel(here, resolve(here, path))
-	if err != nil || !filepath.IsLocal(name) || !slices.Contains([]string{".jar", ".zip", ".wasm", ""}, filepath.Ext(name)) {
+	ext := filepath.Ext(name)
+	built := slices.Contains([]string{".jar", ".zip", ".wasm"}, ext) || ext == "" && !hasShebang(path)
+	if err != nil || !filepath.IsLocal(name) || !built {
 		return "", false
 	}
 	for dir := filepath.Dir(name); dir != "."; dir = filepath.Dir(dir) {
@@ -97,6 +99,18 @@ func isBuiltHere(path string) (name string, ok bool) {
 		}
 	}
 	return filepath.ToSlash(name), exists(manifest.FileName)
+}
+
+// hasShebang reports whether a file starts with #!.
+func hasShebang(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false // packaging reports it
+	}
+	defer f.Close()
+	var start [2]byte
+	_, err = io.ReadFull(f, start[:])
+	return err == nil && string(start[:]) == "#!"
 }
 
 // Options control a build. The runtime and the handler come from the manifest, or are

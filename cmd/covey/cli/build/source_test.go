@@ -341,6 +341,7 @@ func TestABuiltFileGetsTheManifestOfItsProject(t *testing.T) {
 		{"jar", own, "target/a.jar", java},
 		{"program", "name: shop", "target/server", "shop "},
 		{"script", own, "tools/clean.py", " "},
+		{"script without an extension", own, "tools/clean", " "},
 		{"of another function", own, "other/b.jar", " "},
 		{"outside", own, "../c.jar", " "},
 		{"whole app", "functions: {shop: other}", "target/a.jar", " "},
@@ -348,7 +349,7 @@ func TestABuiltFileGetsTheManifestOfItsProject(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Chdir(tree(t, map[string]string{
 				"shop/covey.yaml": c.manifest, "shop/target/a.jar": "", "shop/target/server*": "", "shop/tools/clean.py": "",
-				"shop/other/covey.yaml": "memory: 1GiB", "shop/other/b.jar": "", "c.jar": "",
+				"shop/tools/clean*": "#!/bin/sh\n", "shop/other/covey.yaml": "memory: 1GiB", "shop/other/b.jar": "", "c.jar": "",
 			}) + "/shop")
 			s, err := loadOne(c.path)
 			if err != nil {
