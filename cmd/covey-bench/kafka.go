@@ -61,15 +61,11 @@ func (b *bench) kafka(ctx context.Context) error {
 
 // kafkaRates reports the medians of a few rounds. With -baseline, a cluster of that binary runs before each.
 func (b *bench) kafkaRates(ctx context.Context, address string, writer *kgo.Client) (err error) {
-	clusters := []*nodes{b.cluster}
-	if b.baseline != "" {
-		old, err := startCluster(ctx, b.baseline, b.dir, len(b.cluster.members))
-		if err != nil {
-			return fmt.Errorf("baseline: %w", err)
-		}
-		defer old.stop()
-		clusters = append(clusters, old)
+	clusters, stop, err := b.withBaseline(ctx)
+	if err != nil {
+		return err
 	}
+	defer stop()
 	var rates, cpus [2][]float64
 	var last row
 	for round := range kafkaRounds {

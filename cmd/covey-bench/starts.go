@@ -32,15 +32,11 @@ type coldSubject struct {
 // on that node. The floor is the same program without a node or sandbox, timed from
 // fork to its first response. With -baseline, a cluster of that binary takes turns with this one.
 func (b *bench) colds(ctx context.Context, s coldSubject) (err error) {
-	clusters := []*nodes{b.cluster}
-	if b.baseline != "" {
-		old, err := startCluster(ctx, b.baseline, b.dir, len(b.cluster.members))
-		if err != nil {
-			return fmt.Errorf("baseline: %w", err)
-		}
-		defer old.stop()
-		clusters = append(clusters, old)
+	clusters, stop, err := b.withBaseline(ctx)
+	if err != nil {
+		return err
 	}
+	defer stop()
 	defer func() { err = errors.Join(err, b.cluster.drainOthers(ctx, false)) }()
 	colds := names("cold", b.plan.colds+1)
 	var firsts []*client.Client
@@ -66,6 +62,18 @@ func (b *bench) colds(ctx context.Context, s coldSubject) (err error) {
 		b.report.add(x)
 	}
 	return nil
+}
+
+// withBaseline returns the cluster and, with -baseline, a second one of that binary. stop ends the second.
+func (b *bench) withBaseline(ctx context.Context) (clusters []*nodes, stop func(), err error) {
+	if b.baseline == "" {
+		return []*nodes{b.cluster}, func() {}, nil
+	}
+	old, err := startCluster(ctx, b.baseline, b.dir, len(b.cluster.members))
+	if err != nil {
+		return nil, nil, fmt.Errorf("baseline: %w", err)
+	}
+	return []*nodes{b.cluster, old}, old.stop, nil
 }
 
 // webColds measures the cold starts of a web app. It needs its own node, because the step
