@@ -150,8 +150,8 @@ func (c *child) call(ctx context.Context, op string, f *Feed, sink *Sink, in *en
 	if call.Body, err = proto.Marshal(in); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
 	}
-	if deadline, ok := ctx.Deadline(); ok { // leave the engine time to say what it was waiting for
-		call.Remaining = time.Until(deadline) / 10 * 9
+	if deadline, ok := ctx.Deadline(); ok {
+		call.Remaining = engineTimeout(deadline)
 	}
 	call.Function = op
 	result, err := c.process.Invoke(ctx, call)
@@ -185,6 +185,10 @@ func (c *child) call(ctx context.Context, op string, f *Feed, sink *Sink, in *en
 	release()
 	return out, decodeError(out.GetError())
 }
+
+// engineTimeout returns how long an engine may work on a call. The rest of the time until the
+// deadline lets it say what it was waiting for.
+func engineTimeout(deadline time.Time) time.Duration { return time.Until(deadline) / 10 * 9 }
 
 // awaitEnd waits until the process has ended a cancelled call, and kills it if it hangs.
 func (c *child) awaitEnd(ended <-chan struct{}, l *loan) {

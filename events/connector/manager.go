@@ -249,14 +249,18 @@ func (m *Manager) CheckFeed(ctx context.Context, view *state.View, t *clusterpb.
 func (m *Manager) AwaitSource(ctx context.Context, key state.SourceKey, revision uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	deadline, _ := ctx.Deadline()
 	err := errors.New("this node has not seen it yet")
 	for n := 0; err != nil && !errors.Is(err, state.ErrPaused) && backoff.Sleep(ctx, backoff.Exponential(10*time.Millisecond, time.Second, n)); n++ {
 		if s := m.cfg.View().Source(key); s.GetRevision() >= revision {
+			began, allowed := time.Now(), engineTimeout(deadline)
 			latest := m.use(ctx, s.GetApp(), s.GetConnection(), func(c Client) error {
 				_, err := c.Lag(ctx, FeedOf(nil, s))
 				return err
 			})
-			if ctx.Err() == nil {
+			// A late attempt can time out on a healthy server, before ctx does. That must not hide the last answer.
+			cutShort := allowed < checkTimeout/2 && time.Since(began) >= allowed
+			if latest == nil || ctx.Err() == nil && !cutShort {
 				err = latest
 			}
 		}
