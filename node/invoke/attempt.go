@@ -169,7 +169,7 @@ func (r *run) health(ctx context.Context, resp *plugins.Result, err error) sched
 		switch failure := resp.FunctionError; {
 		case failure != nil && failure.Type == plugins.TypeMemoryPressure:
 			return scheduler.Inconclusive
-		case failure != nil, resp.Status >= http.StatusInternalServerError:
+		case failure != nil, r.status(resp, nil) >= http.StatusInternalServerError:
 			return scheduler.Failed
 		}
 		return scheduler.Succeeded

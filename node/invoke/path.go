@@ -351,8 +351,12 @@ func (r *run) record(resp *plugins.Result, err error) Record {
 	if r.target != nil {
 		rec.Version = uint64(r.target.version.Key.Number)
 	}
-	if method := r.call.Attributes.Get(plugins.AttributeMethod); method != "" {
-		path, _, _ := strings.Cut(r.call.Attributes.Get(plugins.AttributePath), "?") // a query may hold secrets
+	method, path := r.call.Attributes.Get(plugins.AttributeMethod), r.call.Attributes.Get(plugins.AttributePath)
+	if w := r.call.Wrapped; w != nil {
+		method, path = w.Method, w.Path
+	}
+	if method != "" {
+		path, _, _ = strings.Cut(path, "?") // a query may hold secrets
 		line := fmt.Sprintf("%.20s /%.*s", method, maxRecordedPath, strings.TrimPrefix(path, "/"))
 		rec.Method, rec.Path, _ = strings.Cut(line, " ")
 		rec.Status = r.status(resp, err)
@@ -376,6 +380,8 @@ func (r *run) status(resp *plugins.Result, err error) int {
 	switch {
 	case err != nil:
 		return r.path.cfg.Status(err)
+	case resp.FunctionError == nil && r.call.Wrapped != nil:
+		return r.call.Wrapped.Status(resp)
 	case resp.FunctionError == nil:
 		return cmp.Or(int(resp.Status), http.StatusOK)
 	case r.call.Proxied:

@@ -128,6 +128,7 @@ func TestIntegrationWebApps(t *testing.T) {
 	t.Run("cookies", func(t *testing.T) { testCookies(t, c) })
 	t.Run("other ways to call", func(t *testing.T) { testOtherCalls(t, c, sites[1]) })
 	t.Run("errors are listed", func(t *testing.T) { testErrorsAreListed(t, c, sites) })
+	t.Run("errors in Lambda's format are listed", func(t *testing.T) { testLambdaErrorsAreListed(t, c) })
 	t.Run("POST is never resent", func(t *testing.T) { testNoResend(t, c, sites) })
 	t.Run("timeouts and deploys", func(t *testing.T) { testLongLived(t, c, sites[1]) })
 	t.Run("sessions", func(t *testing.T) { testSessions(t, c) })

@@ -42,6 +42,27 @@ func testErrorsAreListed(t *testing.T, c *cluster, sites []site) {
 	}
 }
 
+// testLambdaErrorsAreListed uses a function that returns the end of the path as its statusCode.
+func testLambdaErrorsAreListed(t *testing.T, c *cluster) {
+	operator{t, c.nodes[0].dir}.do("deploy %s", folder(t, "status.sed", `s|.*"rawPath":"/([0-9]+)".*|{"statusCode":\1}|`, "covey.yaml",
+		`{app: proxy, name: api, runtime: exec, command: sed -Ef status.sed, nodeSelector: {n: 0}, triggers: {all: {route: "/{status}", auth: public, format: lambda}}}`))
+	for path, want := range map[string]int{"/410": 410, "/507": 507, "/7": http.StatusBadGateway} {
+		testenv.Poll(t, func() error { // the node may not have the route yet
+			resp, err := http.Get("http://" + c.nodes[1].api + "/app/proxy" + path)
+			if err == nil {
+				if err = resp.Body.Close(); resp.StatusCode != want {
+					return fmt.Errorf("GET %s: %s", path, resp.Status)
+				}
+			}
+			return err
+		})
+		c.awaitOutput(t, "GET "+path, "requests", "proxy/api", "--status", fmt.Sprint(want))
+		if want >= http.StatusInternalServerError {
+			c.awaitOutput(t, fmt.Sprintf("GET %s returned %d", path, want), "invocation", "list", "proxy/api", "--failed")
+		}
+	}
+}
+
 // visitWith sends a request with one header, and returns the response's header and body.
 func (s site) visitWith(t *testing.T, name, value string) (http.Header, string) {
 	t.Helper()

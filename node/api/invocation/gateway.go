@@ -1,6 +1,7 @@
 package invocation
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"strconv"
@@ -124,7 +125,10 @@ func copyHeader(to, from http.Header) {
 // respondRoute calls a route's function and sends its response.
 func (in *exchange) respondRoute(to *trigger.Match, path string) {
 	view := in.s.Control.View()
-	lambda := trigger.Format(view, to.Trigger) == "lambda"
+	var lambda *lambdaOutput
+	if trigger.Format(view, to.Trigger) == "lambda" {
+		lambda = &lambdaOutput{canStream: trigger.CallsLambda(view, to.Trigger)}
+	}
 	resp, err := in.callRoute(to, path, lambda)
 	if resp == nil && err == nil {
 		return
@@ -137,9 +141,7 @@ func (in *exchange) respondRoute(to *trigger.Match, path string) {
 		in.fail(redact(to.Trigger, rest.FailureOf(err)), err)
 		return
 	}
-	// A Lambda function that streams sends its status and headers ahead of a plain body.
-	streamed := lambda && (resp.Stream != nil || resp.Status != 0) && trigger.CallsLambda(view, to.Trigger)
-	if !lambda || streamed || resp.FunctionError != nil {
+	if lambda == nil || lambda.streamed(resp) || resp.FunctionError != nil {
 		in.respond(resp)
 		return
 	}
@@ -151,7 +153,7 @@ func (in *exchange) respondRoute(to *trigger.Match, path string) {
 			return
 		}
 	}
-	reply, err := format.ParseResponse(body)
+	reply, err := lambda.parse(body)
 	if err != nil {
 		in.fail(rest.Failure{Status: http.StatusBadGateway, Code: wire.CodeFunctionError, Detail: err.Error(), Resend: wire.ResendNo}, err)
 		return
@@ -171,6 +173,40 @@ func (in *exchange) respondRoute(to *trigger.Match, path string) {
 	in.count(reply.Status)
 }
 
+// lambdaOutput interprets the result of one call in Lambda's format. It parses the output only once,
+// although the invocation path needs the status before the route sends the response.
+type lambdaOutput struct {
+	canStream bool // the function runs on Lambda's runtime API
+	parsed    bool
+	reply     format.Response
+	err       error
+}
+
+// streamed reports whether the function has sent its status and headers ahead of a plain body.
+func (o *lambdaOutput) streamed(resp *plugins.Result) bool {
+	return o.canStream && (resp.Stream != nil || resp.Status != 0)
+}
+
+func (o *lambdaOutput) parse(body []byte) (format.Response, error) {
+	if !o.parsed {
+		o.reply, o.err = format.ParseResponse(body)
+		o.parsed = true
+	}
+	return o.reply, o.err
+}
+
+// status implements [plugins.WrappedRequest.Status]. It does not wait for JSON that arrives as a stream.
+func (o *lambdaOutput) status(resp *plugins.Result) int {
+	if resp.Stream != nil || o.streamed(resp) {
+		return cmp.Or(int(resp.Status), http.StatusOK)
+	}
+	reply, err := o.parse(resp.Body)
+	if err != nil {
+		return http.StatusBadGateway
+	}
+	return reply.Status
+}
+
 func private(t *clusterpb.Trigger) bool {
 	return t.GetRoute().GetAuth() != "public" && t.GetRoute().GetWebhook() == nil
 }
@@ -185,9 +221,9 @@ func redact(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 }
 
 // callRoute authorizes and validates the request, then invokes the function. It returns
-// no result if it has already responded, for a web app or a job.
-func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plugins.Result, error) {
-	web := !lambda && in.isWebApp(in.routed, to.Trigger.GetQualifier())
+// no result if it has already responded, for a web app or a job. lambda is nil for other formats.
+func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutput) (*plugins.Result, error) {
+	web := lambda == nil && in.isWebApp(in.routed, to.Trigger.GetQualifier())
 	// A signature or a schema needs the whole body.
 	in.streamBody = web && !proxy.Buffered(in.r) && to.Trigger.GetRoute().GetWebhook() == nil && to.Trigger.GetSchema() == ""
 	caller, err := in.admitRoute(to.Trigger)
@@ -209,7 +245,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plu
 	if web {
 		return nil, in.proxy(q, req)
 	}
-	if lambda {
+	if lambda != nil {
 		header, v1 := q.Header(), to.Trigger.GetRoute().GetPayload() == "1.0"
 		if err := in.hold().Take(format.BodyMemory(strings.Join(header["Content-Type"], ","), in.body, v1)); err != nil {
 			return nil, err
@@ -218,6 +254,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda bool) (*plu
 			header.Set("Content-Length", strconv.Itoa(len(in.body)))
 		}
 		req.ContentType = "application/json"
+		req.Wrapped = &plugins.WrappedRequest{Method: in.r.Method, Path: path, Status: lambda.status}
 		encode := format.HTTP
 		if v1 {
 			encode = format.REST
