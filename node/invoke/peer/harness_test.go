@@ -126,8 +126,11 @@ func (n *network) dial(from state.NodeID) func(context.Context, state.NodeID) (n
 			c = wrap(c)
 		}
 		n.mu.Lock()
+		defer n.mu.Unlock()
+		if n.cut { // since the dial began, so setCut has missed this connection
+			return nil, errors.Join(errors.New("no route"), c.Close())
+		}
 		n.open[to] = append(n.open[to], c)
-		n.mu.Unlock()
 		return c, nil
 	}
 }
