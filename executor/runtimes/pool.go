@@ -181,8 +181,7 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 			h.Release()
 		}
 	}()
-	// A web app may write to its folder, as in an image, if the node has overlays.
-	writable := f.Runtime == plugins.RuntimeHTTP && p.Has(ForImage(f.Runtime))
+	writable := p.writable(f.Runtime)
 	if writable {
 		h.Code = sandbox.TaskDir
 	}
@@ -216,6 +215,12 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 		return nil, err
 	}
 	return h, nil
+}
+
+// writable reports whether a runtime's functions may write to their folder. A web app may, as in an
+// image, if the node has overlays.
+func (p *Pool) writable(runtime string) bool {
+	return runtime == plugins.RuntimeHTTP && p.Has(ForImage(runtime))
 }
 
 // spawn gives h a process with the image, mounts and limits of spec.

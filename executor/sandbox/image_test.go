@@ -67,6 +67,7 @@ func childContainer() {
 func testImageIsAPrivateRoot(t *testing.T) {
 	forEachMode(t, namespaced, func(t *testing.T, s *Sandbox) {
 		testWritableMount(t, s)
+		testPreparedMount(t, s)
 		testNestedInit(t, s)
 		image := testImage
 		secret, release, err := s.StageSecrets(map[string][]byte{"key": []byte("hush")})

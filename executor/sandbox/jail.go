@@ -27,6 +27,8 @@ type jail struct {
 	cgroup *cgroup  // nil if unavailable
 	net    *os.File // nil if unavailable
 	parked *Process // if not nil, it owns the jail
+
+	owners atomic.Pointer[os.File] // see PrepareWritable; nil once a mount has used it
 }
 
 // jailPool creates jails in advance, because creating one takes longer than the rest of
@@ -248,6 +250,7 @@ func (p *jailPool) discard(old *jail) {
 			_ = old.net.Close()
 		}
 	}
+	_ = old.owners.Swap(nil).Close() // it may be nil
 	old.cgroup.remove()
 	if old.dir != "" {
 		if err := removeAll(old.dir); err != nil {

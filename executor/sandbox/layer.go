@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -74,15 +73,18 @@ func (p *plan) addLayer() {
 }
 
 // openMount returns a detached mount of m. A Writable one shows the daemon's files as those of
-// the slot's user, who could not change them otherwise.
-func (s *Sandbox) openMount(m Mount, slot uint32, attrs uint64) (*os.File, error) {
+// the jail's user, who could not change them otherwise.
+func (s *Sandbox) openMount(b *jail, m Mount, attrs uint64) (*os.File, error) {
 	tree, err := openTree(m.Source, attrs)
 	if err != nil || !m.Writable || !s.mode.uids {
 		return tree, err
 	}
-	users, release, err := s.ownerMap(slot)
+	users := b.owners.Swap(nil)
+	if users == nil {
+		users, err = s.newOwnerMap(b.slot)
+	}
 	if err == nil {
-		defer release()
+		defer users.Close()
 		attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(users.Fd())}
 		err = unix.MountSetattr(int(tree.Fd()), "", unix.AT_EMPTY_PATH, &attr)
 	}
@@ -93,39 +95,22 @@ func (s *Sandbox) openMount(m Mount, slot uint32, attrs uint64) (*os.File, error
 	return tree, nil
 }
 
-// ownerMaps keeps the results of ownerMap for the lowest slots, which are reused all the time. Only
-// the slot's jail uses an entry.
-type ownerMaps struct {
-	mu    sync.Mutex
-	slots [32]*os.File
-}
-
-func (m *ownerMaps) close() {
-	for _, users := range m.slots {
+// PrepareWritable does ahead of time the part of a Writable mount that needs a fork. It is optional,
+// and leaves it to [Process.Mount] to report a failure.
+func (p *Process) PrepareWritable() {
+	if s := p.sandbox; s.mode.uids && s.mode.template {
+		users, _ := s.newOwnerMap(p.jail.slot)
+		p.mu.Lock()
+		if !p.reaped { // otherwise release may have run already
+			users = p.jail.owners.Swap(users)
+		}
+		p.mu.Unlock()
 		_ = users.Close() // it may be nil
 	}
 }
 
-// ownerMap returns a user namespace that maps the daemon's ids to the slot's. No process is in it.
-func (s *Sandbox) ownerMap(slot uint32) (users *os.File, release func(), err error) {
-	m := &s.ownerMaps
-	if int(slot) >= len(m.slots) {
-		users, err = s.newOwnerMap(slot)
-		return users, func() { _ = users.Close() }, err
-	}
-	m.mu.Lock()
-	users = m.slots[slot]
-	m.mu.Unlock()
-	if users == nil {
-		users, err = s.newOwnerMap(slot)
-		m.mu.Lock()
-		m.slots[slot] = users
-		m.mu.Unlock()
-	}
-	return users, func() {}, err
-}
-
-// newOwnerMap needs a process to create the namespace. It uses a shim that waits in vain for its script.
+// newOwnerMap returns a user namespace that maps the daemon's ids to the slot's. No process stays in it.
+// Only a process can create one, so it uses a shim that waits in vain for its script.
 func (s *Sandbox) newOwnerMap(slot uint32) (*os.File, error) {
 	script, never, err := os.Pipe()
 	if err != nil {

@@ -56,6 +56,36 @@ func testWritableMount(t *testing.T, s *Sandbox) {
 	}
 }
 
+// testPreparedMount checks that a mount uses the prepared namespace, and that an unused one is closed.
+func testPreparedMount(t *testing.T, s *Sandbox) {
+	if !s.CanMount() || !s.mode.uids {
+		return
+	}
+	code := t.TempDir()
+	if err := os.WriteFile(code+"/file", []byte("old "), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const script = `until [ -w /var/task/file ]; do sleep 0.01; done; echo new >>/var/task/file; cat /var/task/file; exec sleep 1000`
+	c := startChild(t, s, "shell", func(spec *Spec) {
+		spec.Image, spec.Code, spec.Path, spec.Args = nil, nil, "/bin/sh", []string{"sh", "-c", script}
+	})
+	prepare := func() (closed func() bool) {
+		c.PrepareWritable()
+		users := c.jail.owners.Load()
+		return func() bool { _, err := users.Stat(); return errors.Is(err, os.ErrClosed) }
+	}
+	used := prepare()
+	if err := c.Mount(Mount{Source: code, Target: TaskDir, Writable: true}); err != nil || !used() {
+		t.Fatalf("the mount has used the namespace: %v, with error %v", used(), err)
+	}
+	if got := c.line(t); got != "old new" {
+		t.Errorf("got %q", got)
+	}
+	closed := prepare()
+	c.Kill()
+	testenv.Until(t, "the unused namespace is closed", closed)
+}
+
 // testNestedInit plays the part of the runtime from outside.
 func testNestedInit(t *testing.T, s *Sandbox) {
 	start := func(program initproc.Program) (string, error) {

@@ -68,7 +68,7 @@ func (p *Process) mount(mounts []Mount, attrs uint64) error {
 		if !filepath.IsAbs(mount.Source) {
 			return fmt.Errorf("mount %s: not an absolute path", mount.Source)
 		}
-		tree, err := s.openMount(mount, p.jail.slot, attrs)
+		tree, err := s.openMount(p.jail, mount, attrs)
 		if err != nil {
 			return fmt.Errorf("mount %s: %w", mount.Source, err)
 		}

@@ -31,7 +31,7 @@ type plan struct {
 	sockets []network.Socket // to open there for the gateway
 	disk    *os.File         // see Spec.Scratch
 
-	openMount func(m Mount, slot uint32, attrs uint64) (*os.File, error)
+	openMount func(Mount) (*os.File, error)
 
 	slot, slotOffset uint32 // select the ids of an image's users
 	normalPriority   bool   // see Config.NormalPriority

@@ -46,7 +46,7 @@ func (p *plan) attach() error {
 }
 
 func (p *plan) attachMount(root string, m Mount) error {
-	tree, err := p.openMount(m, p.slot, readOnly)
+	tree, err := p.openMount(m)
 	if err == nil {
 		p.script.moveMount("mount "+m.Target, p.own(tree), root+m.Target)
 	}

@@ -42,7 +42,6 @@ type Sandbox struct {
 	// networkProblem is why the mode has no network namespaces.
 	networkProblem string
 	total          total
-	ownerMaps      ownerMaps
 	scratch        atomic.Int64 // bytes of all scratch disks
 
 	mu        sync.Mutex
@@ -257,7 +256,6 @@ func (s *Sandbox) Close() error {
 	s.mu.Unlock()
 	s.running.Wait()
 	s.dropMode()
-	s.ownerMaps.close()
 	s.tree.remove()
 	s.dropLeftovers()
 	return s.null.Close()
@@ -359,7 +357,7 @@ func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	pl := &plan{
 		mode: s.mode, spec: spec, dir: b.dir, uid: s.slots.uid(b.slot), layout: &s.layout,
 		filter: s.filter, cgroup: b.cgroup, network: b.net, slot: b.slot, slotOffset: s.slots.offset,
-		normalPriority: s.cfg.NormalPriority, openMount: s.openMount,
+		normalPriority: s.cfg.NormalPriority, openMount: func(m Mount) (*os.File, error) { return s.openMount(b, m, readOnly) },
 	}
 	if spec.container() && !s.mode.uids {
 		pl.filter = filterProgram(pretendedCalls...)

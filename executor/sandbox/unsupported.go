@@ -102,6 +102,9 @@ func (*Process) Mount(...Mount) error { return ErrUnsupported }
 // MountWritable returns ErrUnsupported.
 func (*Process) MountWritable(Mount) error { return ErrUnsupported }
 
+// PrepareWritable does nothing.
+func (*Process) PrepareWritable() {}
+
 // EnterImage returns ErrUnsupported.
 func (*Process) EnterImage(*Image, ...Mount) error { return ErrUnsupported }
 
