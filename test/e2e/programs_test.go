@@ -24,7 +24,7 @@ var usersPrograms = []struct{ name, tool, fetch, deploy, use, want string }{
 		fetch: `npx -y create-next-app@16.4.3 ../starter --yes --use-npm --skip-install --disable-git; cp -a ../starter/. .
 			sed -i '/next\/font/d; /^const geist/,/^});/d; s/${geist[A-Za-z]*.variable} //g' app/layout.tsx
 			python3 -c 'from PIL import Image; Image.linear_gradient("L").save("public/photo.png")'
-			npm install --ignore-scripts --no-audit`,
+			npm install --package-lock-only --ignore-scripts --no-audit; npm ci --ignore-scripts --no-audit`,
 		deploy: "covey deploy next/web .",
 		use:    "node ../browser.js $CHROMIUM next", want: "served by",
 	},
