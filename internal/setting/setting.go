@@ -17,6 +17,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/covey-dev/covey/internal/clock"
 )
 
 // Limits that apply to every setting of a type. Every node keeps settings in memory.
@@ -63,8 +65,11 @@ const (
 	Day    = 24 * Hour
 )
 
-// String omits units that are zero: 24h, not 24h0m0s.
+// String omits units that are zero: 24h, not 24h0m0s. Several whole days are written as 7d.
 func (m Millis) String() string {
+	if m > Day && m%Day == 0 {
+		return strconv.FormatUint(uint64(m/Day), 10) + "d"
+	}
 	text := (time.Duration(m) * time.Millisecond).String()
 	for _, end := range []string{"m0s", "h0m"} {
 		if strings.HasSuffix(text, end) {
@@ -197,8 +202,8 @@ func parseCount(text string) (uint32, error) {
 	return uint32(n), nil
 }
 
-// DurationSyntax is the subset of Go's syntax that the JSON Schema also describes.
-const DurationSyntax = `^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$`
+// DurationSyntax is the subset of Go's syntax that the JSON Schema also describes, after optional whole days.
+const DurationSyntax = `^([0-9]+d|([0-9]+d)?([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$`
 
 var durationSyntax = regexp.MustCompile(DurationSyntax)
 
@@ -207,9 +212,9 @@ func parseMillis(text string) (Millis, error) {
 		return 0, nil
 	}
 	if durationSyntax.MatchString(text + "h") {
-		return 0, fmt.Errorf("%s has no unit: write %[1]ss for seconds, or use ms, m or h", text)
+		return 0, fmt.Errorf("%s has no unit: write %[1]ss for seconds, or use ms, m, h or d", text)
 	}
-	d, err := time.ParseDuration(text)
+	d, err := clock.ParseAge(text)
 	if err != nil || !durationSyntax.MatchString(text) {
 		return 0, fmt.Errorf("%q is not a duration such as 30s, 1m30s or 500ms", text)
 	}

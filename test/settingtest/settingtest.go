@@ -29,7 +29,7 @@ func FileSchema(s setting.Setting) setting.Schema {
 	case "string":
 		out["minLength"] = 1
 	case "duration":
-		out = setting.Schema{"type": "string", "pattern": setting.DurationSyntax, "not": setting.Schema{"pattern": "^[0.hms]*$"}}
+		out = setting.Schema{"type": "string", "pattern": setting.DurationSyntax, "not": setting.Schema{"pattern": "^[0.dhms]*$"}}
 	case "size":
 		out = setting.Schema{"type": []string{"integer", "string"}, "minimum": 1, "pattern": "^0*[1-9][0-9]{0,9} *([kKmMgG]([iI]?[bB])?|[bB])?$"}
 	case "list":

@@ -27,7 +27,7 @@ type TriggerSpec struct {
 	MinBackoffMS uint64 `json:"min_backoff_ms,omitempty"`
 	// Maximum delay before a retry (default 2m; at most 24h).
 	MaxBackoffMS uint64 `json:"max_backoff_ms,omitempty"`
-	// How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 8760h).
+	// How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
 	MaxAgeMS uint64 `json:"max_age_ms,omitempty"`
 	// Destination for a record of each processed event: KIND/NAME or a URL.
 	OnSuccess string `json:"on_success,omitempty"`
@@ -99,7 +99,7 @@ type TriggerSpec struct {
 	CORSExpose []string `json:"cors_expose,omitempty"`
 	// Allow credentials in cross-origin requests.
 	CORSCredentials bool `json:"cors_credentials,omitempty"`
-	// How long browsers may cache a preflight response (at least 1s; at most 8760h).
+	// How long browsers may cache a preflight response (at least 1s; at most 365d).
 	CORSMaxAgeMS uint64 `json:"cors_max_age_ms,omitempty"`
 	// Folder of the function's package to serve files from, instead of calling it.
 	StaticDir string `json:"static_dir,omitempty"`
@@ -109,7 +109,7 @@ type TriggerSpec struct {
 	StaticIndex string `json:"static_index,omitempty"`
 	// File to serve instead of a 404, for single-page apps.
 	StaticFallback string `json:"static_fallback,omitempty"`
-	// How long clients may cache a file without revalidating it (at least 1s; at most 8760h).
+	// How long clients may cache a file without revalidating it (at least 1s; at most 365d).
 	StaticMaxAgeMS uint64 `json:"static_max_age_ms,omitempty"`
 	// Status of a static response, sent instead of calling a function (at least 200; at most 599).
 	ResponseStatus uint32 `json:"response_status,omitempty"`
@@ -127,7 +127,7 @@ type TriggerSpec struct {
 type SourceSpec struct {
 	// Deliver messages in order even if they have no key.
 	Ordered bool `json:"ordered,omitempty"`
-	// How long to delay the delivery of a new message (at most 168h).
+	// How long to delay the delivery of a new message (at most 7d).
 	DelayMS uint64 `json:"delay_ms,omitempty"`
 	// How long a received message stays hidden from other consumers (default 30s; at most 12h).
 	VisibilityTimeoutMS uint64 `json:"visibility_timeout_ms,omitempty"`
@@ -139,9 +139,9 @@ type SourceSpec struct {
 	Remote string `json:"remote,omitempty"`
 	// Free-form description.
 	Description string `json:"description,omitempty"`
-	// How long events are retained for reading and replay (at least 1s; at most 8760h).
+	// How long events are retained for reading and replay (at least 1s; at most 365d).
 	RetentionMS uint64 `json:"retention_ms,omitempty"`
-	// Lifetime of items that are written without a TTL (at most 87600h).
+	// Lifetime of items that are written without a TTL (at most 3650d).
 	ItemTTLMS uint64 `json:"item_ttl_ms,omitempty"`
 	// Tables whose changes become events, each as TABLE or SCHEMA.TABLE.
 	Tables []string `json:"tables,omitempty"`

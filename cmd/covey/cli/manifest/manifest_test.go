@@ -150,7 +150,7 @@ zzz: 1
 	want := `covey.yaml:1: name: function name "a/b": want 1 to 63 letters, digits, '-' or '_', with a letter or digit at both ends
 covey.yaml:2: unknown key "memmory", did you mean "memory"?
 covey.yaml:3: unknown key "start_timeout", did you mean "startTimeout"?
-covey.yaml:4: timeout: 30 has no unit: write 30s for seconds, or use ms, m or h
+covey.yaml:4: timeout: 30 has no unit: write 30s for seconds, or use ms, m, h or d
 covey.yaml:5: memory: "lots" is not a size such as 256MiB
 covey.yaml:6: runtime: unknown value "pyton", did you mean "python"?
 covey.yaml:8: min: must be an integer, 0 or greater
