@@ -92,6 +92,17 @@ func (w *wallClock) suspect(node state.NodeID) bool {
 // minority of them, including this node. It jumps if the majority's clocks do.
 func (c *Cluster) Clock() clock.Clock { return c.clock }
 
+// Date implements clock.Dates. Unlike Clock, it also corrects a machine's clock that is off by
+// only half a second.
+func (c *Cluster) Date() (now time.Time, confirmed bool) {
+	last := c.clock.last.Load()
+	now, expected := c.clock.local.Now().Round(0), last.agreed.Add(time.Since(last.at))
+	if now.Sub(expected).Abs() > clockWarn {
+		now = expected
+	}
+	return now, len(last.agreeing) > 0
+}
+
 // AwaitClock blocks until Clock has been checked against a majority of the voters. It
 // returns false if ctx is done first.
 func (c *Cluster) AwaitClock(ctx context.Context) bool {

@@ -309,3 +309,18 @@ func TestQuorumIsNotRemovedByMistake(t *testing.T) {
 		}
 	})
 }
+
+func TestDateMasksAClockThatIsSlightlyAhead(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		n := clustertest.Start(t, 3).Leader()
+		n.Cluster().AwaitClock(t.Context())
+		n.Clock.Skew(3 * time.Second)
+		for range 30 {
+			if date, confirmed := n.Cluster().Date(); !confirmed || time.Until(date).Abs() > time.Second/2 {
+				t.Fatalf("the date is ahead by %v, and confirmed is %v", time.Until(date), confirmed)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}

@@ -14,7 +14,8 @@
 // streams.
 //
 // A keyspace holds items by key. One transaction can write items, append messages and
-// settle leases, so a change and its event are committed atomically.
+// settle leases, so a change and its event are committed atomically. An item can have a
+// timer, which appends a message at a date.
 //
 // # Guarantees
 //

@@ -11,6 +11,9 @@ func (l *leaseManager) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnRe
 			continue
 		}
 		l.applied(txn)
+		for _, queue := range results[i].GetOutcome().GetFired() {
+			l.appended(queue)
+		}
 	}
 }
 

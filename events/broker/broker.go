@@ -47,6 +47,8 @@ type Config struct {
 	Caller func(ctx context.Context) string
 	// Clock is the wall clock. It is used only for timestamps.
 	Clock clock.Clock
+	// Dates fires the timers of items. If it is nil, none fires.
+	Dates clock.Dates
 }
 
 // validate reports all missing fields. The group validates its own configuration.
@@ -322,7 +324,7 @@ func (b *Broker) lead(ctx context.Context) {
 	}
 	term := b.group.Term()
 	l := newLeader(leaderConfig{
-		policy: b.cfg.Policy, wall: b.cfg.Clock, clock: b.clock.observe(b.store.ClockMs()),
+		policy: b.cfg.Policy, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
 		log: b.log, counters: b.counters, term: term,
 		journal: filepath.Join(b.cfg.Group.Dir, journalFile),
 		recover: func(ctx context.Context, adopt adoptFunc, resume func()) bool {

@@ -81,13 +81,14 @@ func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 		}
 		defer done()
 	}
+	grants := c.held.grants.Load()
 	out, err := committer.send(ctx, txn)
 	if len(txn.GetSettles()) == 0 || err != nil && !errors.Is(err, events.ErrLeaseLost) {
 		return out, err
 	}
 	for _, s := range txn.GetSettles() {
 		if err == nil {
-			c.held.drop(context.Canceled, s.GetLease())
+			c.held.dropUpTo(grants, context.Canceled, s.GetLease())
 		} else if len(txn.GetSettles()) == 1 {
 			c.held.drop(events.ErrLeaseLost, s.GetLease())
 		}
@@ -238,6 +239,23 @@ func (c *Client) Get(ctx context.Context, keyspace, key string) (item *eventspb.
 		return nil, fmt.Errorf("get item of %s: %w", keyspace, err)
 	}
 	return item, nil
+}
+
+// AwaitDelete blocks until an item does not exist or ctx is done. It notices a Delete at once, and
+// an expiry or a Drop within events.MaxWait.
+func (c *Client) AwaitDelete(ctx context.Context, keyspace, key string) error {
+	for exists := true; exists; {
+		round, cancel := context.WithTimeout(ctx, events.MaxWait+callTimeout)
+		err := c.finder.poll(round, func(ctx context.Context, leader eventspb.EventsClient) error {
+			res, err := leader.Get(ctx, &eventspb.GetRequest{Keyspace: keyspace, Key: key, WaitMs: events.MaxWait.Milliseconds()})
+			exists = res.GetItem() != nil
+			return err
+		})
+		if cancel(); err != nil {
+			return fmt.Errorf("watch item of %s: %w", keyspace, err)
+		}
+	}
+	return nil
 }
 
 // Range implements events.Store.

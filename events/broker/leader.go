@@ -21,6 +21,7 @@ type leaderConfig struct {
 	policy   func(name string) events.Policy
 	wall     clock.Clock
 	clock    replicatedClock
+	dates    clock.Dates // nil means that no timer fires
 	log      zerolog.Logger
 	counters *counters
 	// journal is the path of the lease journal, or empty for none.
@@ -44,6 +45,9 @@ type leader struct {
 	leases   *leaseManager
 	fanout   *fanout
 	notifier *notifier
+	// deletions wakes those who wait for an item to go, by keyspace and key.
+	deletions *notifier
+	timers    timers
 	// recovered is closed once the nodes have reported their leases from earlier terms.
 	recovered chan struct{}
 	// confirmed is a recent time, on the replicated clock, at which a quorum still followed this leader.
@@ -53,6 +57,7 @@ type leader struct {
 func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
 	l := &leader{cfg: cfg, store: m, proposer: p, writer: newWriter(stampingProposer{p, cfg.wall, cfg.clock}), notifier: newNotifier()}
 	l.recovered = make(chan struct{})
+	l.deletions, l.timers.armed = newNotifier(), make(chan struct{}, 1)
 	l.leases = newLeaseManager(l)
 	l.fanout = newFanout(l)
 	return l
@@ -65,6 +70,7 @@ func (l *leader) run(ctx context.Context) {
 	tasks.Go(func() { l.leases.run(ctx) })
 	tasks.Go(func() { l.fanout.run(ctx) })
 	tasks.Go(func() { l.maintain(ctx) })
+	tasks.Go(func() { l.fireTimers(ctx) })
 	resume := sync.OnceFunc(func() {
 		l.leases.post(l.leases.finishRecovery)
 		close(l.recovered)
@@ -88,6 +94,10 @@ func (l *leader) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) 
 	for i, txn := range txns {
 		if results[i].GetOutcome() == nil {
 			continue
+		}
+		l.timers.observe(txn)
+		for _, d := range txn.GetDeletes() {
+			l.deletions.notify(d.GetKeyspace() + "/" + d.GetKey())
 		}
 		for _, stream := range changedStreams(txn) {
 			l.notifier.notify(stream)
@@ -275,6 +285,35 @@ func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 			return nil, ctx.Err()
 		}
 	}
+}
+
+// get returns an item, after waiting for its deletion if the request asks for that.
+func (l *leader) get(ctx context.Context, req *eventspb.GetRequest) (*eventspb.Item, error) {
+	if err := l.proposer.readBarrier(ctx); err != nil {
+		return nil, err
+	}
+	if name := req.GetKeyspace() + "/" + req.GetKey(); req.GetWaitMs() > 0 {
+		deleted := l.deletions.wait(name)
+		defer func() {
+			select {
+			case <-deleted:
+			default:
+				l.deletions.notify(name) // frees the entry; other waiters ask again
+			}
+		}()
+		if item, err := l.store.Item(req.GetKeyspace(), req.GetKey()); item == nil || err != nil {
+			return nil, err
+		}
+		select {
+		case <-deleted:
+		case <-time.After(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait)):
+		case <-l.leases.done:
+			return nil, errLeadershipLost
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return l.store.Item(req.GetKeyspace(), req.GetKey())
 }
 
 // inspect returns the store's statistics with lease counts added.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/covey-dev/covey/events"
@@ -15,6 +16,8 @@ import (
 type localLeases struct {
 	// wake starts the renewal loop when leases arrive. It has capacity 1.
 	wake chan struct{}
+	// grants counts the leases that have arrived.
+	grants atomic.Uint64
 
 	mu sync.Mutex
 	// term is the latest term to which this node has reported its leases. Grants from
@@ -38,6 +41,8 @@ type messageRef struct {
 // localLease is a lease held by this node.
 type localLease struct {
 	lease *eventspb.Lease
+	// grant is the count of localLeases.grants with this one.
+	grant uint64
 	// until is the expiry time, or zero if the lease is renewed automatically.
 	until  time.Time
 	revoke context.CancelCauseFunc // nil if until is set
@@ -67,7 +72,7 @@ func (l *localLeases) accept(res *eventspb.LeaseResponse, sent time.Time, renewe
 	for _, b := range res.GetBatches() {
 		w := &events.Work{Queue: b.GetQueue()}
 		for _, d := range b.GetDeliveries() {
-			task, one := &events.Task{Delivery: d}, &localLease{lease: d.GetLease()}
+			task, one := &events.Task{Delivery: d}, &localLease{lease: d.GetLease(), grant: l.grants.Add(1)}
 			if renewed {
 				task.Revoked, one.revoke = context.WithCancelCause(context.Background())
 			} else {
@@ -165,11 +170,17 @@ func (l *localLeases) confirm(sent time.Time, leases []*eventspb.Lease) {
 
 // drop removes leases and cancels their tasks with the given cause.
 func (l *localLeases) drop(cause error, leases ...*eventspb.Lease) {
+	l.dropUpTo(l.grants.Load(), cause, leases...)
+}
+
+// dropUpTo is like drop, but keeps later grants. A released message can return with an equal lease
+// before the response to its release does.
+func (l *localLeases) dropUpTo(grant uint64, cause error, leases ...*eventspb.Lease) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range leases {
 		one := l.held[refOf(c)]
-		if one == nil || !sameGrant(one.lease, c) {
+		if one == nil || one.grant > grant || !sameGrant(one.lease, c) {
 			continue
 		}
 		delete(l.held, refOf(c))

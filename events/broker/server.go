@@ -81,10 +81,7 @@ func (s *server) Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 // Get implements eventspb.EventsServer.
 func (s *server) Get(ctx context.Context, req *eventspb.GetRequest) (*eventspb.GetResponse, error) {
 	return onLeader(s, func(l *leader) (*eventspb.GetResponse, error) {
-		if err := l.proposer.readBarrier(ctx); err != nil {
-			return nil, err
-		}
-		item, err := l.store.Item(req.GetKeyspace(), req.GetKey())
+		item, err := l.get(ctx, req)
 		return &eventspb.GetResponse{Item: item}, err
 	})
 }

@@ -43,7 +43,7 @@ func openSingleNode(path string, policy func(name string) events.Policy, log zer
 	s := &SingleNode{store: m}
 	s.leader = newLeader(leaderConfig{
 		policy: policy, wall: clk, clock: replicatedClock{ms: m.ClockMs(), at: time.Now()},
-		log: log, counters: newCounters(), term: 1,
+		log: log, counters: newCounters(), term: 1, dates: func() (time.Time, bool) { return clk.Now(), true },
 		journal: path + "." + journalFile,
 		recover: func(context.Context, adoptFunc, func()) bool { return true },
 	}, m, disk)

@@ -8,8 +8,8 @@
 // change them. These types are used both in the events group's Raft log and in RPCs
 // between nodes.
 //
-// Fields that end in _unix_ms are wall-clock timestamps, which decide no deadline.
-// Deadlines use the replicated clock; see Txn.clock_ms. In both, 0 means unset. Queues,
+// Fields that end in _unix_ms are wall-clock timestamps, which decide no deadline but a Timer's.
+// Other deadlines use the replicated clock; see Txn.clock_ms. In both, 0 means unset. Queues,
 // streams and keyspaces are named KIND/APP/NAME; see events.Name.
 
 package eventspb
@@ -1091,6 +1091,7 @@ type Condition struct {
 	//	*Condition_Below
 	//	*Condition_Exists
 	//	*Condition_Newest
+	//	*Condition_Fewer
 	Test          isCondition_Test `protobuf_oneof:"test"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1183,6 +1184,15 @@ func (x *Condition) GetNewest() uint64 {
 	return 0
 }
 
+func (x *Condition) GetFewer() uint64 {
+	if x != nil {
+		if x, ok := x.Test.(*Condition_Fewer); ok {
+			return x.Fewer
+		}
+	}
+	return 0
+}
+
 type isCondition_Test interface {
 	isCondition_Test()
 }
@@ -1210,6 +1220,11 @@ type Condition_Newest struct {
 	Newest uint64 `protobuf:"varint,6,opt,name=newest,proto3,oneof"`
 }
 
+type Condition_Fewer struct {
+	// The keyspace has fewer items than this. The key is unused.
+	Fewer uint64 `protobuf:"varint,7,opt,name=fewer,proto3,oneof"`
+}
+
 func (*Condition_Revision) isCondition_Test() {}
 
 func (*Condition_Below) isCondition_Test() {}
@@ -1217,6 +1232,8 @@ func (*Condition_Below) isCondition_Test() {}
 func (*Condition_Exists) isCondition_Test() {}
 
 func (*Condition_Newest) isCondition_Test() {}
+
+func (*Condition_Fewer) isCondition_Test() {}
 
 // Put writes an item.
 type Put struct {
@@ -1233,7 +1250,11 @@ type Put struct {
 	// The hex SHA-256 digests of the blobs that the item references.
 	Blobs []string `protobuf:"bytes,6,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	// Their total size, which counts as the app's storage.
-	BlobBytes     uint64 `protobuf:"varint,8,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
+	BlobBytes uint64 `protobuf:"varint,8,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
+	Timer     *Timer `protobuf:"bytes,9,opt,name=timer,proto3" json:"timer,omitempty"`
+	// A prefix of other keys in the keyspace. Once this item is deleted or has expired, those items
+	// are swept, so the prefix must never be used again.
+	Owns          string `protobuf:"bytes,10,opt,name=owns,proto3" json:"owns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1324,6 +1345,74 @@ func (x *Put) GetBlobBytes() uint64 {
 	return 0
 }
 
+func (x *Put) GetTimer() *Timer {
+	if x != nil {
+		return x.Timer
+	}
+	return nil
+}
+
+func (x *Put) GetOwns() string {
+	if x != nil {
+		return x.Owns
+	}
+	return ""
+}
+
+// Timer appends a message to a queue at a date, once. The message's ID is the key of the timer's
+// item, and its time is the date. Writing or deleting the item disarms the timer.
+type Timer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UnixMs        int64                  `protobuf:"varint,1,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Timer) Reset() {
+	*x = Timer{}
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Timer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Timer) ProtoMessage() {}
+
+func (x *Timer) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Timer.ProtoReflect.Descriptor instead.
+func (*Timer) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Timer) GetUnixMs() int64 {
+	if x != nil {
+		return x.UnixMs
+	}
+	return 0
+}
+
+func (x *Timer) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
 // Delete removes an item. Deleting an absent item is a no-op.
 type Delete struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1336,7 +1425,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1348,7 +1437,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1361,7 +1450,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Delete) GetKeyspace() string {
@@ -1400,7 +1489,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1412,7 +1501,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1425,7 +1514,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Change) GetKeyspace() string {
@@ -1483,7 +1572,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1584,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1597,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Subscribe) GetStream() string {
@@ -1602,7 +1691,7 @@ type Unsubscribe struct {
 
 func (x *Unsubscribe) Reset() {
 	*x = Unsubscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1703,7 @@ func (x *Unsubscribe) String() string {
 func (*Unsubscribe) ProtoMessage() {}
 
 func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1716,7 @@ func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unsubscribe.ProtoReflect.Descriptor instead.
 func (*Unsubscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Unsubscribe) GetStream() string {
@@ -1660,7 +1749,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1672,7 +1761,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1685,7 +1774,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Purge) GetQueue() string {
@@ -1730,7 +1819,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1742,7 +1831,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1755,7 +1844,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Redrive) GetQueue() string {
@@ -1789,7 +1878,7 @@ type Feed struct {
 
 func (x *Feed) Reset() {
 	*x = Feed{}
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +1890,7 @@ func (x *Feed) String() string {
 func (*Feed) ProtoMessage() {}
 
 func (x *Feed) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1903,7 @@ func (x *Feed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Feed.ProtoReflect.Descriptor instead.
 func (*Feed) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Feed) GetStream() string {
@@ -1864,7 +1953,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +1965,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +1978,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Trim) GetStream() string {
@@ -1918,7 +2007,7 @@ type Drop struct {
 
 func (x *Drop) Reset() {
 	*x = Drop{}
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1930,7 +2019,7 @@ func (x *Drop) String() string {
 func (*Drop) ProtoMessage() {}
 
 func (x *Drop) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2032,7 @@ func (x *Drop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drop.ProtoReflect.Descriptor instead.
 func (*Drop) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Drop) GetQueue() string {
@@ -1978,7 +2067,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2079,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2092,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Forget) GetStream() string {
@@ -2040,7 +2129,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2141,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2154,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Referrer) GetBlob() string {
@@ -2134,6 +2223,8 @@ type Txn struct {
 	// Only the leader sets these.
 	Feeds []*Feed `protobuf:"bytes,12,rep,name=feeds,proto3" json:"feeds,omitempty"`
 	Trims []*Trim `protobuf:"bytes,13,rep,name=trims,proto3" json:"trims,omitempty"`
+	// Fires up to 1,000 of the timers whose date is not after this one.
+	FireUnixMs int64 `protobuf:"varint,31,opt,name=fire_unix_ms,json=fireUnixMs,proto3" json:"fire_unix_ms,omitempty"`
 	// The leader's wall clock, for timestamps.
 	TimeUnixMs int64 `protobuf:"varint,10,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
 	// The replicated clock: how long the group has been running. Each leader advances it
@@ -2150,7 +2241,7 @@ type Txn struct {
 
 func (x *Txn) Reset() {
 	*x = Txn{}
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2253,7 @@ func (x *Txn) String() string {
 func (*Txn) ProtoMessage() {}
 
 func (x *Txn) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2266,7 @@ func (x *Txn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Txn.ProtoReflect.Descriptor instead.
 func (*Txn) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Txn) GetConditions() []*Condition {
@@ -2269,6 +2360,13 @@ func (x *Txn) GetTrims() []*Trim {
 	return nil
 }
 
+func (x *Txn) GetFireUnixMs() int64 {
+	if x != nil {
+		return x.FireUnixMs
+	}
+	return 0
+}
+
 func (x *Txn) GetTimeUnixMs() int64 {
 	if x != nil {
 		return x.TimeUnixMs
@@ -2305,14 +2403,16 @@ type Outcome struct {
 	// The revision of all items that the transaction wrote.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The number of messages purged, redriven or fed.
-	Moved         uint64 `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`
+	Moved uint64 `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`
+	// The queues to which timers have appended.
+	Fired         []string `protobuf:"bytes,4,rep,name=fired,proto3" json:"fired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2324,7 +2424,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2337,7 +2437,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Outcome) GetReceipts() []*Receipt {
@@ -2361,6 +2461,13 @@ func (x *Outcome) GetMoved() uint64 {
 	return 0
 }
 
+func (x *Outcome) GetFired() []string {
+	if x != nil {
+		return x.Fired
+	}
+	return nil
+}
+
 // QueueInfo describes a queue's current state.
 type QueueInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2381,7 +2488,7 @@ type QueueInfo struct {
 
 func (x *QueueInfo) Reset() {
 	*x = QueueInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2500,7 @@ func (x *QueueInfo) String() string {
 func (*QueueInfo) ProtoMessage() {}
 
 func (x *QueueInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2513,7 @@ func (x *QueueInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
 func (*QueueInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *QueueInfo) GetQueue() string {
@@ -2482,7 +2589,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2601,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2614,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -2564,7 +2671,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +2683,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +2696,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -2635,7 +2742,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2647,7 +2754,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2660,7 +2767,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Stored) GetQueue() string {
@@ -2842,15 +2949,16 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x0fexpires_unix_ms\x18\x06 \x01(\x03R\rexpiresUnixMs\x12\x1f\n" +
 	"\vdeadline_ms\x18\b \x01(\x03R\n" +
 	"deadlineMs\x12\x12\n" +
-	"\x04emit\x18\a \x01(\tR\x04emit\"\xab\x01\n" +
+	"\x04emit\x18\a \x01(\tR\x04emit\"\xc3\x01\n" +
 	"\tCondition\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
 	"\brevision\x18\x03 \x01(\x04H\x00R\brevision\x12\x16\n" +
 	"\x05below\x18\x04 \x01(\fH\x00R\x05below\x12\x18\n" +
 	"\x06exists\x18\x05 \x01(\bH\x00R\x06exists\x12\x18\n" +
-	"\x06newest\x18\x06 \x01(\x04H\x00R\x06newestB\x06\n" +
-	"\x04test\"\xca\x01\n" +
+	"\x06newest\x18\x06 \x01(\x04H\x00R\x06newest\x12\x16\n" +
+	"\x05fewer\x18\a \x01(\x04H\x00R\x05fewerB\x06\n" +
+	"\x04test\"\x8c\x02\n" +
 	"\x03Put\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -2861,7 +2969,13 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x04emit\x18\x05 \x01(\tR\x04emit\x12\x14\n" +
 	"\x05blobs\x18\x06 \x03(\tR\x05blobs\x12\x1d\n" +
 	"\n" +
-	"blob_bytes\x18\b \x01(\x04R\tblobBytes\"J\n" +
+	"blob_bytes\x18\b \x01(\x04R\tblobBytes\x12,\n" +
+	"\x05timer\x18\t \x01(\v2\x16.covey.events.v1.TimerR\x05timer\x12\x12\n" +
+	"\x04owns\x18\n" +
+	" \x01(\tR\x04owns\"6\n" +
+	"\x05Timer\x12\x17\n" +
+	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"J\n" +
 	"\x06Delete\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
@@ -2915,7 +3029,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06stream\x18\x04 \x01(\tR\x06stream\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\tR\x03key\x12\x16\n" +
 	"\x06number\x18\x06 \x01(\x04R\x06number\x12\x12\n" +
-	"\x04dead\x18\a \x01(\bR\x04dead\"\xe6\x06\n" +
+	"\x04dead\x18\a \x01(\bR\x04dead\"\x88\a\n" +
 	"\x03Txn\x12:\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x1a.covey.events.v1.ConditionR\n" +
@@ -2934,6 +3048,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\aforgets\x18\x1e \x03(\v2\x17.covey.events.v1.ForgetR\aforgets\x12+\n" +
 	"\x05feeds\x18\f \x03(\v2\x15.covey.events.v1.FeedR\x05feeds\x12+\n" +
 	"\x05trims\x18\r \x03(\v2\x15.covey.events.v1.TrimR\x05trims\x12 \n" +
+	"\ffire_unix_ms\x18\x1f \x01(\x03R\n" +
+	"fireUnixMs\x12 \n" +
 	"\ftime_unix_ms\x18\n" +
 	" \x01(\x03R\n" +
 	"timeUnixMs\x12\x19\n" +
@@ -2943,11 +3059,12 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
 	"CauseEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"q\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x01\n" +
 	"\aOutcome\x124\n" +
 	"\breceipts\x18\x01 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
-	"\x05moved\x18\x03 \x01(\x04R\x05moved\"\xd1\x01\n" +
+	"\x05moved\x18\x03 \x01(\x04R\x05moved\x12\x14\n" +
+	"\x05fired\x18\x04 \x03(\tR\x05fired\"\xd1\x01\n" +
 	"\tQueueInfo\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\x04R\x05ready\x12\x18\n" +
@@ -3011,7 +3128,7 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Verdict)(0),        // 0: covey.events.v1.Verdict
 	(State)(0),          // 1: covey.events.v1.State
@@ -3028,28 +3145,29 @@ var file_events_eventspb_model_proto_goTypes = []any{
 	(*Item)(nil),        // 12: covey.events.v1.Item
 	(*Condition)(nil),   // 13: covey.events.v1.Condition
 	(*Put)(nil),         // 14: covey.events.v1.Put
-	(*Delete)(nil),      // 15: covey.events.v1.Delete
-	(*Change)(nil),      // 16: covey.events.v1.Change
-	(*Subscribe)(nil),   // 17: covey.events.v1.Subscribe
-	(*Unsubscribe)(nil), // 18: covey.events.v1.Unsubscribe
-	(*Purge)(nil),       // 19: covey.events.v1.Purge
-	(*Redrive)(nil),     // 20: covey.events.v1.Redrive
-	(*Feed)(nil),        // 21: covey.events.v1.Feed
-	(*Trim)(nil),        // 22: covey.events.v1.Trim
-	(*Drop)(nil),        // 23: covey.events.v1.Drop
-	(*Forget)(nil),      // 24: covey.events.v1.Forget
-	(*Referrer)(nil),    // 25: covey.events.v1.Referrer
-	(*Txn)(nil),         // 26: covey.events.v1.Txn
-	(*Outcome)(nil),     // 27: covey.events.v1.Outcome
-	(*QueueInfo)(nil),   // 28: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),  // 29: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 30: covey.events.v1.Cursor
-	(*Stored)(nil),      // 31: covey.events.v1.Stored
-	nil,                 // 32: covey.events.v1.Message.AttributesEntry
-	nil,                 // 33: covey.events.v1.Txn.CauseEntry
+	(*Timer)(nil),       // 15: covey.events.v1.Timer
+	(*Delete)(nil),      // 16: covey.events.v1.Delete
+	(*Change)(nil),      // 17: covey.events.v1.Change
+	(*Subscribe)(nil),   // 18: covey.events.v1.Subscribe
+	(*Unsubscribe)(nil), // 19: covey.events.v1.Unsubscribe
+	(*Purge)(nil),       // 20: covey.events.v1.Purge
+	(*Redrive)(nil),     // 21: covey.events.v1.Redrive
+	(*Feed)(nil),        // 22: covey.events.v1.Feed
+	(*Trim)(nil),        // 23: covey.events.v1.Trim
+	(*Drop)(nil),        // 24: covey.events.v1.Drop
+	(*Forget)(nil),      // 25: covey.events.v1.Forget
+	(*Referrer)(nil),    // 26: covey.events.v1.Referrer
+	(*Txn)(nil),         // 27: covey.events.v1.Txn
+	(*Outcome)(nil),     // 28: covey.events.v1.Outcome
+	(*QueueInfo)(nil),   // 29: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),  // 30: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 31: covey.events.v1.Cursor
+	(*Stored)(nil),      // 32: covey.events.v1.Stored
+	nil,                 // 33: covey.events.v1.Message.AttributesEntry
+	nil,                 // 34: covey.events.v1.Txn.CauseEntry
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	32, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	33, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
 	3,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
 	4,  // 2: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
 	7,  // 3: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
@@ -3058,31 +3176,32 @@ var file_events_eventspb_model_proto_depIdxs = []int32{
 	2,  // 6: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
 	9,  // 7: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
 	2,  // 8: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
-	12, // 9: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
-	12, // 10: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	13, // 11: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	8,  // 12: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	14, // 13: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	15, // 14: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	5,  // 15: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	17, // 16: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	18, // 17: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	19, // 18: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	20, // 19: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	23, // 20: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	24, // 21: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
-	21, // 22: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	22, // 23: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	33, // 24: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	6,  // 25: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	30, // 26: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	1,  // 27: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	2,  // 28: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	15, // 9: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
+	12, // 10: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
+	12, // 11: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
+	13, // 12: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	8,  // 13: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	14, // 14: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	16, // 15: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	5,  // 16: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	18, // 17: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	19, // 18: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	20, // 19: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	21, // 20: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	24, // 21: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	25, // 22: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	22, // 23: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	23, // 24: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	34, // 25: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	6,  // 26: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	31, // 27: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	1,  // 28: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	2,  // 29: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -3095,8 +3214,9 @@ func file_events_eventspb_model_proto_init() {
 		(*Condition_Below)(nil),
 		(*Condition_Exists)(nil),
 		(*Condition_Newest)(nil),
+		(*Condition_Fewer)(nil),
 	}
-	file_events_eventspb_model_proto_msgTypes[15].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[16].OneofWrappers = []any{
 		(*Subscribe_Now)(nil),
 		(*Subscribe_Position)(nil),
 		(*Subscribe_TimeUnixMs)(nil),
@@ -3107,7 +3227,7 @@ func file_events_eventspb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -72,6 +72,8 @@ func (w *writeTxn) evaluate(c *eventspb.Condition) (*eventspb.Item, bool) {
 	case *eventspb.Condition_Newest:
 		newest := max(w.findQueue(c.GetKeyspace()).GetLast(), w.findStream(c.GetKeyspace()).GetLast())
 		return nil, newest <= test.Newest
+	case *eventspb.Condition_Fewer:
+		return nil, w.findKeyspace(c.GetKeyspace()).GetCount() < test.Fewer
 	case *eventspb.Condition_Exists:
 		return item, (item != nil) == test.Exists
 	default:
@@ -132,7 +134,11 @@ func validate(txn *eventspb.Txn) error {
 		}
 	}
 	for i, p := range txn.GetPuts() {
-		if err := validateItem(p.GetKeyspace(), p.GetKey(), p.GetEmit(), p.GetBlobs()...); err != nil {
+		err := validateItem(p.GetKeyspace(), p.GetKey(), p.GetEmit(), p.GetBlobs()...)
+		if t := p.GetTimer(); t != nil && err == nil {
+			err = validateNames(t.GetQueue())
+		}
+		if err != nil {
 			return fmt.Errorf("put %d: %w", i, err)
 		}
 	}

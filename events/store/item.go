@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"crypto/sha256"
 
 	"github.com/oklog/ulid/v2"
@@ -35,7 +36,10 @@ func (w *writeTxn) putItem(p *eventspb.Put) {
 	}
 	key := scopedKey(keyspace.GetId(), p.GetKey())
 	size := uint64(len(p.GetKey())+len(p.GetValue())) + p.GetBlobBytes()
-	w.write(items, key, &storepb.Item{Item: item, Blobs: p.GetBlobs(), Bytes: size})
+	w.write(items, key, &storepb.Item{Item: item, Blobs: p.GetBlobs(), Bytes: size, Timer: p.GetTimer(), Owns: p.GetOwns()})
+	if t := p.GetTimer(); t != nil {
+		w.put(timers, timerKey(t, key), []byte(t.GetQueue()))
+	}
 	w.retainBlobs(p.GetBlobs()...)
 	if item.GetDeadlineMs() > 0 {
 		w.put(expiry, expiryKey(item.GetDeadlineMs(), expiresItem, key), emptyValue)
@@ -53,6 +57,7 @@ func (w *writeTxn) deleteItem(r *eventspb.Delete) {
 	keyspace := w.keyspace(r.GetKeyspace())
 	if old := w.item(keyspace.GetId(), r.GetKey()); old != nil {
 		w.clearItem(keyspace, old)
+		w.discardOwned(keyspace, old)
 		w.emitChange(r.GetEmit(), &eventspb.Change{Keyspace: r.GetKeyspace(), Key: r.GetKey(), Old: old.GetItem()})
 	}
 }
@@ -74,6 +79,9 @@ func (w *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
 	w.remove(items, key)
 	if ms := old.GetItem().GetDeadlineMs(); ms > 0 {
 		w.remove(expiry, expiryKey(ms, expiresItem, key))
+	}
+	if t := old.GetTimer(); t != nil {
+		w.remove(timers, timerKey(t, key))
 	}
 	w.releaseBlobs(old.GetBlobs()...)
 	keyspace.Count--
@@ -119,13 +127,16 @@ func (st *Store) Item(keyspace, key string) (found *eventspb.Item, err error) {
 func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
 	res, bytes := &eventspb.RangeResponse{}, 0
 	err := st.read(func(v *view) {
-		id := v.keyspace(req.GetKeyspace()).GetId()
+		keyspace := v.keyspace(req.GetKeyspace())
+		id, each := keyspace.GetId(), v.each
+		res.Total = keyspace.GetCount()
 		// Appending a zero byte gives the smallest key after a given one.
-		from := scopedKey(id, "")
-		if req.GetAfter() != "" {
-			from = append(scopedKey(id, req.GetAfter()), 0)
+		from := append(scopedKey(id, req.GetAfter()), 0)
+		if req.GetReverse() {
+			end := req.GetPrefix() + "\xff" // keys are UTF-8, which lacks this byte
+			each, from = v.eachBefore, scopedKey(id, min(cmp.Or(req.GetAfter(), end), end))
 		}
-		v.each(items, scopedKey(id, req.GetPrefix()), from, func(key, value []byte) bool {
+		each(items, scopedKey(id, req.GetPrefix()), from, func(key, value []byte) bool {
 			if len(res.GetItems()) >= min(max(int(req.GetMax()), 1), 1000) || bytes > 4<<20 {
 				res.More = true
 				return false

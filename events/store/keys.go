@@ -24,13 +24,14 @@ const (
 	expiry                  // time, kind, key in items or dedups → empty
 	blobs                   // digest → reference count
 	garbage                 // list, stream or keyspace → Garbage
+	timers                  // date, key in items → queue name
 	bucketCount
 )
 
 // bucketNames are part of the file format and must not change.
 var bucketNames = [bucketCount]string{
 	"meta", "queues", "streams", "keyspaces", "owners", "messages", "records", "refcounts", "ids", "order", "due",
-	"cursors", "items", "dedups", "expiry", "blobs", "garbage",
+	"cursors", "items", "dedups", "expiry", "blobs", "garbage", "timers",
 }
 
 // maxKeyPart limits names, IDs, keys and dedup keys so that every composite key fits in

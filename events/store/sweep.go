@@ -42,6 +42,7 @@ func (w *writeTxn) expireItem(key []byte) {
 	}
 	keyspace := w.keyspace(owner.GetKeyspace())
 	w.clearItem(keyspace, old)
+	w.discardOwned(keyspace, old)
 	if keyspace.GetCount() == 0 && events.HoldsParts(owner.GetKeyspace()) {
 		w.dropKeyspace(owner.GetKeyspace()) // the upload was abandoned
 	}
@@ -55,11 +56,25 @@ func (w *writeTxn) discard(id uint64, kind storepb.Garbage_Kind) {
 	w.write(garbage, number(nil, id), &storepb.Garbage{Kind: kind})
 }
 
+// discardOwned marks the items that a removed item owned for sweeping.
+func (w *writeTxn) discardOwned(keyspace *storepb.Keyspace, owner *storepb.Item) {
+	if owner.GetOwns() != "" {
+		w.write(garbage, number(nil, w.newID()), &storepb.Garbage{Kind: storepb.Garbage_KIND_OWNED, Keyspace: keyspace.GetId(), Prefix: owner.GetOwns()})
+	}
+}
+
 // sweep deletes one batch of discarded data.
 func (w *writeTxn) sweep() {
+	for left := maxSweep; left > 0 && w.err == nil; {
+		left = w.sweepNext(left)
+	}
+}
+
+// sweepNext sweeps the oldest garbage, and returns what is left of a budget of keys.
+func (w *writeTxn) sweepNext(budget int) (left int) {
 	key, _ := w.seek(garbage, nil)
 	if key == nil {
-		return
+		return 0
 	}
 	l := &storepb.Garbage{}
 	w.read(garbage, key, l)
@@ -71,11 +86,18 @@ func (w *writeTxn) sweep() {
 	case storepb.Garbage_KIND_STREAM:
 		done = w.sweepStream(id, l)
 	case storepb.Garbage_KIND_KEYSPACE:
-		done = w.sweepKeyspace(id)
+		done = w.sweepItems(&storepb.Keyspace{Id: id}, "", maxSweep) < maxSweep
+	case storepb.Garbage_KIND_OWNED:
+		left = budget - 1
+		if owner := (&storepb.Owner{}); w.read(owners, number(nil, l.GetKeyspace()), owner) { // or the whole keyspace is garbage
+			left -= w.sweepItems(w.keyspace(owner.GetKeyspace()), l.GetPrefix(), budget)
+		}
+		done = left >= 0
 	}
 	if done {
 		w.remove(garbage, number(nil, id))
 	}
+	return left
 }
 
 // sweepKeys returns up to maxSweep keys under an ID, starting at from.
@@ -113,14 +135,18 @@ func (w *writeTxn) sweepStream(id uint64, l *storepb.Garbage) (done bool) {
 	return len(keys) < maxSweep
 }
 
-func (w *writeTxn) sweepKeyspace(id uint64) (done bool) {
-	keys := w.sweepKeys(items, id, 0)
-	keyspace := &storepb.Keyspace{Id: id}
+// sweepItems removes up to limit items with a prefix, and returns their number.
+func (w *writeTxn) sweepItems(keyspace *storepb.Keyspace, prefix string, limit int) int {
+	var keys [][]byte
+	w.each(items, scopedKey(keyspace.GetId(), prefix), nil, func(key, _ []byte) bool {
+		keys = append(keys, key)
+		return len(keys) < limit
+	})
 	for _, key := range keys {
 		i := &storepb.Item{}
 		if w.read(items, key, i) {
 			w.clearItem(keyspace, i)
 		}
 	}
-	return len(keys) < maxSweep
+	return len(keys)
 }

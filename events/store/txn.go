@@ -94,6 +94,9 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 	for _, t := range txn.GetTrims() {
 		w.trim(t)
 	}
+	if ms := txn.GetFireUnixMs(); ms > 0 {
+		out.Fired = w.fire(ms)
+	}
 	return out
 }
 

@@ -129,6 +129,31 @@ func (v *view) each(b bucket, prefix, from []byte, f func(key, value []byte) boo
 	}
 }
 
+// eachBefore is like each, but descends from the last key before end.
+func (v *view) eachBefore(b bucket, prefix, end []byte, f func(key, value []byte) bool) {
+	c := v.buckets[b].Cursor()
+	v.seek(b, end)
+	first, _ := c.First()
+	if first == nil {
+		return
+	}
+	c.Seek(end)
+	for v.err == nil && bytes.Compare(first, end) < 0 {
+		key, stored := c.Prev()
+		if key == nil {
+			continue // bbolt stops at each page that the open transaction has emptied
+		}
+		v.checkKey(b, key, stored, bytes.Compare(key, end) < 0)
+		if !bytes.HasPrefix(key, prefix) {
+			return
+		}
+		if value := v.unseal(b, key, stored); v.err != nil || !f(key, value) {
+			return
+		}
+		end = key
+	}
+}
+
 // state returns the store-wide metadata.
 func (v *view) state() *storepb.State {
 	s := &storepb.State{}

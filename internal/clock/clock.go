@@ -15,6 +15,10 @@ type Clock interface {
 	Now() time.Time
 }
 
+// Dates tells the wall-clock time for deadlines that must not come early. It returns false until
+// other machines have confirmed that time. It never blocks and is safe for concurrent use.
+type Dates func() (now time.Time, confirmed bool)
+
 // System is the system clock.
 type System struct{}
 

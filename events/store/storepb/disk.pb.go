@@ -32,6 +32,7 @@ const (
 	Garbage_KIND_LIST        Garbage_Kind = 1
 	Garbage_KIND_STREAM      Garbage_Kind = 2
 	Garbage_KIND_KEYSPACE    Garbage_Kind = 3
+	Garbage_KIND_OWNED       Garbage_Kind = 4
 )
 
 // Enum value maps for Garbage_Kind.
@@ -41,12 +42,14 @@ var (
 		1: "KIND_LIST",
 		2: "KIND_STREAM",
 		3: "KIND_KEYSPACE",
+		4: "KIND_OWNED",
 	}
 	Garbage_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED": 0,
 		"KIND_LIST":        1,
 		"KIND_STREAM":      2,
 		"KIND_KEYSPACE":    3,
+		"KIND_OWNED":       4,
 	}
 )
 
@@ -801,7 +804,9 @@ type Item struct {
 	Item  *eventspb.Item         `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"`
 	Blobs []string               `protobuf:"bytes,2,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	// The size of the key, the value and the blobs.
-	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes         uint64          `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Timer         *eventspb.Timer `protobuf:"bytes,4,opt,name=timer,proto3" json:"timer,omitempty"`
+	Owns          string          `protobuf:"bytes,5,opt,name=owns,proto3" json:"owns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -855,6 +860,20 @@ func (x *Item) GetBytes() uint64 {
 		return x.Bytes
 	}
 	return 0
+}
+
+func (x *Item) GetTimer() *eventspb.Timer {
+	if x != nil {
+		return x.Timer
+	}
+	return nil
+}
+
+func (x *Item) GetOwns() string {
+	if x != nil {
+		return x.Owns
+	}
+	return ""
 }
 
 // DedupEntry remembers the result of an append or transaction with a dedup key.
@@ -925,7 +944,10 @@ type Garbage struct {
 	Kind  Garbage_Kind           `protobuf:"varint,1,opt,name=kind,proto3,enum=covey.store.v1.Garbage_Kind" json:"kind,omitempty"`
 	// The position at which to resume sweeping a stream, since referenced records stay in
 	// place.
-	Next          uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	Next uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	// The keyspace and key prefix of the items whose owner is gone.
+	Keyspace      uint64 `protobuf:"varint,3,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Prefix        string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -972,6 +994,20 @@ func (x *Garbage) GetNext() uint64 {
 		return x.Next
 	}
 	return 0
+}
+
+func (x *Garbage) GetKeyspace() uint64 {
+	if x != nil {
+		return x.Keyspace
+	}
+	return 0
+}
+
+func (x *Garbage) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
 }
 
 var File_events_store_storepb_disk_proto protoreflect.FileDescriptor
@@ -1036,24 +1072,30 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\tfailed_on\x18\r \x01(\tR\bfailedOn\":\n" +
 	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
-	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"]\n" +
+	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\x9f\x01\n" +
 	"\x04Item\x12)\n" +
 	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12\x14\n" +
 	"\x05blobs\x18\x02 \x03(\tR\x05blobs\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"d\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12,\n" +
+	"\x05timer\x18\x04 \x01(\v2\x16.covey.events.v1.TimerR\x05timer\x12\x12\n" +
+	"\x04owns\x18\x05 \x01(\tR\x04owns\"d\n" +
 	"\n" +
 	"DedupEntry\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x124\n" +
-	"\breceipts\x18\x03 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\"\xa0\x01\n" +
+	"\breceipts\x18\x03 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\"\xe4\x01\n" +
 	"\aGarbage\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.covey.store.v1.Garbage.KindR\x04kind\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\"O\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1a\n" +
+	"\bkeyspace\x18\x03 \x01(\x04R\bkeyspace\x12\x16\n" +
+	"\x06prefix\x18\x04 \x01(\tR\x06prefix\"_\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_LIST\x10\x01\x12\x0f\n" +
 	"\vKIND_STREAM\x10\x02\x12\x11\n" +
-	"\rKIND_KEYSPACE\x10\x03B1Z/github.com/covey-dev/covey/events/store/storepbb\x06proto3"
+	"\rKIND_KEYSPACE\x10\x03\x12\x0e\n" +
+	"\n" +
+	"KIND_OWNED\x10\x04B1Z/github.com/covey-dev/covey/events/store/storepbb\x06proto3"
 
 var (
 	file_events_store_storepb_disk_proto_rawDescOnce sync.Once
@@ -1084,19 +1126,21 @@ var file_events_store_storepb_disk_proto_goTypes = []any{
 	(*DedupEntry)(nil),       // 11: covey.store.v1.DedupEntry
 	(*Garbage)(nil),          // 12: covey.store.v1.Garbage
 	(*eventspb.Item)(nil),    // 13: covey.events.v1.Item
-	(*eventspb.Receipt)(nil), // 14: covey.events.v1.Receipt
+	(*eventspb.Timer)(nil),   // 14: covey.events.v1.Timer
+	(*eventspb.Receipt)(nil), // 15: covey.events.v1.Receipt
 }
 var file_events_store_storepb_disk_proto_depIdxs = []int32{
 	2,  // 0: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.MessageList
 	2,  // 1: covey.store.v1.Queue.dead:type_name -> covey.store.v1.MessageList
 	13, // 2: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
-	14, // 3: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
-	0,  // 4: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
-	5,  // [5:5] is the sub-list for method output_type
-	5,  // [5:5] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	14, // 3: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
+	15, // 4: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
+	0,  // 5: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
+	6,  // [6:6] is the sub-list for method output_type
+	6,  // [6:6] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_events_store_storepb_disk_proto_init() }
