@@ -29,6 +29,11 @@ class Context {
 		this.response = { contentType: '', status: 0, attributes: [] };
 	}
 
+	// The SDK for durable execution reads Lambda's name.
+	get awsRequestId() {
+		return this.requestId;
+	}
+
 	getRemainingTimeInMillis() {
 		return this.deadline === undefined ? Infinity : Math.max(0, this.deadline.getTime() - Date.now());
 	}

@@ -92,6 +92,11 @@ class Context:
         self._running = None
 
     @property
+    def aws_request_id(self):
+        """Lambda's name for request_id, which the SDK for durable execution reads."""
+        return self.request_id
+
+    @property
     def payload(self):
         """The raw bytes of the event."""
         if type(self._payload) is not bytes:

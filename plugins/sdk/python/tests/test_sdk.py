@@ -16,6 +16,7 @@ class ContextTest(unittest.TestCase):
     def test_defaults(self):
         c = covey.Context("id")
         self.assertEqual((c.request_id, c.attempt, c.app, c.version, c.attributes), ("id", 1, "default", 0, {}))
+        self.assertEqual(c.aws_request_id, "id")
         self.assertIsNone(c.deadline)
         self.assertIsNone(c.remaining())
         self.assertIn("id", repr(c))
