@@ -20,6 +20,12 @@ const (
 	KindTrigger Kind = "trigger"
 	// KindSend holds a function's outgoing callbacks and destination records.
 	KindSend Kind = "send"
+	// KindRun holds the executions of a durable function that need an invocation.
+	KindRun Kind = "run"
+	// KindTimer holds those whose timer has fired.
+	KindTimer Kind = "timer"
+	// KindChain holds the calls that they make of other functions, and the results.
+	KindChain Kind = "chain"
 )
 
 // The kinds of streams. Bucket and table streams record changes to the items in the
@@ -44,7 +50,14 @@ const (
 	KindCode Kind = "code"
 	// KindIncident holds the incidents of the triggers and sources that use connections.
 	KindIncident Kind = "incident"
+	// KindExecution holds the executions of a durable function, with their names and histories.
+	KindExecution Kind = "execution"
+	// KindOpen indexes the executions of an app that have not ended.
+	KindOpen Kind = "open"
 )
+
+// Durable reports whether the kind's queues belong to package events/durable.
+func (k Kind) Durable() bool { return k == KindRun || k == KindTimer || k == KindChain }
 
 // Name returns KIND/APP/NAME. The name may be empty if an app has only one of the kind.
 func Name(kind Kind, app, name string) string {

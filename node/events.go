@@ -39,7 +39,7 @@ func (n *Node) openEvents(context.Context) error {
 			id, _ := cluster.PeerID(ctx)
 			return string(id)
 		},
-		Clock: n.cfg.Clock,
+		Clock: n.cfg.Clock, Dates: n.cluster.Date,
 	}
 	broker.Tune(&cfg.Group)
 	p, err := broker.Open(cfg)
@@ -107,7 +107,7 @@ func (n *Node) openDispatch(context.Context) error {
 	}
 	cfg := dispatch.DefaultConfig()
 	n.notifier = n.newNotifier(sender)
-	cfg.Budget, cfg.Notify, cfg.Permit = n.budget, n.notifier.Send, n.permitDestination
+	cfg.Budget, cfg.Notify, cfg.Permit, cfg.Durable = n.budget, n.notifier.Send, n.permitDestination, n.durable.Work
 	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.connected, n.path, contentStore{n.quotas}, sender
 	cfg.Rules, cfg.Exists, cfg.Queue, cfg.MaxBody = n.triggers.Rule, n.triggers.Exists, n.triggers.Queue, n.cfg.MaxBody
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
@@ -116,7 +116,7 @@ func (n *Node) openDispatch(context.Context) error {
 	}
 	n.async, err = async.New(async.Config{
 		Log: n.events, Store: n.events, Inspector: n.events, Blobs: contentStore{n.quotas},
-		View: n.cluster.View, Fresh: n.cluster.Consistent, Rules: n.triggers.Rule, Clock: n.cfg.Clock,
+		View: n.cluster.View, Fresh: n.cluster.Consistent, Rules: n.triggers.Rule, Clock: n.cfg.Clock, Invoke: n.path.Invoke,
 	})
 	return err
 }
@@ -156,9 +156,14 @@ func (c contentStore) Put(ctx context.Context, r io.Reader) (digest string, size
 
 // Open implements dispatch.Blobs.
 func (c contentStore) Open(ctx context.Context, digest string) (io.ReadCloser, error) {
+	return c.OpenAt(ctx, digest, 0)
+}
+
+// OpenAt implements durable.Blobs.
+func (c contentStore) OpenAt(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
 	d, err := blob.ParseDigest(blob.DigestPrefix + digest)
 	if err != nil {
 		return nil, err
 	}
-	return c.store.Stream(ctx, d, 0)
+	return c.store.Stream(ctx, d, offset)
 }

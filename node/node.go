@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/network"
@@ -90,6 +91,7 @@ type Node struct {
 	dispatch  *dispatch.Dispatcher
 	notifier  notifier
 	async     *async.Calls
+	durable   *durable.Engine
 	services  services
 	domains   domains
 	// hostCalls serves requests from functions.
@@ -168,7 +170,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.testFirstBlobStore, n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
 		n.openPlanner, n.openOTLP, n.openAudit, n.openGuard, n.openKeys, n.openHistory,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
-		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls,
+		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDurable, n.openDispatch, n.openServices, n.openHostCalls,
 		n.openInspector, n.openRetirer, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
@@ -441,7 +443,7 @@ func (n *Node) openLink(context.Context) error {
 	n.path, err = invoke.NewPath(invoke.Config{
 		Self: n.cluster.ID(), View: n.cluster.View, Consistent: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
 		Draining: func() bool { return n.draining.Load() || n.retirer.Closed() },
-		Records:  n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp,
+		Records:  n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp, Durable: n.invokeDurable,
 		Status: func(err error) int { return rest.FailureOf(err).Status },
 		Logs:   func(key state.FunctionKey, requestID string) []byte { return inspect.LogTail(n.exec, key, requestID) },
 	})
@@ -527,7 +529,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.MaxBody, cfg.MaxCode, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.MaxCode, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables, cfg.Storage, cfg.Audit = n.services.tables, n.quotas, n.audit
-	cfg.Scanner = n.scanner
+	cfg.Scanner, cfg.Durable = n.scanner, n.durable
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.AllowPlain, _ = proxy.ParseTrusted(n.cfg.AllowPlainHTTP)

@@ -64,6 +64,13 @@ type Call struct {
 	// WantLogs asks for Result.LogTail.
 	WantLogs bool
 
+	// Execution names the execution that a call of a durable function starts. The default is the request ID.
+	Execution string
+	// Detach makes such a call return once the execution has started.
+	Detach bool
+	// Replay marks an invocation within an execution, which starts no new one.
+	Replay bool
+
 	// Worker is the process that Conn.Claim has set aside for the call. It may be nil.
 	Worker *Worker
 
@@ -126,6 +133,8 @@ type Result struct {
 	// Version, Node and Instance identify what ran the call.
 	Version        uint64
 	Node, Instance string
+	// Execution and ExecutionARN identify the execution that a call of a durable function has started.
+	Execution, ExecutionARN string
 	// Cold reports that the call waited for an instance to start.
 	Cold bool
 	// Attempts is how many times the call may have run, not counting Call.Earlier.

@@ -795,6 +795,10 @@ type VersionConfig struct {
 	Permissions *Permissions `protobuf:"bytes,130,opt,name=permissions,proto3" json:"permissions,omitempty"`
 	// The version runs only asynchronously, for up to a day, on the node that leased the call.
 	Job bool `protobuf:"varint,180,opt,name=job,proto3" json:"job,omitempty"`
+	// Each call starts a durable execution, which may last for the timeout and is then kept for the retention.
+	Durable            bool   `protobuf:"varint,340,opt,name=durable,proto3" json:"durable,omitempty"`
+	DurableTimeoutMs   uint64 `protobuf:"varint,341,opt,name=durable_timeout_ms,json=durableTimeoutMs,proto3" json:"durable_timeout_ms,omitempty"`
+	DurableRetentionMs uint64 `protobuf:"varint,342,opt,name=durable_retention_ms,json=durableRetentionMs,proto3" json:"durable_retention_ms,omitempty"`
 	// Time from the request to stop until the kill; 0 means the default.
 	StopTimeoutMs uint64 `protobuf:"varint,300,opt,name=stop_timeout_ms,json=stopTimeoutMs,proto3" json:"stop_timeout_ms,omitempty"`
 	// Replaces an image's ENTRYPOINT and CMD.
@@ -1064,6 +1068,27 @@ func (x *VersionConfig) GetJob() bool {
 		return x.Job
 	}
 	return false
+}
+
+func (x *VersionConfig) GetDurable() bool {
+	if x != nil {
+		return x.Durable
+	}
+	return false
+}
+
+func (x *VersionConfig) GetDurableTimeoutMs() uint64 {
+	if x != nil {
+		return x.DurableTimeoutMs
+	}
+	return 0
+}
+
+func (x *VersionConfig) GetDurableRetentionMs() uint64 {
+	if x != nil {
+		return x.DurableRetentionMs
+	}
+	return 0
 }
 
 func (x *VersionConfig) GetStopTimeoutMs() uint64 {
@@ -1616,7 +1641,10 @@ type Limits struct {
 	BudgetCalls     uint32 `protobuf:"varint,160,opt,name=budget_calls,json=budgetCalls,proto3" json:"budget_calls,omitempty"`
 	BudgetGbSeconds uint32 `protobuf:"varint,161,opt,name=budget_gb_seconds,json=budgetGbSeconds,proto3" json:"budget_gb_seconds,omitempty"`
 	// Refuse calls once either budget is used up.
-	BudgetStop    bool `protobuf:"varint,162,opt,name=budget_stop,json=budgetStop,proto3" json:"budget_stop,omitempty"`
+	BudgetStop bool `protobuf:"varint,162,opt,name=budget_stop,json=budgetStop,proto3" json:"budget_stop,omitempty"`
+	// The open durable executions of the app, and the history of each. 0 means the default.
+	Executions    uint32 `protobuf:"varint,340,opt,name=executions,proto3" json:"executions,omitempty"`
+	HistoryBytes  uint64 `protobuf:"varint,341,opt,name=history_bytes,json=historyBytes,proto3" json:"history_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1747,6 +1775,20 @@ func (x *Limits) GetBudgetStop() bool {
 		return x.BudgetStop
 	}
 	return false
+}
+
+func (x *Limits) GetExecutions() uint32 {
+	if x != nil {
+		return x.Executions
+	}
+	return 0
+}
+
+func (x *Limits) GetHistoryBytes() uint64 {
+	if x != nil {
+		return x.HistoryBytes
+	}
+	return 0
 }
 
 // BudgetStatus is the highest threshold of its monthly budget that an app has reached.
@@ -2982,7 +3024,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
 	"\x05Layer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\xf3\v\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xf0\f\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -3023,7 +3065,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\anetwork\x18< \x03(\tR\anetwork\x12-\n" +
 	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x12@\n" +
 	"\vpermissions\x18\x82\x01 \x01(\v2\x1d.covey.cluster.v1.PermissionsR\vpermissions\x12\x11\n" +
-	"\x03job\x18\xb4\x01 \x01(\bR\x03job\x12'\n" +
+	"\x03job\x18\xb4\x01 \x01(\bR\x03job\x12\x19\n" +
+	"\adurable\x18\xd4\x02 \x01(\bR\adurable\x12-\n" +
+	"\x12durable_timeout_ms\x18\xd5\x02 \x01(\x04R\x10durableTimeoutMs\x121\n" +
+	"\x14durable_retention_ms\x18\xd6\x02 \x01(\x04R\x12durableRetentionMs\x12'\n" +
 	"\x0fstop_timeout_ms\x18\xac\x02 \x01(\x04R\rstopTimeoutMs\x12\x1f\n" +
 	"\n" +
 	"entrypoint\x18\xad\x02 \x01(\tR\n" +
@@ -3074,7 +3119,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aaliases\x18\x04 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliases\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x05 \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x06 \x01(\x03R\rupdatedUnixMs\x12!\n" +
-	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xc3\x04\n" +
+	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\x8a\x05\n" +
 	"\x06Limits\x12\x1c\n" +
 	"\tfunctions\x18\x01 \x01(\rR\tfunctions\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
@@ -3094,7 +3139,11 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fbudget_calls\x18\xa0\x01 \x01(\rR\vbudgetCalls\x12+\n" +
 	"\x11budget_gb_seconds\x18\xa1\x01 \x01(\rR\x0fbudgetGbSeconds\x12 \n" +
 	"\vbudget_stop\x18\xa2\x01 \x01(\bR\n" +
-	"budgetStop\"\x9f\x01\n" +
+	"budgetStop\x12\x1f\n" +
+	"\n" +
+	"executions\x18\xd4\x02 \x01(\rR\n" +
+	"executions\x12$\n" +
+	"\rhistory_bytes\x18\xd5\x02 \x01(\x04R\fhistoryBytes\"\x9f\x01\n" +
 	"\fBudgetStatus\x12\"\n" +
 	"\runtil_unix_ms\x18\x01 \x01(\x03R\vuntilUnixMs\x12\x18\n" +
 	"\apercent\x18\x02 \x01(\rR\apercent\x12\x14\n" +

@@ -109,6 +109,8 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 		return tooManyFunctions(f.App, int(limits.GetFunctions()))
 	case len(f.Versions) == 0 && op.GetStaged() && len(tx.StoredFunctions(f.App))-count >= maxDormant:
 		return refuse(limit, "app %s has %d functions that no release uses; they are deleted by the first release after %v", f.App, maxDormant, stagedFor)
+	case len(f.Versions) >= maxVersions:
+		return refuse(limit, "%s has %d versions, because open executions keep theirs; see `covey execution list %s`, and stop the oldest", f.Key(), maxVersions, f.Name)
 	case fresh && tx.functions.Len() >= maxFunctions:
 		return refuse(limit, "the cluster has reached its limit of %d functions", maxFunctions)
 	case fresh && tx.App(f.App) == nil && tx.apps.Len() >= maxApps:
@@ -157,20 +159,27 @@ func (tx txn) assignFirst(v *Version) {
 	}
 }
 
-// pruneVersions drops the oldest versions without an alias or a release until KeepVersions remain.
-// Calls that are running a dropped version finish with the node's own copy.
+// pruneVersions drops the surplus versions, except durable ones: only the events group knows whether
+// they have open executions. Calls that are running a dropped version finish with the node's own copy.
 func (tx txn) pruneVersions(f *Function) {
-	excess := len(f.Versions) - KeepVersions
-	rollback, _ := f.Previous(f.Alias(Live))
-	kept := append(tx.Pinned(f.Key()), rollback, f.LastVersion)
-	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool {
-		if excess <= 0 || slices.Contains(kept, v.Key.Number) || f.Aliased(v.Key.Number) {
-			return false
+	for _, v := range tx.Surplus(f) {
+		if !v.Config.GetDurable() {
+			f.Versions = slices.DeleteFunc(f.Versions, func(other *Version) bool { return other == v })
+			tx.dropAssignment(v.Key)
 		}
-		excess--
-		tx.dropAssignment(v.Key)
-		return true
-	})
+	}
+}
+
+// Surplus returns the oldest versions without an alias or a release, so that KeepVersions remain.
+func (v *View) Surplus(f *Function) (surplus []*Version) {
+	rollback, _ := f.Previous(f.Alias(Live))
+	kept := append(v.Pinned(f.Key()), rollback, f.LastVersion)
+	for _, ver := range f.Versions {
+		if len(f.Versions)-len(surplus) > KeepVersions && !slices.Contains(kept, ver.Key.Number) && !f.Aliased(ver.Key.Number) {
+			surplus = append(surplus, ver)
+		}
+	}
+	return surplus
 }
 
 // deleteFunction removes a function, even if releases name it, but keeps its last version

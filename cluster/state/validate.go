@@ -95,6 +95,10 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	if c.Job {
 		c.TimeoutMs, c.Concurrency = orDefault(c.TimeoutMs, uint64(DefaultJobTimeout.Milliseconds())), orDefault(c.Concurrency, 1)
 	}
+	if c.Durable {
+		c.DurableTimeoutMs = orDefault(c.DurableTimeoutMs, uint64(DefaultDurableTimeout.Milliseconds()))
+		c.DurableRetentionMs = orDefault(c.DurableRetentionMs, uint64(DefaultDurableRetention.Milliseconds()))
+	}
 	c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultTimeout.Milliseconds()))
 	c.Concurrency = orDefault(c.Concurrency, DefaultConcurrency(c.Runtime))
 	c.IdleTtlMs = orDefault(c.IdleTtlMs, uint64(DefaultIdleTTL.Milliseconds()))
@@ -122,6 +126,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.check(cfg.GetMemoryBytes() >= MinMemory && cfg.GetMemoryBytes() <= maxMemory,
 		"memory is %d bytes; --memory must be between %dMiB and %dGiB, with the unit", cfg.GetMemoryBytes(), MinMemory>>20, maxMemory>>30)
 	p.job(cfg)
+	p.durable(cfg)
 	p.text("health", cfg.GetHealth()+cfg.GetHealthHost())
 	p.text("affinity", cfg.GetAffinityHeader())
 	p.check(cfg.GetRuntime() == "http" || cfg.GetHealth()+cfg.GetAffinityHeader() == "" && !cfg.GetAffinityCookie(),

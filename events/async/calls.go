@@ -27,7 +27,7 @@ var ErrCallback = errdefs.New(errdefs.ErrInvalid, "invalid callback URL")
 // the function's asynchronous calls.
 var ErrRefused = errdefs.New(errdefs.ErrInvalid, "invalid event for this function")
 
-// Config holds the dependencies of Calls. All fields are required.
+// Config holds the dependencies of Calls. All fields except Invoke are required.
 type Config struct {
 	Log       events.Log
 	Store     events.Store
@@ -41,6 +41,8 @@ type Config struct {
 	// up front.
 	Rules func(queue string) *dispatch.Rule
 	Clock clock.Clock
+	// Invoke makes a detached call of a durable function. If it is nil, such calls are queued like others.
+	Invoke func(context.Context, *plugins.Call) (*plugins.Result, error)
 }
 
 // Calls manages a cluster's asynchronous calls. It is safe for concurrent use.
@@ -84,6 +86,9 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 			return "", fmt.Errorf("%w: %w", ErrRefused, invalid)
 		}
 	}
+	if _, durable := c.cfg.View().Durable(state.AppName(call.App), state.FunctionName(call.Function), call.Qualifier); durable && c.cfg.Invoke != nil {
+		return call.RequestID, c.startExecution(ctx, call)
+	}
 	ctx, write := events.BeginWrite(ctx, call.App)
 	defer write.End()
 	if len(call.Body) > events.MaxInlineBody {
@@ -98,6 +103,18 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 		return "", fmt.Errorf("accept call of %s/%s: %w", call.App, call.Function, err)
 	}
 	return receipts[0].GetId(), nil
+}
+
+// startExecution bypasses the queue, so that the caller learns the execution or the reason for its refusal.
+func (c *Calls) startExecution(ctx context.Context, call *dispatch.Submission) (err error) {
+	if call.Callback != "" {
+		return fmt.Errorf("%w: a durable function posts no result; send it in the last step", ErrCallback)
+	}
+	if call.Detach = true; call.Execution == "" && call.Dedup != "" && call.Dedup != "id:"+call.RequestID {
+		call.Execution = dispatch.ExecutionName(call.Dedup, nil)
+	}
+	call.Started, err = c.cfg.Invoke(ctx, &call.Call)
+	return err
 }
 
 // checkFunction rejects calls to functions that do not exist. The function may just

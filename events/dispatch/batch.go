@@ -61,10 +61,10 @@ func (b *batch) run(ctx context.Context) {
 }
 
 // calls divides tasks into calls. A retried event gets its own, or a bad one would fail the
-// others until all were dead-lettered.
+// others until all were dead-lettered. So does each event for a durable function.
 func (b *batch) calls(indexes []int) (all [][]int) {
 	for len(indexes) > 0 {
-		n := slices.IndexFunc(indexes, func(i int) bool { return b.tasks[i].GetLease().GetAttempt() > 1 })
+		n := slices.IndexFunc(indexes, func(i int) bool { return b.rule.Durable || b.tasks[i].GetLease().GetAttempt() > 1 })
 		if n < 0 {
 			n = len(indexes)
 		}
@@ -270,6 +270,9 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 	req.Queue = b.queue
 	if b.rule.Job {
 		req.RequestID = CallID(b.queue, req.RequestID)
+	}
+	if m := deliveries[0].GetMessage(); b.rule.Durable && req.Execution == "" {
+		req.Execution = ExecutionName(b.queue+"/"+m.GetId(), m.GetBody()) // senders may repeat IDs
 	}
 	var fence uint64
 	for _, t := range b.tasks { // a part of a failed batch must not get a lower token than the whole had

@@ -18,6 +18,7 @@ const (
 	attrQualifier = "covey-qualifier"
 	attrKey       = "covey-key"
 	attrCallback  = "covey-callback"
+	attrExecution = "covey-execution"
 	// The kind and name of an outgoing message's destination.
 	attrToKind = "covey-to-kind"
 	attrTo     = "covey-to"
@@ -34,6 +35,8 @@ type Submission struct {
 	Callback string
 	// Dedup is an optional idempotency key, valid for events.DedupWindow.
 	Dedup string
+	// Started is set once the call has been accepted, if it has started a durable execution instead of being queued.
+	Started *plugins.Result
 }
 
 // Message converts the call to a queue message. RequestID must be set.
@@ -45,7 +48,7 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 		m.Attributes[a.Name] = a.Value
 	}
 	for name, value := range map[string]string{
-		attrQualifier: c.Qualifier, attrKey: c.Key, attrCallback: c.Callback,
+		attrQualifier: c.Qualifier, attrKey: c.Key, attrCallback: c.Callback, attrExecution: c.Execution,
 		events.AttrTrace: c.Trace, events.AttrCaller: c.Caller, events.AttrDepth: depthText(c.Depth),
 	} {
 		if value == "" {
@@ -65,6 +68,10 @@ func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
 	call.Trace, call.Caller, call.Depth = attrs[events.AttrTrace], attrs[events.AttrCaller], depthOf(m)
 	for name, value := range attrs {
 		switch name {
+		case attrExecution:
+			if rule.Payload == nil { // an asynchronous call
+				call.Execution = value
+			}
 		case attrQualifier, attrKey, attrCallback, events.AttrTrace, events.AttrCaller, events.AttrDepth:
 		default:
 			call.AddAttribute(name, value)

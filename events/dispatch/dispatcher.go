@@ -191,6 +191,9 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 	if kind, app, _, _ := events.Split(w.Queue); kind == events.KindSend {
 		d.sendAll(ctx, app, w)
 		return
+	} else if kind.Durable() {
+		d.workDurable(ctx, w)
+		return
 	}
 	b := d.runBatch(ctx, w)
 	ctx, write := events.BeginWrite(ctx, b.rule.App)

@@ -156,3 +156,26 @@ func TestOnlyAnEventsOwnFailureDeadLettersIt(t *testing.T) {
 		})
 	}
 }
+
+func TestEventKeepsItsExecutionsNameInAnotherBatch(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		first, second := engineTasks("ab", 1, 0), engineTasks("bb", 1, 0)
+		second.Tasks[1].Message.Body = []byte("another event with the same ID")
+		b.fakeBroker.mu.Lock()
+		b.rules[first.Queue] = &Rule{App: "default", Function: "f", Durable: true, Retry: DefaultRetry(), Payload: joinIDs("")}
+		b.fakeBroker.mu.Unlock()
+		var names []string
+		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+			names = append(names, req.Execution)
+			return new(plugins.Result), nil
+		}
+		for _, w := range []*events.Work{first, second} {
+			if _, err := b.d.Process(t.Context(), w); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if len(names) != 4 || names[0] == names[1] || names[1] != names[2] || names[2] == names[3] {
+			t.Errorf("got the names %v", names)
+		}
+	})
+}

@@ -30,6 +30,8 @@ type Rule struct {
 	Check func(context.Context, *eventspb.Message) (invalid, err error)
 	// Job means that the function is a job. Each message is then a call with a status.
 	Job bool
+	// Durable means that each message may start an execution, whose name derives from the message.
+	Durable bool
 	// Partial enables partial batch responses.
 	Partial bool
 	// Identify returns a message's identifier in a partial batch response. The default
@@ -106,8 +108,8 @@ func (r *Retry) delay(n uint32) time.Duration {
 	return r.MinBackoff + rand.N(max(bound-r.MinBackoff, 1))
 }
 
-// releaseDelay returns the redelivery delay for a message of the given age whose call
+// ReleaseDelay returns the redelivery delay for a message of the given age whose call
 // did not start.
-func releaseDelay(age time.Duration) time.Duration {
+func ReleaseDelay(age time.Duration) time.Duration {
 	return backoff.Jitter(min(max(age/2, minReleaseDelay), maxReleaseDelay))
 }

@@ -87,7 +87,7 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 		if b.d.draining.Err() == nil { // when draining, let another node take it immediately
-			s.DelayMs = max(o.after, releaseDelay(b.age(t))).Milliseconds()
+			s.DelayMs = max(o.after, ReleaseDelay(b.age(t))).Milliseconds()
 		}
 	case failed:
 		if int(attempt) < b.rule.Retry.Attempts {

@@ -103,14 +103,11 @@ func (b *Bindings) trigger(view *state.View, queue string) (t *clusterpb.Trigger
 // implements dispatch.Config.Rules.
 func (b *Bindings) Rule(queue string) *dispatch.Rule {
 	view := b.view()
-	t, kind := b.trigger(view, queue)
+	t, _ := b.trigger(view, queue)
 	if t == nil {
 		return nil
 	}
-	if kind == events.KindAsync && t.GetName() == "" {
-		return jobRule(view, t, newBinding(t, "raw", &b.schemas).rule) // the default trigger is a new value each time, so do not cache it
-	}
-	return jobRule(view, t, b.bind(view, t).rule)
+	return durableRule(view, t, jobRule(view, t, b.bindOnce(view, t).rule))
 }
 
 // Exists reports whether a destination exists in an app. It implements

@@ -35,6 +35,8 @@ func (b *Bindings) Policy(name string) events.Policy {
 	kind, app, rest, err := events.Split(name)
 	if err != nil {
 		return events.Policy{}
+	} else if kind.Durable() {
+		return durablePolicy(view, kind, app, rest)
 	}
 	switch kind {
 	case events.KindSend:
@@ -74,6 +76,9 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	}
 	if t.GetSchedule().GetNoOverlap() {
 		p.MaxInFlight, p.Serial = 1, true
+	}
+	if startsExecutions(view, t) {
+		p.Batch, p.Window = 1, 0
 	}
 	b.jobPolicy(view, t, &p)
 	return p

@@ -125,6 +125,15 @@ func (v *Verifier) Verify(header http.Header, body []byte, now time.Time) error 
 	return v.compare([][]byte{sum}, body)
 }
 
+// DeliveryID returns a text that, together with the body, is the same only for the repetitions of
+// one delivery. It returns "" if the sender provides none.
+func DeliveryID(scheme Scheme, header http.Header) string {
+	if scheme == Stripe || scheme == Slack { // their bodies have an ID
+		return string(scheme)
+	}
+	return cmp.Or(header.Get("X-GitHub-Delivery"), header.Get("Webhook-Id"), header.Get("Idempotency-Key"))
+}
+
 // maxSignatures limits how many signatures of a request are checked. Stripe sends one
 // per active secret.
 const maxSignatures = 8

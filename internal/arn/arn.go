@@ -2,7 +2,10 @@
 // like the same account in the same region.
 package arn
 
-import "strings"
+import (
+	"errors"
+	"strings"
+)
 
 // The account and region in ARNs, queue URLs and events.
 const (
@@ -33,3 +36,43 @@ func Parse(text, service string) (account, resource string, ok bool) {
 
 // IsAccount reports whether s is an AWS account number.
 func IsAccount(s string) bool { return len(s) == len(Account) && strings.Trim(s, "0123456789") == "" }
+
+// ParseFunction parses NAME, NAME:QUALIFIER, ACCOUNT:NAME,
+// ACCOUNT:function:NAME[:QUALIFIER], a full ARN, or APP/NAME. A
+// missing or twelve-digit account yields no app, which means the caller's. Any other account
+// names an app.
+func ParseFunction(text string) (app, name, qualifier string, _ error) {
+	bad := func() (string, string, string, error) {
+		return "", "", "", errors.New("the function name must be NAME[:QUALIFIER], APP/NAME[:QUALIFIER] or an ARN")
+	}
+	if app, rest, ok := strings.Cut(text, "/"); ok {
+		name, qualifier, _ := strings.Cut(rest, ":")
+		if app == "" || name == "" || strings.ContainsAny(rest, "/") {
+			return bad()
+		}
+		return app, name, qualifier, nil
+	}
+	parts := strings.Split(text, ":")
+	account := ""
+	switch {
+	case parts[0] == "arn":
+		if len(parts) < 7 || parts[2] != "lambda" || parts[5] != "function" {
+			return bad()
+		}
+		account, parts = parts[4], parts[6:]
+	case len(parts) >= 3 && parts[1] == "function":
+		account, parts = parts[0], parts[2:]
+	case len(parts) >= 2 && IsAccount(parts[0]):
+		account, parts = parts[0], parts[1:]
+	}
+	if len(parts) > 2 || parts[0] == "" {
+		return bad()
+	}
+	if account != "" && !IsAccount(account) {
+		app = account
+	}
+	if len(parts) == 2 {
+		qualifier = parts[1]
+	}
+	return app, parts[0], qualifier, nil
+}

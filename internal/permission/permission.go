@@ -25,7 +25,7 @@ const (
 	Send     Action = "send"
 	// Receive takes messages from a queue, and deletes or postpones them.
 	Receive Action = "receive"
-	// Manage creates, changes, purges and deletes a queue.
+	// Manage creates, changes, purges and deletes a queue. It stops, pauses, resumes and deletes a function's executions.
 	Manage Action = "manage"
 	Get    Action = "get"
 	Put    Action = "put"
@@ -33,6 +33,10 @@ const (
 	// Scan lists keys, and for a table also their values.
 	Scan   Action = "list"
 	Invoke Action = "invoke"
+	// Inspect lists a durable function's executions and reads their histories.
+	Inspect Action = "inspect"
+	// Callback answers the callbacks that they wait for.
+	Callback Action = "callback"
 )
 
 // MaxRules and maxRule bound a list, which every node keeps in memory.
@@ -53,7 +57,7 @@ func Actions(kind string) []Action {
 	case "bucket":
 		return []Action{Get, Put, Delete, Scan, Describe}
 	case "function":
-		return []Action{Invoke}
+		return []Action{Invoke, Inspect, Callback, Manage}
 	}
 	return nil
 }

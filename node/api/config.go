@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -47,10 +48,12 @@ type Config struct {
 	httpserver.Config
 
 	// Control, Code, Invoker, Async, Inspector, Members, Instances, Storage and AccessKeys are required.
-	Control    rest.Control
-	Code       management.Code
-	Invoker    invocation.Invoker
-	Async      invocation.Async
+	Control rest.Control
+	Code    management.Code
+	Invoker invocation.Invoker
+	Async   invocation.Async
+	// Durable serves durable executions.
+	Durable    *durable.Engine
 	Inspector  Inspector
 	Members    management.Members
 	Instances  management.Instances

@@ -147,6 +147,85 @@ paths:
       - signature: []
       tags: [invocation]
       responses: *accountSettings
+  /2025-12-01/durable-executions/{arn}/checkpoint:
+    post: &durable
+      operationId: checkpointDurableExecution
+      summary: Record the steps of a durable execution through the AWS Lambda API
+      parameters:
+      - {name: arn, in: path, required: true, schema: {type: string}}
+      security:
+      - token: []
+      - signature: []
+      tags: [invocation]
+      responses:
+        2XX:
+          description: The response that AWS documents for the operation
+          content:
+            application/json:
+              schema: {}
+        default: {$ref: '#/components/responses/LambdaError'}
+  /2025-12-01/durable-executions/{arn}/state:
+    get:
+      <<: *durable
+      operationId: getDurableExecutionState
+      summary: List the operations that an execution replays through the AWS Lambda API
+  /2025-12-01/durable-executions/{arn}:
+    get:
+      <<: *durable
+      operationId: getDurableExecution
+      summary: Show an execution through the AWS Lambda API
+    delete:
+      <<: *durable
+      operationId: deleteDurableExecution
+      summary: Delete an execution that has ended through the AWS Lambda API
+  /2025-12-01/durable-executions/{arn}/history:
+    get:
+      <<: *durable
+      operationId: getDurableExecutionHistory
+      summary: List an execution's events through the AWS Lambda API
+  /2025-12-01/functions/{name}/durable-executions:
+    get:
+      <<: *durable
+      operationId: listDurableExecutionsByFunction
+      summary: List a function's executions through the AWS Lambda API
+      parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+  /2025-12-01/durable-executions/{arn}/stop:
+    post:
+      <<: *durable
+      operationId: stopDurableExecution
+      summary: Stop an execution through the AWS Lambda API
+  /2025-12-01/durable-executions/{arn}/pause:
+    post:
+      <<: *durable
+      operationId: pauseDurableExecution
+      summary: Pause an execution through the AWS Lambda API
+  /2025-12-01/durable-executions/{arn}/resume:
+    post:
+      <<: *durable
+      operationId: resumeDurableExecution
+      summary: Resume an execution through the AWS Lambda API
+  /2025-12-01/durable-execution-callbacks/{callback}/succeed:
+    post:
+      <<: *durable
+      operationId: sendDurableExecutionCallbackSuccess
+      summary: Answer a callback through the AWS Lambda API
+      parameters:
+      - {name: callback, in: path, required: true, schema: {type: string}}
+  /2025-12-01/durable-execution-callbacks/{callback}/fail:
+    post:
+      <<: *durable
+      operationId: sendDurableExecutionCallbackFailure
+      summary: Fail a callback through the AWS Lambda API
+      parameters:
+      - {name: callback, in: path, required: true, schema: {type: string}}
+  /2025-12-01/durable-execution-callbacks/{callback}/heartbeat:
+    post:
+      <<: *durable
+      operationId: sendDurableExecutionCallbackHeartbeat
+      summary: Keep a callback alive through the AWS Lambda API
+      parameters:
+      - {name: callback, in: path, required: true, schema: {type: string}}
   /function/{name}:
     get: &openFaaS
       operationId: openFaaSGet

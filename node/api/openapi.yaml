@@ -63,6 +63,149 @@ paths:
       security: [{token: []}, {signature: []}]
       summary: Invoke through the AWS Lambda API, and stream the response
       tags: [invocation]
+  /2025-12-01/durable-execution-callbacks/{callback}/fail:
+    post:
+      operationId: sendDurableExecutionCallbackFailure
+      parameters: [{in: path, name: callback, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Fail a callback through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/durable-execution-callbacks/{callback}/heartbeat:
+    post:
+      operationId: sendDurableExecutionCallbackHeartbeat
+      parameters: [{in: path, name: callback, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Keep a callback alive through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/durable-execution-callbacks/{callback}/succeed:
+    post:
+      operationId: sendDurableExecutionCallbackSuccess
+      parameters: [{in: path, name: callback, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Answer a callback through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/durable-executions/{arn}:
+    delete:
+      operationId: deleteDurableExecution
+      parameters: [{in: path, name: arn, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Delete an execution that has ended through the AWS Lambda API
+      tags: [invocation]
+    get:
+      operationId: getDurableExecution
+      parameters: [{in: path, name: arn, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Show an execution through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/durable-executions/{arn}/checkpoint:
+    post:
+      operationId: checkpointDurableExecution
+      parameters: [{in: path, name: arn, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Record the steps of a durable execution through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/durable-executions/{arn}/history:
+    get:
+      operationId: getDurableExecutionHistory
+      parameters: [{in: path, name: arn, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: List an execution's events through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/durable-executions/{arn}/pause:
+    post:
+      operationId: pauseDurableExecution
+      parameters: [{in: path, name: arn, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Pause an execution through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/durable-executions/{arn}/resume:
+    post:
+      operationId: resumeDurableExecution
+      parameters: [{in: path, name: arn, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Resume an execution through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/durable-executions/{arn}/state:
+    get:
+      operationId: getDurableExecutionState
+      parameters: [{in: path, name: arn, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: List the operations that an execution replays through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/durable-executions/{arn}/stop:
+    post:
+      operationId: stopDurableExecution
+      parameters: [{in: path, name: arn, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: Stop an execution through the AWS Lambda API
+      tags: [invocation]
+  /2025-12-01/functions/{name}/durable-executions:
+    get:
+      operationId: listDurableExecutionsByFunction
+      parameters: [{in: path, name: name, required: true, schema: {type: string}}]
+      responses:
+        2XX:
+          content: {application/json: {schema: {}}}
+          description: The response that AWS documents for the operation
+        default: {$ref: '#/components/responses/LambdaError'}
+      security: [{token: []}, {signature: []}]
+      summary: List a function's executions through the AWS Lambda API
+      tags: [invocation]
   /app/{app}/{path}:
     delete:
       operationId: routedDelete
@@ -3066,6 +3209,9 @@ components:
     Accepted:
       description: Accepted confirms that an asynchronous call is durable on a majority of voters and will run.
       properties:
+        execution:
+          description: '`execution` names the execution that a call of a durable function has started. Such a call has no status of its own.'
+          type: string
         id:
           description: '`id` identifies the call. A deduplicated call gets the `id` of the original.'
           type: string
@@ -3186,6 +3332,17 @@ components:
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
+        durable:
+          description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
+          type: boolean
+        durable_retention_ms:
+          description: 'How long an execution and its name are kept after its end: up to 90d (default 14d).'
+          minimum: 0
+          type: integer
+        durable_timeout_ms:
+          description: 'Maximum duration of a whole execution: up to 366d (default 30d).'
+          minimum: 0
+          type: integer
         entrypoint:
           description: Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
           type: string
@@ -3290,7 +3447,7 @@ components:
       properties:
         connection: {description: '`connection` to the server that holds the events.', type: string}
         delay_ms:
-          description: How long to delay the delivery of a new message (at most 168h).
+          description: How long to delay the delivery of a new message (at most 7d).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -3299,7 +3456,7 @@ components:
           items: {type: string}
           type: array
         item_ttl_ms:
-          description: Lifetime of items that are written without a TTL (at most 87600h).
+          description: Lifetime of items that are written without a TTL (at most 3650d).
           minimum: 0
           type: integer
         max_receives:
@@ -3311,7 +3468,7 @@ components:
           description: Name of the topic or stream on the connection's server (default the source's name).
           type: string
         retention_ms:
-          description: How long events are retained for reading and replay (at least 1s; at most 8760h).
+          description: How long events are retained for reading and replay (at least 1s; at most 365d).
           minimum: 0
           type: integer
         tables:
@@ -3729,6 +3886,17 @@ components:
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
+        durable:
+          description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
+          type: boolean
+        durable_retention_ms:
+          description: 'How long an execution and its name are kept after its end: up to 90d (default 14d).'
+          minimum: 0
+          type: integer
+        durable_timeout_ms:
+          description: 'Maximum duration of a whole execution: up to 366d (default 30d).'
+          minimum: 0
+          type: integer
         entrypoint:
           description: Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
           type: string
@@ -3934,6 +4102,17 @@ components:
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
+        durable:
+          description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
+          type: boolean
+        durable_retention_ms:
+          description: 'How long an execution and its name are kept after its end: up to 90d (default 14d).'
+          minimum: 0
+          type: integer
+        durable_timeout_ms:
+          description: 'Maximum duration of a whole execution: up to 366d (default 30d).'
+          minimum: 0
+          type: integer
         entrypoint:
           description: Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
           type: string
@@ -4175,7 +4354,15 @@ components:
           description: Limit on work in progress (concurrent calls that each node accepts).
           minimum: 0
           type: integer
+        max_executions:
+          description: Maximum number of open durable executions (default 1000000).
+          minimum: 0
+          type: integer
         max_functions: {description: Maximum number of functions., minimum: 0, type: integer}
+        max_history_bytes:
+          description: Largest history of one durable execution, with its inputs and results (default 100MiB).
+          minimum: 0
+          type: integer
         max_memory_bytes: {description: Largest memory limit that a function may request., minimum: 0, type: integer}
         max_payload_bytes: {description: Largest request body of a call., minimum: 0, type: integer}
         max_storage_bytes:
@@ -4848,12 +5035,12 @@ components:
         connection: {description: '`connection` to the server that holds the events.', type: string}
         created: {format: date-time, type: string}
         delay_ms:
-          description: How long to delay the delivery of a new message (at most 168h).
+          description: How long to delay the delivery of a new message (at most 7d).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
         item_ttl_ms:
-          description: Lifetime of items that are written without a TTL (at most 87600h).
+          description: Lifetime of items that are written without a TTL (at most 3650d).
           minimum: 0
           type: integer
         kind:
@@ -4869,7 +5056,7 @@ components:
           description: Name of the topic or stream on the connection's server (default the source's name).
           type: string
         retention_ms:
-          description: How long events are retained for reading and replay (at least 1s; at most 8760h).
+          description: How long events are retained for reading and replay (at least 1s; at most 365d).
           minimum: 0
           type: integer
         revision:
@@ -4896,12 +5083,12 @@ components:
       properties:
         connection: {description: '`connection` to the server that holds the events.', type: string}
         delay_ms:
-          description: How long to delay the delivery of a new message (at most 168h).
+          description: How long to delay the delivery of a new message (at most 7d).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
         item_ttl_ms:
-          description: Lifetime of items that are written without a TTL (at most 87600h).
+          description: Lifetime of items that are written without a TTL (at most 3650d).
           minimum: 0
           type: integer
         max_receives:
@@ -4913,7 +5100,7 @@ components:
           description: Name of the topic or stream on the connection's server (default the source's name).
           type: string
         retention_ms:
-          description: How long events are retained for reading and replay (at least 1s; at most 8760h).
+          description: How long events are retained for reading and replay (at least 1s; at most 365d).
           minimum: 0
           type: integer
         tables:
@@ -5312,7 +5499,7 @@ components:
         cors_expose: {description: Response headers that other origins may read., items: {type: string}, type: array}
         cors_headers: {description: Headers allowed in cross-origin requests., items: {type: string}, type: array}
         cors_max_age_ms:
-          description: How long browsers may cache a preflight response (at least 1s; at most 8760h).
+          description: How long browsers may cache a preflight response (at least 1s; at most 365d).
           minimum: 0
           type: integer
         cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
@@ -5342,7 +5529,7 @@ components:
           format: date-time
           type: string
         max_age_ms:
-          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 8760h).
+          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
           minimum: 0
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
@@ -5406,7 +5593,7 @@ components:
         static_fallback: {description: 'File to serve instead of a 404, for single-page apps.', type: string}
         static_index: {description: File to serve for a folder (default index.html)., type: string}
         static_max_age_ms:
-          description: How long clients may cache a file without revalidating it (at least 1s; at most 8760h).
+          description: How long clients may cache a file without revalidating it (at least 1s; at most 365d).
           minimum: 0
           type: integer
         stream: {description: Name of the stream that supplies the events., type: string}
@@ -5461,7 +5648,7 @@ components:
         cors_expose: {description: Response headers that other origins may read., items: {type: string}, type: array}
         cors_headers: {description: Headers allowed in cross-origin requests., items: {type: string}, type: array}
         cors_max_age_ms:
-          description: How long browsers may cache a preflight response (at least 1s; at most 8760h).
+          description: How long browsers may cache a preflight response (at least 1s; at most 365d).
           minimum: 0
           type: integer
         cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
@@ -5486,7 +5673,7 @@ components:
         jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}
         kafka: {description: '`topic` that supplies the events, as CONNECTION/TOPIC.', type: string}
         max_age_ms:
-          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 8760h).
+          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
           minimum: 0
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
@@ -5541,7 +5728,7 @@ components:
         static_fallback: {description: 'File to serve instead of a 404, for single-page apps.', type: string}
         static_index: {description: File to serve for a folder (default index.html)., type: string}
         static_max_age_ms:
-          description: How long clients may cache a file without revalidating it (at least 1s; at most 8760h).
+          description: How long clients may cache a file without revalidating it (at least 1s; at most 365d).
           minimum: 0
           type: integer
         stream: {description: Name of the stream that supplies the events., type: string}

@@ -231,3 +231,20 @@ func TestAppsSeeTheMethodAndHostThatWereRouted(t *testing.T) {
 		}
 	}
 }
+
+func TestRepeatedWebhookNamesTheSameExecution(t *testing.T) {
+	t.Parallel()
+	s, n := newRouteServer(t)
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Execution: req.Execution}, nil
+	}
+	mac := hmac.New(sha256.New, []byte("hunter2"))
+	mac.Write([]byte("{}"))
+	deliver := func(id string) string {
+		w := do(s, "POST", "/app/default/hook", "", "{}", "X-Hub-Signature-256", "sha256="+hex.EncodeToString(mac.Sum(nil)), "X-GitHub-Delivery", id)
+		return into[wire.Accepted](t, w, http.StatusAccepted).Execution
+	}
+	if first, again, other := deliver("1"), deliver("1"), deliver("2"); first != again || first == other {
+		t.Errorf("got the executions %q, %q and %q", first, again, other)
+	}
+}

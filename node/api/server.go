@@ -126,7 +126,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	bodies := &rest.Bodies{Max: cfg.MaxBody, Timeout: cfg.BodyTimeout}
 	calls := &invocation.Handler{
 		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys, FunctionKeys: cfg.FunctionKeys,
-		Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
+		Durable: cfg.Durable, Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
 		Secrets: cfg.Secrets, Files: cfg.Files, Proxies: cfg.Proxies, Audit: cfg.Audit, Logger: cfg.Logger,
 	}
 	s.port.ServeDomain = calls.ServeDomain

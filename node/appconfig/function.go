@@ -48,6 +48,9 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "scratch", Value: (*setting.Bytes)(&c.ScratchBytes), Help: "disk space for each instance's temporary files, which otherwise count as its memory"},
 		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: uint64(state.MaxJobTimeout.Milliseconds()), Help: "maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h)"},
 		{Name: "job", Value: &c.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
+		{Name: "durable", Value: &c.Durable, NoFile: true, Help: "run every call as a durable execution, which can wait for days and survives the loss of its node"},
+		{Name: "durableTimeout", Value: (*setting.Millis)(&c.DurableTimeoutMs), NoFile: true, Help: "maximum duration of a whole execution: up to 366d (default 30d)"},
+		{Name: "durableRetention", Value: (*setting.Millis)(&c.DurableRetentionMs), NoFile: true, Help: "how long an execution and its name are kept after its end: up to 90d (default 14d)"},
 		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Help: "maximum time for an instance to start (default 10s, or 30s for http and lambda)"},
 		{Name: "stopTimeout", Value: (*setting.Millis)(&c.StopTimeoutMs), Help: "time that an instance gets to exit before it is killed: up to 5m (default 10s)"},
 		{

@@ -14,6 +14,8 @@ func Limits(l *clusterpb.Limits) setting.List {
 		{Name: "maxPayload", Value: (*setting.Bytes)(&l.BodyBytes), Help: "largest request body of a call"},
 		{Name: "maxStorage", Value: (*setting.Bytes)(&l.StorageBytes), Help: "storage quota for code, objects, queues, streams and tables"},
 		{Name: "maxConcurrency", Value: &l.MaxConcurrency, Help: "limit on work in progress (concurrent calls that each node accepts)"},
+		{Name: "maxExecutions", Value: &l.Executions, Help: "maximum number of open durable executions (default 1000000)"},
+		{Name: "maxHistory", Value: (*setting.Bytes)(&l.HistoryBytes), Help: "largest history of one durable execution, with its inputs and results (default 100MiB)"},
 		{Name: "rate", Value: &l.InvocationsPerSecond, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &l.Burst, Help: "number of calls that the rate limit admits at once"},
 		{Name: "budgetCalls", Value: &l.BudgetCalls, Help: "monthly budget of calls; Covey warns at 80% and 100%"},

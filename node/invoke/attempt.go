@@ -49,8 +49,9 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 		case final:
 			return nil, err
 		case unknown:
-			// The node may only be frozen, so the next call needs a new fencing token.
-			fenced := r.call.Exclusive && !errors.As(err, new(*plugins.ExitError))
+			// The node may only be frozen, so the next call needs a new fencing token. A replay needs
+			// the steps that this attempt has recorded.
+			fenced := r.call.Replay || r.call.Exclusive && !errors.As(err, new(*plugins.ExitError))
 			if !r.target.idempotent || fenced || number > maxUnknown || r.call.Proxied && !r.call.Replayable() {
 				return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
 			}

@@ -59,7 +59,7 @@ type Remote interface {
 	Call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error)
 }
 
-// Config holds the dependencies of a Path. All fields except Logs, Notable, Status and Tracer are required.
+// Config holds the dependencies of a Path. All fields except Durable, Logs, Notable, Status and Tracer are required.
 type Config struct {
 	Self state.NodeID
 	View func() *state.View
@@ -69,6 +69,8 @@ type Config struct {
 	Placer     Placer
 	Local      Local
 	Remote     Remote
+	// Durable serves the calls of durable versions, except those within an execution.
+	Durable func(context.Context, *state.Version, *plugins.Call) (*plugins.Result, error)
 	// Draining reports whether this node refuses new calls from clients.
 	Draining func() bool
 	// Records receives a record of each invocation that entered here.
@@ -226,6 +228,10 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	if ver.Config.GetJob() && r.call.Queue == "" {
 		return nil, fmt.Errorf("%w: start %s with `covey invoke --async` or a trigger", plugins.ErrJob, ver.Key)
 	}
+	app := view.App(ver.Key.App)
+	if ver.Config.GetDurable() && !r.call.Replay && p.cfg.Durable != nil {
+		return r.execute(ctx, app, ver)
+	}
 	if r.call.Proxied && hasSessions(ver) {
 		ver = r.resume(view, ver)
 	}
@@ -234,11 +240,7 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	if err := p.limits.allow(r.target); err != nil {
 		return nil, err
 	}
-	app := view.App(ver.Key.App)
-	if err := app.CheckBody(len(r.call.Body)); err != nil {
-		return nil, fmt.Errorf("%w: %w: %w", plugins.ErrNotStarted, frame.ErrTooLarge, err)
-	}
-	if err := p.checkBudget(app, r.target.name); err != nil {
+	if err := r.admit(app, r.target.name); err != nil {
 		return nil, err
 	}
 	leave, err := p.limits.enter(app, r.target.name)
@@ -265,6 +267,25 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 		resp.OnRelease(leave)
 	}
 	return resp, nil
+}
+
+// admit applies the app's limit on the size of a call, and its budget.
+func (r *run) admit(app *state.App, name string) error {
+	if err := app.CheckBody(len(r.call.Body)); err != nil && !r.call.Replay {
+		return fmt.Errorf("%w: %w: %w", plugins.ErrNotStarted, frame.ErrTooLarge, err)
+	}
+	return r.path.checkBudget(app, name)
+}
+
+// execute starts a durable execution. The limits on rate and concurrency apply to its invocations.
+// A caller that waits for days holds up neither those nor the deletion of this node.
+func (r *run) execute(ctx context.Context, app *state.App, ver *state.Version) (*plugins.Result, error) {
+	if err := r.admit(app, ver.Key.String()); err != nil {
+		return nil, err
+	}
+	r.path.entered.Add(-1)
+	defer r.path.entered.Add(1)
+	return r.path.cfg.Durable(ctx, ver, &r.call)
 }
 
 // consistentTimeout bounds the consistent read for an unknown name.

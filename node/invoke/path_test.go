@@ -549,3 +549,14 @@ func TestOversizedPayloadDoesNotStart(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// A second attempt would lack the steps that the first has recorded, and run them again.
+func TestReplayIsNotRepeatedEvenIfIdempotent(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, &clusterpb.VersionConfig{Idempotent: true, Durable: true})
+	w.load = capacity.Load{Instances: 1, Free: 1}
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, errLost }
+	if _, err := w.invoke(&plugins.Call{Replay: true}); !errors.Is(err, errLost) || len(w.asked) != 1 {
+		t.Errorf("got %v after asking %v, want an unknown outcome after one", err, w.asked)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -122,6 +123,8 @@ func describe(r *eventspb.Referrer) wire.LostData {
 		d.Kind = "record"
 	case kind == events.KindBucket:
 		d.Kind = "object"
+	case kind == events.KindExecution:
+		d.Kind, d.In, d.Name = "execution payload", "function/"+name, path.Base(d.Name)
 	case kind == events.KindResult:
 		d.Kind, d.In = "result", ""
 	default: // a part of an object, or code that is not deployed yet

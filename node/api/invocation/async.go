@@ -34,6 +34,7 @@ func (in *exchange) enqueue(req *plugins.Call) (string, error) {
 	if err != nil {
 		return in.id, err
 	}
+	in.nameExecution(call.Started)
 	return id, nil
 }
 
@@ -42,8 +43,10 @@ func (in *exchange) accepted(id string) {
 	c := &rest.Request{W: in.w, R: in.r, ID: id}
 	h := in.w.Header()
 	h.Set(wire.HeaderRequestID, id)
-	h.Set("Location", "/v1/apps/"+string(in.app)+"/invocations/"+id)
-	_ = c.Reply(http.StatusAccepted, wire.Accepted{ID: id}) // encoding cannot fail
+	if in.execution == "" {
+		h.Set("Location", "/v1/apps/"+string(in.app)+"/invocations/"+id)
+	}
+	_ = c.Reply(http.StatusAccepted, wire.Accepted{ID: id, Execution: in.execution}) // encoding cannot fail
 	in.count(http.StatusAccepted)
 }
 

@@ -267,20 +267,30 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 		if err != nil {
 			return nil, err
 		}
-		return in.invokeRoute(req)
+		return in.invokeRoute(to.Trigger, req)
 	}
 	req.Attributes = q.Attributes()
 	for name, value := range to.Parameters {
 		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
 	}
-	return in.invokeRoute(req)
+	return in.invokeRoute(to.Trigger, req)
 }
 
-// invokeRoute runs a route's call. For a job, it stores the call, responds with 202 and
-// returns no result.
-func (in *exchange) invokeRoute(req *plugins.Call) (*plugins.Result, error) {
+// invokeRoute runs a route's call. For a job, and for a webhook to a durable function, it stores the
+// call, responds with 202 and returns no result.
+func (in *exchange) invokeRoute(t *clusterpb.Trigger, req *plugins.Call) (*plugins.Result, error) {
+	if hook := t.GetRoute().GetWebhook(); hook != nil { // its sender would not wait for an execution's end
+		req.Detach = true
+		if id := webhook.DeliveryID(webhook.Scheme(hook.GetScheme()), in.r.Header); id != "" {
+			req.Execution = dispatch.ExecutionName("webhook "+t.GetName()+" "+id, in.body)
+		}
+	}
 	resp, err := in.invoke(req)
-	if !errors.Is(err, plugins.ErrJob) {
+	if err == nil && req.Detach && resp.Execution != "" {
+		in.execution = resp.Execution
+		in.accepted(in.id)
+		return nil, nil
+	} else if !errors.Is(err, plugins.ErrJob) {
 		return resp, err
 	}
 	// The caller may be anonymous, so it chooses neither the ID nor a callback.

@@ -6,6 +6,7 @@
 package invocation
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strconv"
@@ -16,9 +17,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -51,6 +54,7 @@ type Handler struct {
 	Tokens       auth.Credentials
 	Invoker      Invoker
 	Async        Async
+	Durable      *durable.Engine
 	AccessKeys   AccessKeys
 	Secrets      *secrets.Store
 	FunctionKeys *auth.FunctionKeys // may be nil
@@ -71,7 +75,7 @@ type Handler struct {
 // Routes lists the endpoints that s serves.
 func (s *Handler) Routes() []rest.Route {
 	const function = "/v1/apps/{app}/functions/{name}"
-	return []rest.Route{
+	return append([]rest.Route{
 		{Method: "POST", Path: "/v1/functions/{name}/invocations", Action: auth.Invoke, Invoke: s.invokeNative},
 		{Method: "POST", Path: function + "/invocations", Action: auth.Invoke, Invoke: s.invokeNative},
 		{Method: "POST", Path: "/2015-03-31/functions/{name}/invocations", Action: auth.Invoke, Invoke: s.invokeLambda},
@@ -96,7 +100,7 @@ func (s *Handler) Routes() []rest.Route {
 		// CancelInvocation cancels an asynchronous call. A waiting call will not run, and a running call is stopped.
 		{Method: "DELETE", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.cancelInvocation},
 		{Path: routedPrefix + "{app}/{path...}", Public: s.serveApp},
-	}
+	}, s.durableRoutes()...)
 }
 
 // scratch is the pooled memory of one invocation: the call, a small body and a buffer
@@ -131,6 +135,10 @@ type exchange struct {
 	path   string
 	// routed is the state in which the route was found. It is nil without a route.
 	routed *state.View
+	// action is what a request does with durable executions. It is empty for a call.
+	action permission.Action
+	// execution is the one that an asynchronous call has started, if any.
+	execution string
 	// denied is the caller who lacked permission, if any.
 	denied auth.Principal
 }
@@ -176,7 +184,7 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 		// The cap prevents overflow. No function runs longer anyway.
 		req.Deadline = in.begin.Add(time.Duration(min(n, int64(24*time.Hour/time.Millisecond))) * time.Millisecond)
 	}
-	req.WantLogs = rest.Header(r, wire.HeaderLog) == "tail"
+	req.WantLogs, req.Execution = rest.Header(r, wire.HeaderLog) == "tail", rest.Header(r, wire.HeaderExecution)
 	if rest.Header(r, wire.HeaderResend) == wire.ResendUnknown {
 		if err := in.checkIdempotent(req); err != nil {
 			return nil, err
@@ -187,11 +195,39 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 			req.AddAttribute(strings.ToLower(attribute), values[0])
 		}
 	}
+	if err := in.checkDurable(req); err != nil {
+		return nil, err
+	}
 	if async {
 		in.id, err = in.enqueue(req)
 		return nil, err
 	}
-	return in.invoke(req)
+	resp, err := in.invoke(req)
+	in.nameExecution(resp)
+	return resp, err
+}
+
+// checkDurable refuses the name of an execution for a plain function, which would run once for each call.
+func (in *exchange) checkDurable(req *plugins.Call) error {
+	if req.Execution == "" {
+		return nil
+	}
+	view := in.s.Control.View()
+	if _, err := view.Resolve(in.app, in.name, req.Qualifier, 0); err == nil {
+		if some, _ := view.Durable(in.app, in.name, req.Qualifier); !some {
+			return rest.BadRequest("the call names an execution, but " + req.Function + " is not durable; add durable: true to its covey.yaml")
+		}
+	}
+	return nil
+}
+
+// nameExecution sets the headers for the execution that a call has started. resp may be nil.
+func (in *exchange) nameExecution(resp *plugins.Result) {
+	if resp != nil && resp.Execution != "" {
+		in.execution = resp.Execution
+		in.w.Header().Set(wire.HeaderExecution, resp.Execution)
+		in.w.Header().Set("X-Amz-Durable-Execution-Arn", resp.ExecutionARN)
+	}
 }
 
 // admit authenticates and authorizes the request before its body is read.
@@ -271,7 +307,8 @@ func (in *exchange) checkIdempotent(req *plugins.Call) error {
 		if err != nil {
 			return err
 		}
-		if !v.Config.GetIdempotent() {
+		named := req.Execution != "" || rest.Header(in.r, wire.HeaderRequestID) == in.id
+		if !v.Config.GetIdempotent() && (!v.Config.GetDurable() || !named) {
 			return rest.Error(http.StatusConflict, wire.CodeNotIdempotent,
 				"the call may already have run, and the function is not deployed with --idempotent")
 		}
@@ -309,7 +346,7 @@ func (in *exchange) fail(o rest.Failure, err error) {
 func (in *exchange) auditDenial(o rest.Failure, err error) {
 	if o.Code == wire.CodeUnauthenticated || o.Code == wire.CodeDenied {
 		trail := audit.From(in.s.Audit.Begin(in.r).Context()).Identify(in.id, in.denied)
-		rest.AuditDenial(trail, audit.Action{Verb: "invoke", App: string(in.app), Object: strings.TrimSuffix("function/"+string(in.name), "/")}, err)
+		rest.AuditDenial(trail, audit.Action{Verb: string(cmp.Or(in.action, permission.Invoke)), App: string(in.app), Object: strings.TrimSuffix("function/"+string(in.name), "/")}, err)
 	}
 }
 

@@ -5,13 +5,14 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/permission"
@@ -98,6 +99,15 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 		}
 		req.AddAttribute(AttributeClientContext, clientContext)
 	}
+	req.Execution = rest.Header(in.r, "X-Amz-Durable-Execution-Name")
+	if err := in.checkDurable(req); err != nil {
+		return nil, err
+	}
+	if id := rest.Header(in.r, "Amz-Sdk-Invocation-Id"); req.Execution == "" && id != "" { // an SDK's retries have the same
+		if some, _ := in.s.Control.View().Durable(in.app, in.name, qualifier); some {
+			req.Execution = dispatch.ExecutionName(id, req.Body)
+		}
+	}
 	if kind == "Event" {
 		// The node sends a callback, so the function's network list would not apply.
 		if caller.IsFunction() && rest.Header(in.r, wire.HeaderCallback) != "" {
@@ -122,8 +132,11 @@ func (in *exchange) collect(stream io.Reader) ([]byte, error) {
 	return body, nil
 }
 
-// failLambda sends an error in Lambda's format.
-func (in *exchange) failLambda(err error) {
+// failLambda sends the error of a call, and counts it.
+func (in *exchange) failLambda(err error) { in.countFailure(in.refuseLambda(err)) }
+
+// refuseLambda sends an error in Lambda's format, and returns its status.
+func (in *exchange) refuseLambda(err error) int {
 	o := rest.FailureOf(err)
 	if o.Code == wire.CodeInternal {
 		in.s.Logger.Error().Err(err).Str("invocation", in.id).Msg("internal error")
@@ -132,8 +145,10 @@ func (in *exchange) failLambda(err error) {
 	kind, reason := lambdaError(o)
 	if o.Code == wire.CodeUnauthenticated {
 		o, kind = lambdaAuthFailure(err, o)
+	} else if status, name := durableError(err); name != "" {
+		o.Status, kind = status, name
 	}
-	if o.Code == wire.CodeDenied && !auth.FromGuard(err) { // the guard names the permission to add
+	if o.Code == wire.CodeDenied && !auth.FromGuard(err) && in.action == "" { // the guard names the permission to add
 		o.Detail = "not authorized to perform: lambda:InvokeFunction on resource: " + string(in.app) + "/" + string(in.name)
 	}
 	if in.s.Drain.Announced() {
@@ -141,7 +156,7 @@ func (in *exchange) failLambda(err error) {
 	}
 	in.discard()
 	o.WriteLambda(in.w, in.id, kind, reason)
-	in.countFailure(o.Status)
+	return o.Status
 }
 
 // discardTime limits the time spent reading the body of a rejected request.
@@ -171,6 +186,8 @@ func lambdaError(o rest.Failure) (kind, reason string) {
 		return "RequestEntityTooLargeException", "" // what Lambda sends, although its model has another name
 	case wire.CodeBusy, wire.CodeOverloaded:
 		return "TooManyRequestsException", "ConcurrentInvocationLimitExceeded"
+	case wire.CodeLimit:
+		return "ServiceQuotaExceededException", ""
 	case wire.CodeTooDeep:
 		return "RecursiveInvocationException", ""
 	case wire.CodeConflict, wire.CodeNotIdempotent:
@@ -196,46 +213,13 @@ func decodeClientContext(text string) (string, error) {
 	return string(raw), nil
 }
 
-// lambdaName parses NAME, NAME:QUALIFIER, ACCOUNT:NAME,
-// ACCOUNT:function:NAME[:QUALIFIER], a full ARN, or APP/NAME with an escaped slash. A
-// missing or twelve-digit account yields no app, which means the caller's. Any other account
-// names an app.
+// lambdaName parses a function's name; see [arn.ParseFunction]. In a path, APP/NAME has an escaped slash.
 func lambdaName(text string) (state.AppName, state.FunctionName, string, error) {
-	bad := func() (state.AppName, state.FunctionName, string, error) {
-		return "", "", "", rest.BadRequest("the function name must be NAME[:QUALIFIER], APP/NAME[:QUALIFIER] or an ARN")
+	app, name, qualifier, err := arn.ParseFunction(text)
+	if err != nil {
+		err = rest.BadRequest(err.Error())
 	}
-	if app, rest, ok := strings.Cut(text, "/"); ok {
-		name, qualifier, _ := strings.Cut(rest, ":")
-		if app == "" || name == "" || strings.ContainsAny(rest, "/") {
-			return bad()
-		}
-		return state.AppName(app), state.FunctionName(name), qualifier, nil
-	}
-	parts := strings.Split(text, ":")
-	account := ""
-	switch {
-	case parts[0] == "arn":
-		if len(parts) < 7 || parts[2] != "lambda" || parts[5] != "function" {
-			return bad()
-		}
-		account, parts = parts[4], parts[6:]
-	case len(parts) >= 3 && parts[1] == "function":
-		account, parts = parts[0], parts[2:]
-	case len(parts) >= 2 && arn.IsAccount(parts[0]):
-		account, parts = parts[0], parts[1:]
-	}
-	if len(parts) > 2 || parts[0] == "" {
-		return bad()
-	}
-	var app state.AppName
-	if account != "" && !arn.IsAccount(account) {
-		app = state.AppName(account)
-	}
-	qualifier := ""
-	if len(parts) == 2 {
-		qualifier = parts[1]
-	}
-	return app, state.FunctionName(parts[0]), qualifier, nil
+	return state.AppName(app), state.FunctionName(name), qualifier, err
 }
 
 // lambdaService is Lambda's service name in SigV4.
@@ -266,11 +250,16 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 		return caller, plugins.ErrDraining
 	}
 	in.app = aws.App(caller, string(in.app))
-	q := permission.Request{Kind: "function", App: string(in.app), Name: string(in.name), Action: permission.Invoke}
+	q := permission.Request{Kind: "function", App: string(in.app), Name: string(in.name), Action: cmp.Or(in.action, permission.Invoke)}
 	if in.name == "" && caller.IsFunction() {
 		return caller, in.hold().Assign(budget.App, string(in.app)) // GetAccountSettings names no resource
 	}
-	if err := caller.May(auth.Invoke, q); err != nil {
+	if f := caller.Function; f == nil || in.action != ownExecution {
+		err = caller.May(auth.Invoke, q)
+	} else if f.Version.App != in.app || f.Version.Function != in.name {
+		err = fmt.Errorf("%w: a function may checkpoint only its own executions", auth.ErrDenied)
+	}
+	if err != nil {
 		in.denied = caller
 		return caller, err
 	}

@@ -27,6 +27,7 @@ const streamingSuffix = "/response-streaming-invocations"
 func (in *exchange) runLambda(req *plugins.Call) (*plugins.Result, error) {
 	resp, err := in.invoke(req)
 	if err == nil {
+		in.nameExecution(resp)
 		return resp, nil
 	}
 	switch o := rest.FailureOf(err); {

@@ -33,6 +33,12 @@ type FunctionSpec struct {
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
 	// Run every call in the background, in an instance of its own, for up to 24 hours.
 	Job bool `json:"job,omitempty"`
+	// Run every call as a durable execution, which can wait for days and survives the loss of its node.
+	Durable bool `json:"durable,omitempty"`
+	// Maximum duration of a whole execution: up to 366d (default 30d).
+	DurableTimeoutMS uint64 `json:"durable_timeout_ms,omitempty"`
+	// How long an execution and its name are kept after its end: up to 90d (default 14d).
+	DurableRetentionMS uint64 `json:"durable_retention_ms,omitempty"`
 	// Maximum time for an instance to start (default 10s, or 30s for http and lambda).
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
 	// Time that an instance gets to exit before it is killed: up to 5m (default 10s).
@@ -89,6 +95,10 @@ type Limits struct {
 	MaxStorageBytes uint64 `json:"max_storage_bytes,omitempty"`
 	// Limit on work in progress (concurrent calls that each node accepts).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
+	// Maximum number of open durable executions (default 1000000).
+	MaxExecutions uint32 `json:"max_executions,omitempty"`
+	// Largest history of one durable execution, with its inputs and results (default 100MiB).
+	MaxHistoryBytes uint64 `json:"max_history_bytes,omitempty"`
 	// Maximum calls per second that each node accepts.
 	Rate uint32 `json:"rate,omitempty"`
 	// Number of calls that the rate limit admits at once.

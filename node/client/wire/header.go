@@ -33,6 +33,8 @@ const (
 	HeaderAsync = "X-Covey-Async"
 	// HeaderIdempotencyKey deduplicates asynchronous calls for ten minutes.
 	HeaderIdempotencyKey = "Idempotency-Key"
+	// HeaderExecution names the execution that a call of a durable function starts. The response has it too.
+	HeaderExecution = "X-Covey-Execution"
 	// HeaderCallback is a URL that receives the result of an asynchronous call.
 	HeaderCallback = "X-Callback-Url"
 	// HeaderAttributePrefix starts the name of a header that becomes an attribute

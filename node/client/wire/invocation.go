@@ -10,6 +10,8 @@ import (
 type Accepted struct {
 	// ID identifies the call. A deduplicated call gets the ID of the original.
 	ID string `json:"id"`
+	// Execution names the execution that a call of a durable function has started. Such a call has no status of its own.
+	Execution string `json:"execution,omitempty"`
 }
 
 // The states of an asynchronous call.

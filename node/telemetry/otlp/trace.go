@@ -71,6 +71,31 @@ func (e *Exporter) Start(call *plugins.Call, version uint64, start time.Time) *S
 	return &Span{tracer: e.tracer, span: span, start: start, run: run}
 }
 
+// ExecutionSpan is a part of a durable execution that has ended.
+type ExecutionSpan struct {
+	// Parent is a W3C traceparent, or empty.
+	Parent, Name             string
+	App, Function, Execution string
+	Version                  uint64
+	Start, End               time.Time
+	// Failure is empty after a success.
+	Failure string
+}
+
+// Record exports a span without blocking, and returns the traceparent for its children.
+func (e *Exporter) Record(s ExecutionSpan) string {
+	if e.tracer == nil {
+		return s.Parent
+	}
+	attributes := append(identify(s.App, s.Function, s.Version), text("covey.execution", s.Execution))
+	ctx, span := e.tracer.Start(contextOf(s.Parent), s.Name, trace.WithTimestamp(s.Start), trace.WithAttributes(attributes...))
+	(&Outcome{ErrorType: s.Failure, Error: s.Failure}).mark(span)
+	span.End(trace.WithTimestamp(s.End))
+	carrier := propagation.MapCarrier{}
+	propagation.TraceContext{}.Inject(ctx, carrier)
+	return carrier[traceparent]
+}
+
 // contextOf returns a context with the span that a traceparent names, if it is valid.
 func contextOf(header string) context.Context {
 	return propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier{traceparent: header})

@@ -147,7 +147,7 @@ func owners(view *state.View) func(label, value string) (created int64, owned bo
 			}
 		case "queue":
 			switch kind, app, name, _ := events.Split(value); kind {
-			case events.KindAsync, events.KindSend:
+			case events.KindAsync, events.KindSend, events.KindRun, events.KindTimer, events.KindChain:
 				if kind == events.KindSend && view.Connection(state.AppName(app), name) != nil { // a receiver sends too
 					return 1, true
 				}

@@ -18,6 +18,7 @@ import (
 
 const (
 	provisionedHelp  = "Instances to keep warm: a number, or a list of windows for certain times of the week."
+	durableHelp      = "Runs every call as a durable execution, which can wait for days: true, or a mapping of settings."
 	triggersHelp     = "The function's triggers, by name. `covey deploy` creates them and any missing sources that they refer to."
 	permissionsHelp  = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app."
 	sourcesHelp      = "Settings of event sources, keyed by KIND/NAME. The file of one function changes only the settings that it gives. In an app's file, the others get their defaults."
@@ -134,7 +135,7 @@ func functionSchema() schema {
 			sources["^"+k.Name+"/"+sourceName] = objectSchema(k.SourceSettings(), nil)
 		}
 	}
-	action := schema{"enum": []string{"send", "receive", "manage", "describe", "get", "put", "delete", "list", "invoke"}}
+	action := schema{"enum": []string{"send", "receive", "manage", "describe", "get", "put", "delete", "list", "invoke", "inspect", "callback"}}
 	window := windowSettings(new(wire.Provision))
 	empty := schema{"const": []string{}}
 	file := objectSchema(new(Manifest).Settings(), schema{
@@ -144,6 +145,7 @@ func functionSchema() schema {
 		}}},
 	})
 	maps.Copy(file["properties"].(schema), schema{
+		"durable": schema{"description": durableHelp, "oneOf": []schema{{"type": "boolean"}, objectSchema(new(Manifest).durableSettings(), schema{})}},
 		"permissions": schema{"description": permissionsHelp, "type": "array", "items": schema{
 			"type": "object", "propertyNames": schema{"pattern": "^(queue|topic|bus|stream|table|bucket|function|connection)/."},
 			"additionalProperties": schema{"oneOf": []schema{action, {"type": "array", "minItems": 1, "items": action}}},
@@ -213,6 +215,7 @@ func TestGeneratedReference(t *testing.T) {
 	b.WriteString("\n## environments\n\n" + environmentsHelp + "\n")
 	section("## Function", "These keys are at the top level of a function's file. Without `runtime`, Covey detects it from the files.", new(Manifest).Settings())
 	b.WriteString("\n## permissions\n\n" + permissionsHelp + " See [permissions](../guides/permissions.md).\n")
+	section("## durable", durableHelp+" See [durable functions](../guides/durable-functions.md).", new(Manifest).durableSettings())
 	section("## provisioned", provisionedHelp, windowSettings(new(wire.Provision)))
 
 	// Group the trigger keys by the kinds that accept them.

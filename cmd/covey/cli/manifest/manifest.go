@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/route"
@@ -108,6 +109,7 @@ func (m *Manifest) Override(flags setting.Input) error {
 	}
 	settings := m.Settings()
 	for _, s := range settings {
+		m.Durable = m.Durable || strings.HasPrefix(s.Name, "durable") && flags.Has(s) // unless --durable=false follows
 		if list, ok := s.Value.(*[]string); ok && flags.Has(s) {
 			*list = nil
 		}

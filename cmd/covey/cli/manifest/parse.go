@@ -109,12 +109,15 @@ func follow(n *yaml.Node) *yaml.Node {
 // function reads a function. what names it, or is empty at the top level of a file.
 func (p *parser) function(n *yaml.Node, what string) *Manifest {
 	p.m = new(Manifest)
-	top, _ := p.section(n, what, p.m.Settings(), "permissions", "provisioned", "triggers", "sources")
+	top, _ := p.section(n, what, p.m.Settings(), "durable", "permissions", "provisioned", "triggers", "sources")
 	if err := p.m.check(); err != nil {
 		p.bad(n, "%v", err)
 	}
 	if err := p.m.checkNodeSelector(); err != nil {
 		p.bad(top["nodeSelector"], "%v", err)
+	}
+	if n := top["durable"]; n != nil {
+		p.durable(n)
 	}
 	if n := top["permissions"]; n != nil {
 		p.permissions(n)
@@ -131,6 +134,15 @@ func (p *parser) function(n *yaml.Node, what string) *Manifest {
 		p.mapping(n, "sources", p.source)
 	}
 	return p.m
+}
+
+// durable reads a switch, or the settings that imply it.
+func (p *parser) durable(n *yaml.Node) {
+	if p.m.Durable = true; n.Kind == yaml.MappingNode {
+		p.section(n, "durable", p.m.durableSettings())
+	} else if decode(setting.Setting{Value: &p.m.Durable}, n) != nil {
+		p.bad(n, "durable: must be true, false, or settings such as {timeout: 30d, retention: 14d}")
+	}
 }
 
 // permissions reads a list whose items map resources to actions.

@@ -86,6 +86,17 @@ func connectionSettings(c *wire.ConnectionSpec) setting.List {
 	}
 }
 
+// durableSettings returns the keys below durable. Flags and the API spell them with that prefix.
+func (m *Manifest) durableSettings() (nested setting.List) {
+	for _, s := range m.Settings() {
+		if key, ok := strings.CutPrefix(s.Name, "durable"); ok && key != "" {
+			s.Name, s.NoFile = strings.ToLower(key), false
+			nested = append(nested, s)
+		}
+	}
+	return nested
+}
+
 func windowSettings(w *wire.Provision) setting.List {
 	return setting.List{
 		{Name: "count", Value: &w.Count, Min: 1, Help: "number of instances across the cluster; if windows overlap, the largest applies"},

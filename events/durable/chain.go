@@ -1,0 +1,166 @@
+package durable
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/durable/durablepb"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// chainAttempts is how often a plain function is called while the outcome stays unknown.
+const chainAttempts = 5
+
+// resolver prepares the chained calls of a checkpoint. An unknown function fails its call for good,
+// so it takes a consistent view.
+func (e *Engine) resolver(ctx context.Context, q *Checkpoint) (resolver, error) {
+	if !slices.ContainsFunc(q.Updates, func(u Update) bool { return u.Type == TypeInvoke }) {
+		return nil, nil
+	}
+	view, err := e.cfg.Control.Consistent(ctx)
+	now, _ := e.cfg.Dates()
+	return func(h *durablepb.Execution, name string) (*durablepb.Target, *Failure) {
+		t := &durablepb.Target{Name: name}
+		refuse := func(kind string, err error) (*durablepb.Target, *Failure) {
+			return t, &Failure{Type: kind, Message: fmt.Sprintf("invoke %s: %v", name, err)}
+		}
+		app, function, qualifier, err := arn.ParseFunction(name)
+		if err != nil {
+			return refuse("InvalidParameterValueException", err)
+		}
+		key := versionKey(cmp.Or(app, h.App), function, 0).FunctionKey()
+		if caller := view.Version(versionKey(h.App, h.Function, h.Version)); caller == nil {
+			return refuse("AccessDeniedException", errors.New("the caller has been deleted"))
+		} else if err := e.cfg.Permit(caller, key); err != nil {
+			return refuse("AccessDeniedException", err)
+		}
+		v, err := view.Resolve(key.App, key.Name, qualifier, rand.Float64())
+		switch {
+		case err != nil:
+			return refuse("ResourceNotFoundException", err)
+		case h.Depth >= plugins.MaxDepth:
+			return refuse("RecursiveInvocationException", plugins.ErrTooDeep)
+		case v.Config.GetJob():
+			return refuse("InvalidParameterValueException", errors.New("it is a job; start it asynchronously in a step, and let it answer a callback"))
+		case v.Config.GetDurable():
+			t.Execution = newID(now.UnixMilli())
+		}
+		t.App, t.Function, t.Version = string(key.App), function, uint64(v.Key.Number)
+		return t, nil
+	}, err
+}
+
+func versionKey(app, function string, number uint64) state.VersionKey {
+	return state.VersionKey{App: state.AppName(app), Function: state.FunctionName(function), Number: state.VersionNumber(number)}
+}
+
+// chain makes a chained call, or records the outcome of one that started an execution. The message
+// is an Operation, which has a status if it is an outcome.
+func (w *worker) chain(ctx context.Context) error {
+	m := &durablepb.Operation{}
+	if err := proto.Unmarshal(w.task.GetMessage().GetBody(), m); err != nil {
+		return fmt.Errorf("decode a chained call: %w", err)
+	}
+	s, err := w.load(ctx, w.ref)
+	if err != nil {
+		return err
+	}
+	i := s.calling(m.Id)
+	if i < 0 {
+		return w.settle(ctx, done(w.task.GetLease()))
+	} else if m.Status == "" {
+		return w.call(ctx, s.head, s.operations[i])
+	}
+	if p := cmp.Or(m.Result, m.Error); p.GetBlob() != "" { // it belongs to the other execution
+		if p.Data, err = w.Payload(ctx, p); err != nil {
+			return err
+		}
+		p.Blob, p.Offset = "", 0
+	}
+	return w.returned(ctx, m)
+}
+
+func (w *worker) returned(ctx context.Context, outcome *durablepb.Operation) error {
+	return w.record(ctx, func(c *change) error {
+		c.returned(outcome)
+		c.settle = done(w.task.GetLease())
+		return nil
+	})
+}
+
+func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb.Operation) error {
+	input, err := w.Payload(ctx, op.Input)
+	if err != nil {
+		return err
+	}
+	call, lease := w.newCall(h, op.Target, input), w.task.GetLease()
+	call.RequestID = fmt.Sprintf("%s-%d", h.Id, op.Entry) // a repetition is recognizable
+	call.Caller, call.Depth = versionKey(h.App, h.Function, h.Version).String(), call.Depth+1
+	v, err := w.version(ctx, op.Target)
+	if err != nil {
+		return err
+	} else if v == nil {
+		return w.returned(ctx, failed(op.Id, &Failure{Type: "ResourceNotFoundException", Message: op.Target.Name + " has been deleted"}))
+	} else if op.Target.Execution != "" {
+		return w.startChild(ctx, v, call, op)
+	}
+	r, err := w.deliver(ctx, call)
+	_, unknown := errors.AsType[*plugins.UnknownOutcomeError](r.failure)
+	switch {
+	case err != nil:
+		return err
+	case r.failure == nil:
+		return w.returned(ctx, &durablepb.Operation{Id: op.Id, Status: Succeeded, Result: inline(bytes.ToValidUTF8(r.body, []byte("\uFFFD")))})
+	case w.calling.Err() != nil, unknown && lease.GetAttempt() < chainAttempts:
+		return w.settle(ctx, settlement(lease, eventspb.Verdict_VERDICT_RETRY, time.Second, r.failure.Error()))
+	}
+	return w.returned(ctx, failed(op.Id, failureOf(r.failure)))
+}
+
+// version returns the version of a chained call, or nil if it has been deleted.
+func (e *Engine) version(ctx context.Context, t *durablepb.Target) (*state.Version, error) {
+	key := versionKey(t.App, t.Function, t.Version)
+	if v := callable(e.cfg.Control.View(), key); v != nil {
+		return v, nil
+	}
+	view, err := e.cfg.Control.Consistent(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return callable(view, key), nil
+}
+
+// callable returns a version, or nil if it does not exist or a release has removed its function.
+func callable(view *state.View, key state.VersionKey) *state.Version {
+	if view.Function(key.App, key.Function) == nil {
+		return nil
+	}
+	return view.Version(key)
+}
+
+// startChild starts the execution of a chained call. At a quota or a limit, the call waits.
+func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins.Call, op *durablepb.Operation) error {
+	input, err := inputOf(call.Body)
+	if err = cmp.Or(err, w.cfg.Control.View().App(v.Key.App).CheckBody(len(input))); err != nil {
+		return w.returned(ctx, failed(op.Id, &Failure{Type: "InvalidRequestContentException", Message: err.Error()}))
+	}
+	child, created, err := w.start(ctx, v, &durablepb.Execution{
+		Id: op.Target.Execution, Name: op.Target.Execution, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth),
+		Parent: &durablepb.Parent{App: w.ref.App, Function: w.ref.Function, Id: w.ref.ID, Operation: op.Id},
+	}, input, done(w.task.GetLease()))
+	if err != nil || created || child.Id == op.Target.Execution { // the start has settled the message
+		return err
+	}
+	return w.returned(ctx, failed(op.Id, &Failure{Type: "DurableExecutionAlreadyStartedException", Message: "another caller has taken the name " + child.Name}))
+}

@@ -1,0 +1,199 @@
+package durable
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/durable/durablepb"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
+)
+
+const (
+	// changeTimeout limits one change with its retries. The SDKs wait 50 s for a checkpoint.
+	changeTimeout = 30 * time.Second
+	// changesKept is the length of Execution.changes.
+	changesKept = 8
+	// failureKept is how long Problems reports an execution that has failed.
+	failureKept = time.Hour
+)
+
+// update applies a rule to an execution and commits the change. If another node was faster, it
+// applies the rule again.
+func (e *Engine) update(ctx context.Context, ref Ref, apply rule) (*change, error) {
+	ctx, cancel := context.WithTimeout(events.WithoutQuota(ctx), changeTimeout)
+	defer cancel()
+	s, err := e.cache.acquire(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+	defer e.cache.release(ref, s)
+	var sent *change // a conflict may have been with this very change
+	for fresh := s.revision == 0; ; fresh = true {
+		if fresh {
+			if err := e.refresh(ctx, ref, s); err != nil {
+				return nil, err
+			} else if sent != nil && slices.Contains(s.head.Changes, sent.head.Changes[0]) {
+				e.observe(sent)
+				return sent, nil
+			}
+		}
+		c, err := e.decide(ctx, s.snapshot, apply)
+		if err != nil || len(c.entries) == 0 && c.heartbeat == nil && proto.Equal(c.head, s.head) {
+			if !fresh {
+				continue // no condition would reveal a stale snapshot
+			} else if err == nil && c.settle != nil {
+				err = e.settle(ctx, c.settle)
+			}
+			return c, err
+		}
+		revision, err := e.commit(ctx, c, atRevision(ref.keyspace(), headPrefix+ref.ID, s.revision))
+		if err == nil {
+			s.snapshot, s.revision = c.snapshot, revision
+		}
+		if sent = c; !isConflict(err) {
+			return c, err
+		}
+	}
+}
+
+// decide applies a rule now, within the app's limits.
+func (e *Engine) decide(ctx context.Context, before snapshot, apply rule) (*change, error) {
+	now, err := e.now(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return decide(before, now, cmp.Or(e.limits(before.head.App).GetHistoryBytes(), state.DefaultHistoryBytes), apply)
+}
+
+func atRevision(keyspace, key string, revision uint64) *eventspb.Condition {
+	return &eventspb.Condition{Keyspace: keyspace, Key: key, Test: &eventspb.Condition_Revision{Revision: revision}}
+}
+
+func isConflict(err error) bool {
+	_, ok := errors.AsType[*events.ConditionError](err)
+	return ok
+}
+
+// commit writes a change and returns the head's revision. The conditions must fail once it is
+// written, because it is sent again while its outcome is unknown.
+func (e *Engine) commit(ctx context.Context, c *change, conditions ...*eventspb.Condition) (revision uint64, err error) {
+	writing, abandon := context.WithCancel(ctx)
+	defer abandon()
+	ctx, write := events.BeginWrite(writing, c.head.App)
+	defer write.End()
+	blob, err := e.spill(ctx, c)
+	if err != nil {
+		return 0, err
+	}
+	c.head.Changes = append([]uint32{rand.Uint32()}, c.head.Changes[:min(len(c.head.Changes), changesKept-1)]...)
+	txn, err := c.txn(blob)
+	if err != nil {
+		return 0, fmt.Errorf("encode execution %s: %w", c.head.Name, err)
+	}
+	txn.Conditions = conditions
+	for unknown, retries := false, backoff.New(10*time.Millisecond, time.Second); ; {
+		out, err := e.cfg.Broker.Commit(ctx, txn)
+		if unknown = unknown || errors.Is(err, errdefs.ErrOutcomeUnknown); err == nil {
+			e.observe(c)
+			return out.GetRevision(), nil
+		} else if !unknown || isConflict(err) || errors.Is(err, events.ErrLeaseLost) {
+			return 0, err
+		} else if !errors.Is(err, errdefs.ErrOutcomeUnknown) || !retries.Wait(ctx) {
+			abandon() // keeps the blob for a late commit
+			return 0, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
+		}
+	}
+}
+
+// txn returns the transaction of a change, and adds its size to the head. blob is the result of spill.
+func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
+	ref, h := RefOf(c.head), c.head
+	b := &builder{Txn: &eventspb.Txn{}, keyspace: ref.keyspace(), now: c.now}
+	if blob != nil {
+		b.Puts = append(b.Puts, blob)
+	}
+	if len(c.entries) > 0 {
+		record := b.put(ref.recordKey(h.Events, h.Entries), b.encode(&durablepb.Record{Entries: c.entries}))
+		h.InlineBytes += uint64(len(record.Value))
+		h.Bytes += uint64(len(record.Value)) + blob.GetBlobBytes()
+	}
+	for _, entry := range c.entries {
+		if op := entry.Operation; op.GetTarget().GetVersion() != 0 && op.Status == Started && op.Held == "" {
+			b.append(ref, events.KindChain, &eventspb.Message{Body: b.encode(&durablepb.Operation{Id: op.Id})})
+		} else if op.GetHeartbeatMs() != 0 {
+			b.Deletes = append(b.Deletes, &eventspb.Delete{Keyspace: b.keyspace, Key: ref.heartbeats() + op.Id})
+		}
+	}
+	if op := c.heartbeat; op != nil {
+		b.put(ref.heartbeats()+op.Id, strconv.AppendInt(nil, op.HeartbeatMs, 10))
+	}
+	if c.enqueue {
+		b.append(ref, events.KindRun, &eventspb.Message{})
+	}
+	if c.settle != nil {
+		b.Settles = append(b.Settles, c.settle)
+	}
+	if int(h.Entries) == len(c.entries) { // the first change
+		b.put(namePrefix+h.Name, []byte(h.Id))
+		b.put(openKey(h), nil).Keyspace = openKeyspace(h.App)
+	}
+	head := b.put(headPrefix+h.Id, b.encode(h))
+	if head.Owns = ref.history(); c.ended() {
+		head.TtlMs = h.RetentionMs
+		b.close(h, c.operations[0])
+	} else if at := c.timer(); at != 0 {
+		head.Timer = &eventspb.Timer{UnixMs: at, Queue: ref.name(events.KindTimer)}
+	}
+	return b.Txn, b.err
+}
+
+// builder collects a transaction and the first error.
+type builder struct {
+	*eventspb.Txn
+	keyspace string
+	now      int64
+	err      error
+}
+
+func (b *builder) encode(m proto.Message) []byte {
+	data, err := proto.Marshal(m)
+	b.err = cmp.Or(b.err, err)
+	return data
+}
+
+func (b *builder) put(key string, value []byte) *eventspb.Put {
+	p := &eventspb.Put{Keyspace: b.keyspace, Key: key, Value: value}
+	b.Puts = append(b.Puts, p)
+	return p
+}
+
+// append sends an execution a message. Like a timer's, it has the key of the head as its ID.
+func (b *builder) append(to Ref, kind events.Kind, m *eventspb.Message) {
+	m.Id, m.TimeUnixMs = headPrefix+to.ID, b.now
+	b.Appends = append(b.Appends, &eventspb.Append{Queue: to.name(kind), Message: events.Encode(m)})
+}
+
+// close adds what follows from an execution's end.
+func (b *builder) close(h *durablepb.Execution, root *durablepb.Operation) {
+	b.put(namePrefix+h.Name, []byte(h.Id)).TtlMs = h.RetentionMs
+	b.Deletes = append(b.Deletes, &eventspb.Delete{Keyspace: openKeyspace(h.App), Key: openKey(h)})
+	if p := h.Parent; p != nil {
+		// The message carries the outcome, because the execution may be deleted before it arrives.
+		outcome := &durablepb.Operation{Id: p.Operation, Status: h.Status, Result: root.Result, Error: root.Error}
+		b.append(Ref{p.App, p.Function, p.Id}, events.KindChain, &eventspb.Message{Body: b.encode(outcome), Blob: cmp.Or(root.Result, root.Error).GetBlob()})
+	} else if h.Status == Failed || h.Status == TimedOut {
+		b.put(failedKey, []byte(h.Id)).TtlMs = failureKept.Milliseconds()
+	}
+}

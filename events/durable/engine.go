@@ -1,0 +1,221 @@
+package durable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+	"unicode/utf8"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/durable/durablepb"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
+)
+
+// maxReason is Lambda's limit on the reason for a pause or a resumption.
+const maxReason = 1024
+
+// Broker is the part of the event broker that an Engine uses.
+type Broker interface {
+	events.Store
+	events.Inspector
+	// AwaitDelete blocks until an item does not exist or ctx is done.
+	AwaitDelete(ctx context.Context, keyspace, key string) error
+}
+
+// Blobs stores large payloads, by their hex SHA-256.
+type Blobs interface {
+	// Put returns once the blob is durable.
+	Put(ctx context.Context, r io.Reader) (digest string, size int64, err error)
+	OpenAt(ctx context.Context, digest string, offset int64) (io.ReadCloser, error)
+}
+
+// Control reads and changes functions.
+type Control interface {
+	View() *state.View
+	// Consistent returns a view that includes every acknowledged write.
+	Consistent(ctx context.Context) (*state.View, error)
+	// Submit commits a command, and returns its refusal as an error.
+	Submit(ctx context.Context, command *clusterpb.Command) error
+}
+
+// Config configures an Engine. All fields except Span and Budget are required.
+type Config struct {
+	Broker  Broker
+	Blobs   Blobs
+	Control Control
+	Invoker dispatch.Invoker
+	Dates   clock.Dates
+	// Permit returns an error unless a version may invoke a function.
+	Permit func(caller *state.Version, target state.FunctionKey) error
+	// Span exports a span that has ended, and returns its W3C traceparent. It must not block.
+	Span func(Span) (traceparent string)
+	// MaxBody is the largest input and response of a function, in bytes.
+	MaxBody int64
+	Budget  *budget.Budget
+
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Engine serves all of a cluster's executions on one node. It is safe for concurrent use. Its methods
+// block until a quorum has answered. They return ErrNotFound for an unknown execution, unless they
+// say otherwise. Callers must not change the messages that they get.
+type Engine struct {
+	cfg     Config
+	log     zerolog.Logger
+	cache   *cache
+	metrics *metrics
+	// draining is done once callers should wait for their executions elsewhere.
+	draining context.Context
+	drain    context.CancelFunc
+}
+
+// New returns an Engine and registers its metrics.
+func New(cfg Config) (*Engine, error) {
+	if cfg.Broker == nil || cfg.Blobs == nil || cfg.Control == nil || cfg.Invoker == nil || cfg.Dates == nil || cfg.Permit == nil || cfg.MaxBody <= 0 || cfg.Registerer == nil {
+		return nil, errors.New("configure durable executions: every field except Span and Budget is required")
+	}
+	m, err := newMetrics(cfg.Registerer)
+	if err != nil {
+		return nil, fmt.Errorf("register the metrics of durable executions: %w", err)
+	}
+	e := &Engine{cfg: cfg, log: cfg.Logger.With().Str("component", "durable").Logger(), cache: newCache(), metrics: m}
+	e.draining, e.drain = context.WithCancel(context.Background())
+	return e, nil
+}
+
+// Drain ends the synchronous calls that wait for an execution. Their executions go on. It does not block.
+func (e *Engine) Drain() { e.drain() }
+
+// Checkpoint applies a batch of updates, wholly or not at all. It returns the operations that the
+// function has not seen, and its next token. Without a token, the invocation must end. The error
+// for an unknown execution is ErrToken. No quota refuses a checkpoint.
+func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news Page, next string, err error) {
+	begun := time.Now()
+	if err := q.validate(); err != nil {
+		return news, "", err
+	}
+	resolve, err := e.resolver(ctx, q)
+	if err != nil {
+		return news, "", err
+	}
+	var seen uint32
+	c, err := e.update(ctx, ref, func(c *change) (err error) {
+		seen, err = c.checkpoint(q, resolve)
+		return err
+	})
+	if err != nil {
+		return news, "", orUnknown(err, ErrToken)
+	}
+	if inv := c.head.Invocation; inv != nil && !inv.Revoked {
+		next = token(inv, inv.Checkpoints)
+	}
+	news, err = e.encoder(ctx).page(c.snapshot, cursor{seen: seen}, maxEvents, pageBytes)
+	e.metrics.checkpoints.Observe(time.Since(begun).Seconds())
+	return news, next, err
+}
+
+// orUnknown replaces ErrNotFound.
+func orUnknown(err, unknown error) error {
+	if errors.Is(err, ErrNotFound) {
+		return unknown
+	}
+	return err
+}
+
+// Stop ends an execution, and returns it. why may be nil. A running step is not interrupted, but its
+// end is not recorded. Stopping an execution that has ended changes nothing.
+func (e *Engine) Stop(ctx context.Context, ref Ref, why *Failure) (*durablepb.Execution, error) {
+	if why.payload().GetSize() > maxResult {
+		return nil, fmt.Errorf("%w: an error may have %d bytes", ErrConstraint, maxResult)
+	}
+	return headOf(e.update(ctx, ref, func(c *change) error { c.stop(why); return nil }))
+}
+
+// Pause stops the invocations of an open execution, and returns it. A running one ends at its next
+// checkpoint. If timeout is true, the pause also postpones the execution's deadline.
+func (e *Engine) Pause(ctx context.Context, ref Ref, reason string, timeout bool) (*durablepb.Execution, error) {
+	return headOf(e.update(ctx, ref, func(c *change) error { return errors.Join(checkReason(reason), c.pause(reason, timeout)) }))
+}
+
+// Resume undoes Pause. Resuming an execution that is running changes nothing.
+func (e *Engine) Resume(ctx context.Context, ref Ref, reason string) (*durablepb.Execution, error) {
+	return headOf(e.update(ctx, ref, func(c *change) error { return errors.Join(checkReason(reason), c.resume(reason)) }))
+}
+
+func checkReason(reason string) error {
+	if len(reason) > maxReason || !utf8.ValidString(reason) {
+		return fmt.Errorf("%w: a reason may have %d bytes of UTF-8", ErrConstraint, maxReason)
+	}
+	return nil
+}
+
+func headOf(c *change, err error) (*durablepb.Execution, error) {
+	if err != nil {
+		return nil, err
+	}
+	return c.head, nil
+}
+
+// Callback answers a callback. It returns ErrCallbackClosed unless an execution waits for it. Use
+// [ParseCallback] to authorize the caller.
+func (e *Engine) Callback(ctx context.Context, id string, a Answer) error {
+	ref, err := ParseCallback(id)
+	if err != nil {
+		return err
+	} else if len(a.Result) > maxMessage || !utf8.Valid(a.Result) || a.Failure.payload().GetSize() > maxResult {
+		return fmt.Errorf("%w: a callback's result may have %d bytes of UTF-8, and its error %d", ErrConstraint, maxMessage, maxResult)
+	}
+	a.Result = append([]byte(nil), a.Result...) // the cache keeps it
+	_, err = e.update(ctx, ref, func(c *change) error { return c.answer(id, a) })
+	return orUnknown(err, ErrCallbackClosed)
+}
+
+// Delete removes an execution that has ended, which frees its name.
+func (e *Engine) Delete(ctx context.Context, ref Ref) error {
+	head, revision, err := e.head(ctx, ref)
+	if err != nil {
+		return err
+	} else if head.EndMs == 0 {
+		return conflict("execution %s is %s; stop it first", head.Name, head.Status)
+	}
+	_, err = e.cfg.Broker.Commit(ctx, &eventspb.Txn{
+		Conditions: []*eventspb.Condition{atRevision(ref.keyspace(), headPrefix+ref.ID, revision)},
+		Deletes:    []*eventspb.Delete{{Keyspace: ref.keyspace(), Key: headPrefix + ref.ID}, {Keyspace: ref.keyspace(), Key: namePrefix + head.Name}},
+	})
+	if isConflict(err) {
+		return ErrNotFound
+	}
+	return err
+}
+
+// now returns the date in Unix milliseconds. After a start, it waits until the voters have confirmed it.
+func (e *Engine) now(ctx context.Context) (int64, error) {
+	for {
+		if now, confirmed := e.cfg.Dates(); confirmed {
+			return now.UnixMilli(), nil
+		} else if !backoff.Sleep(ctx, 50*time.Millisecond) {
+			return 0, errdefs.New(events.ErrUnavailable, "this node has not compared its clock with a majority of the voters yet")
+		}
+	}
+}
+
+// limits returns an app's limits, or nil.
+func (e *Engine) limits(app string) *clusterpb.Limits {
+	if a := e.cfg.Control.View().App(state.AppName(app)); a != nil {
+		return a.Limits
+	}
+	return nil
+}

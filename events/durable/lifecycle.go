@@ -1,0 +1,235 @@
+package durable
+
+import (
+	"cmp"
+	"crypto/subtle"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/covey-dev/covey/events/durable/durablepb"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// maxBackoff limits the delay after an invocation that failed.
+const maxBackoff = 5 * time.Minute
+
+// output is a durable function's response.
+type output struct {
+	Status string
+	Result *string
+	Error  *Failure
+}
+
+// create is an execution's first change.
+func (c *change) create(input []byte) {
+	op := &durablepb.Operation{Id: rootID(c.head), Name: c.head.Name, Type: TypeExecution, StartMs: c.now, Input: inline(input)}
+	c.operations = append(c.operations, op)
+	c.head.Status, c.head.StartMs, c.head.DeadlineMs, c.head.Runnable = Running, c.now, c.now+c.head.TimeoutMs, true
+	c.transition(op, Started, c.now)
+}
+
+// begin makes an invocation the only one that may checkpoint. If none is needed, it settles the lease
+// instead. It may be repeated while the call has not started.
+func (c *change) begin(lease *eventspb.Lease, requestID, secret string) error {
+	h, start := c.head, c.now
+	if cmp.Or(cmp.Compare(lease.GetSeq(), h.LeaseSeq), cmp.Compare(lease.GetAttempt(), h.LeaseAttempt)) < 0 {
+		return errSuperseded
+	}
+	if inv := h.Invocation; inv != nil {
+		if h.Runnable = true; inv.RequestId == requestID {
+			start = inv.StartMs
+		} else {
+			h.Failures++
+			c.recordInvocation(inv, &Failure{Type: "Sandbox.Failure", Message: "the node that ran the invocation was lost"})
+		}
+		c.release()
+	}
+	if h.Status != Running {
+		c.dequeue(lease)
+		return nil
+	}
+	h.Invocation = &durablepb.Invocation{RequestId: requestID, StartMs: start, Secret: secret, Seen: h.Entries}
+	h.LeaseSeq, h.LeaseAttempt, h.Runnable = lease.GetSeq(), lease.GetAttempt(), false
+	return nil
+}
+
+// abandon undoes begin for a call that did not start.
+func (c *change) abandon(requestID string) {
+	if c.head.GetInvocation().GetRequestId() == requestID {
+		c.head.Runnable = true
+		c.release()
+	}
+}
+
+// complete records how an invocation has ended: with a response, or else with a failure.
+func (c *change) complete(lease *eventspb.Lease, requestID string, out output, failure *Failure) error {
+	inv := c.head.Invocation
+	if c.dequeue(lease); c.ended() {
+		return nil
+	} else if inv.GetRequestId() != requestID {
+		return errSuperseded
+	}
+	if failure == nil && out.Status == Pending && !c.head.Runnable && !slices.ContainsFunc(c.operations, Waits) {
+		failure = &Failure{Type: "InvalidParameterValueException", Message: "Cannot return PENDING status with no pending operations."}
+	}
+	switch c.recordInvocation(inv, cmp.Or(failure, out.Error)); {
+	case failure != nil:
+		c.retry(failure)
+	case out.Status == Pending:
+		c.head.Failures, c.head.Seen = 0, inv.Seen
+		c.release()
+	case out.Status == Succeeded:
+		c.end(Succeeded, c.now, optional(out.Result), nil)
+	case out.Status == Failed:
+		c.end(Failed, c.now, nil, out.Error)
+	default:
+		c.end(Failed, c.now, nil, &Failure{Type: "InvalidParameterValueException", Message: fmt.Sprintf(
+			"the function's response has the Status %.20q; wrap its handler with the durable execution SDK, or remove the setting durable", out.Status)})
+	}
+	return nil
+}
+
+// Waits reports whether an operation waits for something outside the function.
+func Waits(op *durablepb.Operation) bool {
+	return op.Status == Pending || op.Status == Started && external(op)
+}
+
+// external reports whether the service ends an operation, and not the function.
+func external(op *durablepb.Operation) bool {
+	return op.Type == TypeWait || op.Type == TypeCallback || op.Type == TypeInvoke
+}
+
+// retry invokes the function again after 1, 1, 2, 3, 5 … seconds, until the execution's deadline.
+func (c *change) retry(failure *Failure) {
+	delay, next := time.Second, time.Second
+	for range min(c.head.Failures, 20) {
+		delay, next = min(next, maxBackoff), delay+next
+	}
+	if at := c.deadline(); at != 0 && c.now+delay.Milliseconds() >= at {
+		c.end(Failed, c.now, nil, failure)
+		return
+	}
+	c.head.Failures++
+	c.head.Runnable, c.head.Queued = true, true
+	c.settle = settlement(c.settle.Lease, eventspb.Verdict_VERDICT_RETRY, delay, failure.String())
+	c.release()
+}
+
+// dequeue removes the execution's message from the run queue.
+func (c *change) dequeue(lease *eventspb.Lease) {
+	if c.settle = done(lease); !c.ended() {
+		c.head.Queued, c.head.LeaseSeq, c.head.LeaseAttempt = false, lease.GetSeq(), lease.GetAttempt()+1
+	}
+}
+
+func (c *change) recordInvocation(inv *durablepb.Invocation, failure *Failure) {
+	c.record(&durablepb.Entry{Event: InvocationCompleted, RequestId: inv.RequestId, StartMs: inv.StartMs, Error: failure.payload()})
+}
+
+// release ends the current invocation, and applies what had to wait for that.
+func (c *change) release() {
+	if c.head.Invocation = nil; c.head.Status == Pausing {
+		c.head.Status = Paused
+		c.record(&durablepb.Entry{Event: ExecutionPaused, Pause: c.head.Pause})
+	}
+	c.advance()
+}
+
+// stop ends an execution from outside. Stopping one that has ended changes nothing.
+func (c *change) stop(why *Failure) {
+	if !c.ended() {
+		c.end(Stopped, c.now, nil, cmp.Or(why, &Failure{}))
+	}
+}
+
+// pause stops the invocations. Timers and callbacks still end their operations.
+func (c *change) pause(reason string, timeout bool) error {
+	if c.ended() {
+		return conflict("execution %s cannot be paused, because it has ended as %s", c.head.Name, c.head.Status)
+	} else if c.head.Status != Running {
+		return nil
+	}
+	c.head.Status, c.head.Pause = Pausing, &durablepb.Pause{RequestMs: c.now, Reason: reason, TimeoutPaused: timeout}
+	if c.head.Invocation == nil {
+		c.release()
+	}
+	return nil
+}
+
+func (c *change) resume(reason string) error {
+	h := c.head
+	if c.ended() {
+		return conflict("execution %s cannot be resumed, because it has ended as %s", h.Name, h.Status)
+	}
+	if h.GetPause().GetTimeoutPaused() {
+		h.DeadlineMs += max(c.now-h.Pause.RequestMs, 0)
+	}
+	if h.Status == Paused {
+		c.record(&durablepb.Entry{Event: ExecutionResumed, Pause: &durablepb.Pause{RequestMs: c.now, Reason: reason}})
+	}
+	h.Status, h.Pause = Running, nil
+	return nil
+}
+
+// Answer is what a callback receives: a heartbeat, or else a failure, or else a success.
+type Answer struct {
+	Heartbeat bool
+	Failure   *Failure
+	// Result is up to 1 MiB of UTF-8. It may be empty.
+	Result []byte
+}
+
+func (c *change) answer(id string, a Answer) error {
+	i := slices.IndexFunc(c.operations, func(op *durablepb.Operation) bool {
+		return op.Type == TypeCallback && op.EndMs == 0 && subtle.ConstantTimeCompare([]byte(op.CallbackId), []byte(id)) == 1
+	})
+	if i < 0 || c.ended() {
+		return ErrCallbackClosed
+	}
+	op, status := c.edit(i), Succeeded
+	switch {
+	case a.Heartbeat:
+		op.HeartbeatMs, c.heartbeat = c.now, op
+		return nil
+	case a.Failure != nil:
+		op.Error, status = a.Failure.payload(), Failed
+	case len(a.Result) > 0:
+		op.Result = inline(a.Result)
+	}
+	c.head.Runnable = true
+	c.transition(op, status, c.now)
+	return nil
+}
+
+// calling returns the index of a chained call that has no outcome yet, or -1.
+func (s snapshot) calling(id string) int {
+	if i := s.find(id); i >= 0 && !s.ended() && s.operations[i].EndMs == 0 && s.operations[i].Held == "" {
+		return i
+	}
+	return -1
+}
+
+// returned records the outcome of a chained call. As on AWS, a running invocation does not see it.
+func (c *change) returned(outcome *durablepb.Operation) {
+	i := c.calling(outcome.Id)
+	if i < 0 {
+		return
+	}
+	if size := outcome.GetResult().GetSize(); size > maxMessage {
+		outcome = failed(outcome.Id, &Failure{
+			Type: "Function.ResponseSizeTooLarge", Message: fmt.Sprintf("the result has %d bytes, and a chained call may return %d", size, maxMessage),
+		})
+	}
+	op := c.edit(i)
+	if op.Result, op.Error, op.Held = outcome.Result, outcome.Error, outcome.Status; c.head.Invocation == nil {
+		c.expire(op)
+	} else {
+		c.record(&durablepb.Entry{Operation: op})
+	}
+}
+
+// failed returns the outcome of a chained call that has failed.
+func failed(id string, why *Failure) *durablepb.Operation {
+	return &durablepb.Operation{Id: id, Status: Failed, Error: why.payload()}
+}

@@ -1,0 +1,175 @@
+package durable
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/durable/durablepb"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// Invoke serves a call of a durable version. It starts an execution, unless one has the call's name. For
+// an event or a detached call it then returns, with {"execution": NAME}. Otherwise it blocks until the
+// execution has ended, ctx is done or the call's deadline has passed; the execution goes on regardless.
+// It returns ErrNameTaken, events.ErrQuota, or a *plugins.BusyError at the limit of open executions.
+func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Call) (*plugins.Result, error) {
+	name := cmp.Or(call.Execution, call.RequestID)
+	switch _, notULID := ulid.ParseStrict(name); {
+	case call.Execution == "" && call.Queue != "": // a redelivery might be batched differently
+		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the function became durable while the event was being delivered")
+	case call.Execution == "" && (notULID != nil || call.Routed != nil):
+		// Callers may reuse their own request IDs, and a stranger must not take a name such as order-42.
+		name = dispatch.ExecutionName("request "+name, call.Body)
+	case !isWord(name, maxName):
+		return nil, fmt.Errorf("%w: the execution name %.80q must have 1 to %d letters, digits, '-' and '_'", ErrConstraint, name, maxName)
+	}
+	input, err := inputOf(call.Body)
+	if err != nil {
+		return nil, err
+	}
+	head, created, err := e.start(ctx, v, &durablepb.Execution{Name: name, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth)}, input, nil)
+	if err != nil && call.Queue != "" { // the event waits, and its name makes any repetition harmless
+		return nil, busy(v, err.Error())
+	} else if err != nil {
+		return nil, err
+	}
+	res := &plugins.Result{Version: head.Version, Execution: head.Name, ExecutionARN: ARN(head), Attempts: 1}
+	if res.ContentType = "application/json"; call.Detach || call.Queue != "" {
+		res.Body = fmt.Appendf(nil, `{"execution":%q}`, head.Name)
+		return res, nil
+	}
+	if !created {
+		if err := e.checkInput(ctx, RefOf(head), input); err != nil {
+			return nil, err
+		}
+	}
+	if err := e.await(ctx, head, call.Deadline, res); err != nil {
+		return nil, err
+	}
+	return res, nil
+}
+
+// inputOf returns a copy of a call's body. The SDKs would fail in every invocation on anything but JSON.
+func inputOf(body []byte) ([]byte, error) {
+	if len(body) == 0 {
+		return []byte("{}"), nil
+	} else if !json.Valid(body) || !utf8.Valid(body) {
+		return nil, invalid("the input of a durable function must be JSON")
+	}
+	return bytes.Clone(body), nil
+}
+
+func busy(v *state.Version, reason string) error {
+	return &plugins.BusyError{Function: v.Key.String(), Reason: reason, RetryAfter: time.Second}
+}
+
+// start creates an execution from the given parts of its head, or returns the one that has its name.
+// settle, which may be nil, commits with a new execution.
+func (e *Engine) start(ctx context.Context, v *state.Version, h *durablepb.Execution, input []byte, settle *eventspb.Settle) (_ *durablepb.Execution, created bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	h.App, h.Function, h.Version = string(v.Key.App), string(v.Key.Function), uint64(v.Key.Number)
+	h.TimeoutMs, h.RetentionMs = int64(v.Config.GetDurableTimeoutMs()), int64(v.Config.GetDurableRetentionMs())
+	h.Trace, h.Caller = clip(h.Trace, 128), clip(h.Caller, 256)
+	c, err := e.decide(ctx, snapshot{head: h}, func(c *change) error {
+		c.head.Id, c.settle = cmp.Or(h.Id, newID(c.now)), settle
+		c.create(input)
+		return nil
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	c.head.Trace = e.span(c.head, "start "+h.App+"/"+h.Function, c.now, c.now, "")
+	keyspace, limit := RefOf(h).keyspace(), cmp.Or(e.limits(h.App).GetExecutions(), state.DefaultExecutions)
+	_, err = e.commit(ctx, c,
+		atRevision(keyspace, namePrefix+h.Name, 0), atRevision(keyspace, sealKey(h.Version), 0),
+		&eventspb.Condition{Keyspace: openKeyspace(h.App), Test: &eventspb.Condition_Fewer{Fewer: uint64(limit)}})
+	refusal, refused := errors.AsType[*events.ConditionError](err)
+	if refused && refusal.Index == 0 || errors.Is(err, events.ErrQuota) {
+		if other, err := e.Find(ctx, h.App, h.Function, h.Name); !errors.Is(err, ErrNotFound) {
+			return other, false, err
+		}
+	}
+	if refused {
+		return nil, false, busy(v, []string{
+			"an earlier execution with this name is being deleted",
+			"the version is being pruned",
+			fmt.Sprintf("app %s has reached its limit of %d open executions; stop some, or run `covey app limits %[1]s --max-executions N`", h.App, limit),
+		}[min(uint(refusal.Index), 2)])
+	}
+	return c.head, true, err
+}
+
+// clip returns at most limit bytes of a text, as valid UTF-8.
+func clip(text string, limit int) string {
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+}
+
+func (e *Engine) checkInput(ctx context.Context, ref Ref, input []byte) error {
+	s, err := e.load(ctx, ref)
+	if err != nil {
+		return err
+	}
+	stored, err := e.Payload(ctx, s.operations[0].Input)
+	if err == nil && !bytes.Equal(stored, input) {
+		return fmt.Errorf("%w; choose another name than %s", ErrNameTaken, s.head.Name)
+	}
+	return err
+}
+
+// await waits for an execution's end, and puts its outcome in res.
+func (e *Engine) await(ctx context.Context, head *durablepb.Execution, deadline time.Time, res *plugins.Result) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(e.draining, cancel)()
+	if !deadline.IsZero() {
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
+	}
+	err := e.cfg.Broker.AwaitDelete(ctx, openKeyspace(head.App), openKey(head))
+	if err == nil {
+		err = e.outcome(ctx, RefOf(head), res)
+	}
+	class := errdefs.ErrOutcomeUnknown // only a call with the same name may be repeated
+	switch {
+	case err == nil, errors.Is(err, ErrNotFound):
+		return err
+	case e.draining.Err() != nil:
+		err = plugins.ErrDraining
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		class, err = plugins.ErrTimeout, plugins.ErrTimeout
+	case ctx.Err() != nil:
+		class, err = plugins.ErrCanceled, plugins.ErrCanceled
+	}
+	return errdefs.New(class, fmt.Sprintf("the execution goes on, but this call stopped waiting (%v); see `covey execution show %s %s`", err, head.Function, head.Name))
+}
+
+func (e *Engine) outcome(ctx context.Context, ref Ref, res *plugins.Result) error {
+	s, err := e.load(ctx, ref)
+	if err != nil {
+		return err
+	} else if s.head.Status == Succeeded {
+		res.Body, err = e.Payload(ctx, s.operations[0].Result)
+		return err
+	}
+	why, err := e.Failure(ctx, s.operations[0].Error)
+	why = cmp.Or(why, &Failure{})
+	res.FunctionError = &plugins.FunctionError{
+		Type: why.Type, Message: cmp.Or(why.Message, "the execution is "+s.head.Status), Stack: strings.Join(why.Stack, "\n"), Unhandled: true,
+	}
+	return err
+}

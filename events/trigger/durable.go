@@ -1,0 +1,41 @@
+package trigger
+
+import (
+	"math"
+	"slices"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+)
+
+// durablePolicy returns the policy for one of a durable function's own queues. Losing a message
+// would strand its execution, so none is dead-lettered.
+func durablePolicy(view *state.View, kind events.Kind, app, function string) events.Policy {
+	p := events.Policy{Serve: true, Attempts: math.MaxInt, MaxInFlight: max(view.MemberCount(), 1) * forwardsPerNode}
+	if kind == events.KindRun {
+		p.MaxInFlight = defaultInFlight(view, &clusterpb.Trigger{App: app, Function: function})
+	}
+	return p
+}
+
+// startsExecutions reports whether a trigger's events may go to a durable version.
+func startsExecutions(view *state.View, t *clusterpb.Trigger) bool {
+	app, name := state.AppName(t.GetApp()), state.FunctionName(t.GetFunction())
+	if f := view.Function(app, name); f != nil && t.GetAsync() != nil { // a message may name any version
+		return slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return v.Config.GetDurable() })
+	}
+	some, _ := view.Durable(app, name, t.GetQualifier())
+	return some
+}
+
+// durableRule returns r, or an adapted copy if the trigger starts executions.
+func durableRule(view *state.View, t *clusterpb.Trigger, r *dispatch.Rule) *dispatch.Rule {
+	if r == nil || !startsExecutions(view, t) {
+		return r
+	}
+	own := *r
+	own.Durable = true
+	return &own
+}
