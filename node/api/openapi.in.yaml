@@ -30,6 +30,7 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Key'
       - $ref: '#/components/parameters/X-Covey-Resend'
       - $ref: '#/components/parameters/X-Covey-Async'
+      - $ref: '#/components/parameters/X-Covey-Execution'
       - $ref: '#/components/parameters/Idempotency-Key'
       - $ref: '#/components/parameters/X-Callback-Url'
       - $ref: '#/components/parameters/traceparent'
@@ -72,6 +73,7 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Key'
       - $ref: '#/components/parameters/X-Covey-Resend'
       - $ref: '#/components/parameters/X-Covey-Async'
+      - $ref: '#/components/parameters/X-Covey-Execution'
       - $ref: '#/components/parameters/Idempotency-Key'
       - $ref: '#/components/parameters/X-Callback-Url'
       - $ref: '#/components/parameters/traceparent'
@@ -453,6 +455,11 @@ components:
       schema:
         type: string
         enum: ['true']
+    X-Covey-Execution:
+      name: X-Covey-Execution
+      in: header
+      description: Names the execution of a durable function. A name that is in use starts nothing.
+      schema: {type: string, pattern: '^[A-Za-z0-9_-]{1,64}$'}
     X-Covey-Key:
       name: X-Covey-Key
       in: header
@@ -721,6 +728,26 @@ components:
       name: begun
       in: query
       description: Fails unless the deletion has begun, so that repeating the request cannot overrule a resumption.
+      schema: {type: boolean}
+    execution-status:
+      name: status
+      in: query
+      description: Only executions with this status, such as failed.
+      schema: {type: string}
+    executions:
+      name: executions
+      in: query
+      description: If true, stops open durable executions. Otherwise they block the deletion.
+      schema: {type: boolean}
+    marker:
+      name: marker
+      in: query
+      description: The marker that the previous page returned.
+      schema: {type: string}
+    open:
+      name: open
+      in: query
+      description: Only executions that have not ended.
       schema: {type: boolean}
     force:
       name: force

@@ -663,7 +663,7 @@ paths:
     delete:
       description: It needs an admin, or a deploy token for a prefix of apps.
       operationId: deleteApp
-      parameters: [{$ref: '#/components/parameters/path.app'}]
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/executions'}]
       responses:
         "204": {description: Done.}
         "400": {$ref: '#/components/responses/BadRequest'}
@@ -757,6 +757,24 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Redrives dead letters
       tags: [publish]
+  /v1/apps/{app}/callbacks:
+    post:
+      description: It fails with 409 unless an execution waits for it.
+      operationId: answerCallback
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/CallbackAnswer'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Answers a callback
+      tags: [executions]
   /v1/apps/{app}/connections:
     get:
       operationId: connections
@@ -907,6 +925,135 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer
       tags: [connections]
+  /v1/apps/{app}/executions:
+    get:
+      operationId: executions
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/function'}
+        - {$ref: '#/components/parameters/execution-status'}
+        - {$ref: '#/components/parameters/open'}
+        - {$ref: '#/components/parameters/marker'}
+        - {$ref: '#/components/parameters/max'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Executions'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists an app's durable executions, newest first
+      tags: [executions]
+  /v1/apps/{app}/executions/{name}/{execution}:
+    delete:
+      operationId: deleteExecution
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {in: path, name: execution, required: true, schema: {type: string}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes an execution that has ended, which frees its name
+      tags: [executions]
+    get:
+      description: Inputs, results and callback IDs also need the invoke scope.
+      operationId: execution
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {in: path, name: execution, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/marker'}
+        - {$ref: '#/components/parameters/max'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/ExecutionDetail'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Describes an execution, with a timeline of its latest events
+      tags: [executions]
+  /v1/apps/{app}/executions/{name}/{execution}/pause:
+    post:
+      description: Its timers and callbacks go on.
+      operationId: pauseExecution
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {in: path, name: execution, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ExecutionChange'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Execution'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Stops invoking the function for an open execution
+      tags: [executions]
+  /v1/apps/{app}/executions/{name}/{execution}/resume:
+    post:
+      operationId: resumeExecution
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {in: path, name: execution, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ExecutionChange'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Execution'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Continues a paused execution
+      tags: [executions]
+  /v1/apps/{app}/executions/{name}/{execution}/stop:
+    post:
+      description: It does not interrupt a running step.
+      operationId: stopExecution
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {in: path, name: execution, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ExecutionChange'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Execution'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Ends an execution, unless it has ended
+      tags: [executions]
   /v1/apps/{app}/functions:
     get:
       operationId: functions
@@ -930,12 +1077,13 @@ paths:
       tags: [functions]
   /v1/apps/{app}/functions/{name}:
     delete:
-      description: It fails if a trigger uses the function.
+      description: It fails if a trigger or an open execution uses it.
       operationId: deleteFunction
       parameters:
         - {$ref: '#/components/parameters/path.app'}
         - {$ref: '#/components/parameters/path.name'}
         - {$ref: '#/components/parameters/triggers'}
+        - {$ref: '#/components/parameters/executions'}
       responses:
         "204": {description: Done.}
         "400": {$ref: '#/components/responses/BadRequest'}
@@ -1106,6 +1254,7 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Key'}
         - {$ref: '#/components/parameters/X-Covey-Resend'}
         - {$ref: '#/components/parameters/X-Covey-Async'}
+        - {$ref: '#/components/parameters/X-Covey-Execution'}
         - {$ref: '#/components/parameters/Idempotency-Key'}
         - {$ref: '#/components/parameters/X-Callback-Url'}
         - {$ref: '#/components/parameters/traceparent'}
@@ -1225,7 +1374,7 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes a version that no alias points to
+      summary: Deletes a version that no alias points to and no open execution runs on
       tags: [functions]
     get:
       operationId: version
@@ -2434,6 +2583,7 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Key'}
         - {$ref: '#/components/parameters/X-Covey-Resend'}
         - {$ref: '#/components/parameters/X-Covey-Async'}
+        - {$ref: '#/components/parameters/X-Covey-Execution'}
         - {$ref: '#/components/parameters/Idempotency-Key'}
         - {$ref: '#/components/parameters/X-Callback-Url'}
         - {$ref: '#/components/parameters/traceparent'}
@@ -2884,6 +3034,11 @@ components:
       in: header
       name: X-Covey-Async
       schema: {enum: ["true"], type: string}
+    X-Covey-Execution:
+      description: Names the execution of a durable function. A name that is in use starts nothing.
+      in: header
+      name: X-Covey-Execution
+      schema: {pattern: '^[A-Za-z0-9_-]{1,64}$', type: string}
     X-Covey-Key:
       description: Calls with the same key get the same version of a weighted alias and, if the function wants affinity, the same node.
       in: header
@@ -2965,6 +3120,16 @@ components:
       in: query
       name: delay
       schema: {type: string}
+    execution-status:
+      description: Only executions with this status, such as failed.
+      in: query
+      name: status
+      schema: {type: string}
+    executions:
+      description: If true, stops open durable executions. Otherwise they block the deletion.
+      in: query
+      name: executions
+      schema: {type: boolean}
     follow:
       description: Stream new lines. Empty lines are keepalives.
       in: query
@@ -3003,6 +3168,11 @@ components:
       in: query
       name: limit
       schema: {default: 100, maximum: 1000, minimum: 1, type: integer}
+    marker:
+      description: The marker that the previous page returned.
+      in: query
+      name: marker
+      schema: {type: string}
     max:
       description: The maximum number of results; default 100.
       in: query
@@ -3014,6 +3184,11 @@ components:
       name: now
       schema: {type: boolean}
     object: {description: KIND or KIND/NAME., in: query, name: object, schema: {type: string}}
+    open:
+      description: Only executions that have not ended.
+      in: query
+      name: open
+      schema: {type: boolean}
     outcome: {in: query, name: outcome, schema: {enum: [ok, refused, denied, failed], type: string}}
     path: {description: The start of the paths to include., in: query, name: path, schema: {type: string}}
     path.app: {description: The app., in: path, name: app, required: true, schema: {type: string}}
@@ -3702,6 +3877,15 @@ components:
         version: {minimum: 0, type: integer}
       required: [app, function, version, failed, calls, last, request_id, took_ns]
       type: object
+    CallbackAnswer:
+      description: CallbackAnswer answers a callback. It has at most one of a result, an error and a heartbeat.
+      properties:
+        error: {description: '`error` makes the callback fail with this message.', type: string}
+        heartbeat: {description: '`heartbeat` only restarts the callback''s heartbeat timeout.', type: boolean}
+        id: {type: string}
+        result: {type: string}
+      required: [id]
+      type: object
     CertificateRequest:
       description: CertificateRequest imports a certificate chain and its private key, both in PEM.
       properties:
@@ -4041,6 +4225,91 @@ components:
       description: DrainRequest is the body of a drain.
       properties: {"on": {type: boolean}}
       required: ["on"]
+      type: object
+    Execution:
+      description: Execution is one run of a durable function.
+      properties:
+        app: {type: string}
+        arn: {type: string}
+        deadline:
+          description: '`deadline` is when an open execution times out. It is missing while a pause postpones that.'
+          format: date-time
+          type: string
+        ended: {description: '`ended` is missing while the execution is open.', format: date-time, type: string}
+        failures:
+          description: '`failures` counts the invocations of an open execution that have failed in a row.'
+          minimum: 0
+          type: integer
+        function: {type: string}
+        invocation:
+          description: '`invocation` is the request ID of the invocation that is running, if any.'
+          type: string
+        name: {type: string}
+        started: {format: date-time, type: string}
+        status: {enum: [running, pausing, paused, succeeded, failed, timed_out, stopped], type: string}
+        version: {minimum: 0, type: integer}
+      required: [app, function, version, name, arn, status, started]
+      type: object
+    ExecutionChange:
+      description: ExecutionChange is a request to stop, pause or resume an execution.
+      properties:
+        pause_timeout: {description: '`pause_timeout` makes a pause postpone the execution''s deadline.', type: boolean}
+        reason: {description: '`reason` is kept in the history.', type: string}
+      type: object
+    ExecutionDetail:
+      description: ExecutionDetail is an execution with a page of its timeline.
+      properties:
+        app: {type: string}
+        arn: {type: string}
+        deadline:
+          description: '`deadline` is when an open execution times out. It is missing while a pause postpones that.'
+          format: date-time
+          type: string
+        earlier:
+          description: '`earlier` is the marker of the page with the preceding events, if there are any.'
+          type: string
+        ended: {description: '`ended` is missing while the execution is open.', format: date-time, type: string}
+        error:
+          description: '`error` has the type and the message, followed by the lines of the stack.'
+          type: string
+        failures:
+          description: '`failures` counts the invocations of an open execution that have failed in a row.'
+          minimum: 0
+          type: integer
+        function: {type: string}
+        input: {type: string}
+        invocation:
+          description: '`invocation` is the request ID of the invocation that is running, if any.'
+          type: string
+        name: {type: string}
+        redacted:
+          description: '`redacted` means that inputs, results and callback IDs are missing, because the token lacks the invoke scope.'
+          type: boolean
+        result: {type: string}
+        started: {format: date-time, type: string}
+        status: {enum: [running, pausing, paused, succeeded, failed, timed_out, stopped], type: string}
+        timeline:
+          description: '`timeline` is in the order of time, except that a context''s operations follow it directly.'
+          items: {$ref: '#/components/schemas/TimelineEntry'}
+          type: array
+        truncated:
+          description: '`truncated` means that one of the texts was cut, and ends in an ellipsis.'
+          type: boolean
+        version: {minimum: 0, type: integer}
+        waiting:
+          description: '`waiting` lists what an open execution waits for, up to 20 of each type.'
+          items: {$ref: '#/components/schemas/TimelineEntry'}
+          type: array
+      required: [app, function, version, name, arn, status, started, timeline]
+      type: object
+    Executions:
+      description: Executions is a page of executions, newest first.
+      properties:
+        items: {items: {$ref: '#/components/schemas/Execution'}, type: array}
+        next:
+          description: '`next` is the marker of the next page, if there is one. Even an empty page may have one.'
+          type: string
+      required: [items]
       type: object
     Finding:
       description: Finding is the result of one of `covey doctor`'s checks on one node.
@@ -5144,6 +5413,10 @@ components:
         leader: {description: '`leader` is the leader''s ID, or empty if there is no leader.', type: string}
         name: {description: '`node` and `name` identify the responding node.', type: string}
         node: {description: '`node` and `name` identify the responding node.', type: string}
+        notes:
+          description: '`notes` mention what is no problem of the cluster, such as a durable execution that has failed.'
+          items: {type: string}
+          type: array
         observers: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
         problems:
           description: '`problems` lists what is wrong, the most urgent first. `warnings` has the same as lines of text.'
@@ -5308,6 +5581,37 @@ components:
       description: Switch is the body of a request that turns something on or off.
       properties: {"on": {type: boolean}}
       required: ["on"]
+      type: object
+    TimelineEntry:
+      description: TimelineEntry is an operation, one attempt of a step, a failed invocation, a pause or a resumption.
+      properties:
+        attempt: {minimum: 0, type: integer}
+        callback: {description: '`callback` is the ID with which to answer a callback.', type: string}
+        depth: {description: '`depth` counts the contexts on this page that enclose it.', type: integer}
+        ended: {format: date-time, type: string}
+        error:
+          description: '`error` has the type and the message, followed by the lines of the stack.'
+          type: string
+        input: {type: string}
+        name: {description: '`name` is the request ID if this is an invocation.', type: string}
+        note:
+          description: '`note` names the target of a chained call, or gives the reason for a pause or a resumption.'
+          type: string
+        result: {type: string}
+        started: {format: date-time, type: string}
+        status:
+          description: '`status` is the last one on this page. A pending step waits for its next attempt.'
+          enum: [started, pending, succeeded, failed, cancelled, timed_out, stopped, paused, resumed]
+          type: string
+        truncated:
+          description: '`truncated` means that one of the texts was cut, and ends in an ellipsis.'
+          type: boolean
+        type: {enum: [step, wait, callback, chained_invoke, context, invocation, execution], type: string}
+        until:
+          description: '`until` is the end of a wait, a step''s next attempt, or the time at which a callback times out.'
+          format: date-time
+          type: string
+      required: [type, status, started]
       type: object
     Token:
       description: Token is a token's metadata. It never includes the secret.

@@ -138,20 +138,22 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	triggers := &management.Triggers{
 		Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Connector: cfg.Connector, Clock: cfg.Clock, Logger: cfg.Logger,
 	}
+	executions := management.Executions{Engine: cfg.Durable}
 	for _, subject := range []interface{ Routes() []rest.Route }{
 		calls,
 		domains,
+		executions,
 		management.Audit{},
-		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Connector: cfg.Connector},
+		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Connector: cfg.Connector, Executions: executions},
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Events: cfg.Events,
-			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: deployer,
+			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: deployer, Executions: executions,
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Secrets{Store: cfg.Secrets, RotateKey: cfg.RotateKey},
 		management.Connections{Connector: cfg.Connector, Notifier: cfg.Notifier, Clock: cfg.Clock},
 		triggers,
-		&management.Releases{Triggers: triggers, Deployer: deployer},
+		&management.Releases{Triggers: triggers, Deployer: deployer, Executions: executions},
 		&management.Cluster{
 			Control: cfg.Control, Health: cfg.Inspector, Retirer: cfg.Retirer, Lost: cfg.Lost, Backup: cfg.Backup, Logger: cfg.Logger,
 		},

@@ -25,6 +25,12 @@ type AsyncOptions struct {
 
 // InvokeAsync enqueues an invocation and returns its ID.
 func (c *Client) InvokeAsync(ctx context.Context, call *Call, opts AsyncOptions) (string, error) {
+	out, err := c.Submit(ctx, call, opts)
+	return out.ID, err
+}
+
+// Submit is like InvokeAsync, but also returns the execution that a durable function has started.
+func (c *Client) Submit(ctx context.Context, call *Call, opts AsyncOptions) (wire.Accepted, error) {
 	req := c.invocation(call)
 	// The cluster deduplicates by request ID, so retries are safe.
 	req.invocation, req.idempotent = false, true
@@ -42,7 +48,7 @@ func (c *Client) InvokeAsync(ctx context.Context, call *Call, opts AsyncOptions)
 		}
 		return json.NewDecoder(resp.Body).Decode(&out)
 	})
-	return out.ID, err
+	return out, err
 }
 
 // invocationPath returns the path of an asynchronous invocation.

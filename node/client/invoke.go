@@ -26,6 +26,8 @@ type Call struct {
 	RequestID string
 	// Key groups related calls. See [wire.HeaderKey].
 	Key string
+	// Execution names the execution that a durable function starts. The default is the request ID.
+	Execution string
 	// Trace is a W3C traceparent.
 	Trace string
 	// Attributes is metadata for the function. Names may contain letters, digits and
@@ -118,6 +120,9 @@ func (c *Client) invocation(call *Call) *request {
 	}
 	if call.Key != "" {
 		req.header.Set(wire.HeaderKey, call.Key)
+	}
+	if call.Execution != "" {
+		req.header.Set(wire.HeaderExecution, call.Execution)
 	}
 	if call.Logs {
 		req.header.Set(wire.HeaderLog, "tail")

@@ -236,6 +236,34 @@ func (c *Client) ImportCertificate(ctx context.Context, domain string, in wire.C
 	return &out, c.fetch(ctx, "PUT", "/v1/domains/"+url.PathEscape(domain)+"/certificate", in, &out, true)
 }
 
+// StopExecution ends an execution, unless it has ended. It does not interrupt a running step.
+func (c *Client) StopExecution(ctx context.Context, app, name, execution string, in wire.ExecutionChange) (*wire.Execution, error) {
+	var out wire.Execution
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/executions/"+url.PathEscape(name)+"/"+url.PathEscape(execution)+"/stop", in, &out, true)
+}
+
+// PauseExecution stops invoking the function for an open execution. Its timers and callbacks go on.
+func (c *Client) PauseExecution(ctx context.Context, app, name, execution string, in wire.ExecutionChange) (*wire.Execution, error) {
+	var out wire.Execution
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/executions/"+url.PathEscape(name)+"/"+url.PathEscape(execution)+"/pause", in, &out, true)
+}
+
+// ResumeExecution continues a paused execution.
+func (c *Client) ResumeExecution(ctx context.Context, app, name, execution string, in wire.ExecutionChange) (*wire.Execution, error) {
+	var out wire.Execution
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/executions/"+url.PathEscape(name)+"/"+url.PathEscape(execution)+"/resume", in, &out, true)
+}
+
+// DeleteExecution deletes an execution that has ended, which frees its name.
+func (c *Client) DeleteExecution(ctx context.Context, app, name, execution string) error {
+	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/executions/"+url.PathEscape(name)+"/"+url.PathEscape(execution), nil, nil, true)
+}
+
+// AnswerCallback answers a callback. It fails with 409 unless an execution waits for it.
+func (c *Client) AnswerCallback(ctx context.Context, app string, in wire.CallbackAnswer) error {
+	return c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/callbacks", in, nil, false)
+}
+
 // AllFunctions lists the functions of all apps that the caller may see.
 func (c *Client) AllFunctions(ctx context.Context) ([]wire.Function, error) {
 	var out wire.List[wire.Function]
@@ -264,7 +292,7 @@ func (c *Client) Function(ctx context.Context, app, name string) (*wire.Function
 	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name), nil, &out, true)
 }
 
-// DeleteFunction deletes a function with its versions and aliases. It fails if a trigger uses the function.
+// DeleteFunction deletes a function with its versions and aliases. It fails if a trigger or an open execution uses it.
 func (c *Client) DeleteFunction(ctx context.Context, app, name string) error {
 	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name), nil, nil, true)
 }
@@ -289,7 +317,7 @@ func (c *Client) Warm(ctx context.Context, app, name string, version uint64, in 
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10)+"/warm", in, &out, true)
 }
 
-// DeleteVersion deletes a version that no alias points to.
+// DeleteVersion deletes a version that no alias points to and no open execution runs on.
 func (c *Client) DeleteVersion(ctx context.Context, app, name string, version uint64) error {
 	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10), nil, nil, true)
 }

@@ -30,8 +30,9 @@ type Storage interface {
 // Apps serves apps and their limits.
 // It is safe for concurrent use. api.Config documents its fields.
 type Apps struct {
-	Control rest.Control
-	Storage Storage
+	Control    rest.Control
+	Storage    Storage
+	Executions Executions
 	// Connector is nil if the node has no events.
 	Connector Connector
 }
@@ -43,7 +44,7 @@ func (s *Apps) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/apps", Action: auth.Read, On: rest.OnVisible, Handle: s.list, Out: wire.List[wire.App]{}, Params: "consistent"},
 		// DeleteApp deletes an app with its functions, triggers, data, limits and tokens. It needs an admin, or a
 		// deploy token for a prefix of apps.
-		{Method: "DELETE", Path: "/v1/apps/{app}", Action: auth.Admin, On: rest.OnPreview, Handle: s.remove},
+		{Method: "DELETE", Path: "/v1/apps/{app}", Action: auth.Admin, On: rest.OnPreview, Handle: s.remove, Params: "executions"},
 		// PutLimits sets the limits of an app.
 		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits, In: wire.Limits{}, Params: "If-Match"},
 		// NetworkRules returns the network rules for all apps.
@@ -133,6 +134,9 @@ func (s *Apps) remove(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := s.Executions.checkDeletion(c, view, ""); err != nil {
+		return err
+	}
 	if err := deleteAndRelease(c, s.Connector, view, "", func() error { return s.removeAll(c, app, view.AppDeletions(app)) }); err != nil {
 		return err
 	}
@@ -143,6 +147,12 @@ func (s *Apps) removeAll(c *rest.Request, app state.AppName, commands []*cluster
 	c.AuditDetail("with all its data")
 	for _, cmd := range commands {
 		if _, err := c.Propose(cmd); err != nil && rest.FailureOf(err).Code != wire.CodeNotFound {
+			return err
+		}
+	}
+	if engine := s.Executions.Engine; engine != nil { // executions of other apps may be waiting for these
+		rest.SetReadDeadline(c.W, time.Time{})
+		if err := engine.Reconcile(c.R.Context(), string(app)); err != nil {
 			return err
 		}
 	}

@@ -67,6 +67,7 @@ type Functions struct {
 	Health      Health
 	Activity    Activity
 	Events      Broker
+	Executions  Executions
 	MaxCode     int64
 	BodyTimeout time.Duration
 	Clock       clock.Clock
@@ -102,8 +103,8 @@ func (s *Functions) Routes() []rest.Route {
 		},
 		// Function describes a function.
 		{Method: "GET", Path: function, Action: auth.Read, Handle: s.describe, Out: wire.Function{}, Params: "consistent"},
-		// DeleteFunction deletes a function with its versions and aliases. It fails if a trigger uses the function.
-		{Method: "DELETE", Path: function, Action: auth.Deploy, Handle: s.deleteFunction, Params: "triggers"},
+		// DeleteFunction deletes a function with its versions and aliases. It fails if a trigger or an open execution uses it.
+		{Method: "DELETE", Path: function, Action: auth.Deploy, Handle: s.deleteFunction, Params: "triggers executions"},
 		// Versions lists the versions of a function, oldest first.
 		{Method: "GET", Path: function + "/versions", Action: auth.Read, Handle: s.listVersions, Out: wire.List[wire.Version]{}, Params: "consistent"},
 		// Version describes a version.
@@ -119,7 +120,7 @@ func (s *Functions) Routes() []rest.Route {
 			Method: "POST", Path: function + "/versions/{version}/warm", Action: auth.Deploy, Unaudited: true, Handle: s.warmVersion,
 			In: wire.WarmRequest{}, Out: wire.WarmReport{}, Params: "consistent",
 		},
-		// DeleteVersion deletes a version that no alias points to.
+		// DeleteVersion deletes a version that no alias points to and no open execution runs on.
 		{Method: "DELETE", Path: function + "/versions/{version}", Action: auth.Deploy, Handle: s.deleteVersion},
 		// Suggest suggests a function's permissions and network list from what it has used.
 		{Method: "GET", Path: function + "/permissions", Action: auth.Read, Handle: s.suggest, Out: wire.Suggestion{}, Params: "since"},
@@ -210,8 +211,14 @@ func (s *Functions) describe(c *rest.Request) error {
 // deleteFunction serves DELETE on a function.
 func (s *Functions) deleteFunction(c *rest.Request) error {
 	key := state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(c.R.PathValue("name"))}
-	triggers := slices.Collect(s.Control.View().FunctionTriggers(key))
-	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	} else if err := s.Executions.checkDeletion(c, view, string(key.Name)); err != nil {
+		return err
+	}
+	triggers := slices.Collect(view.FunctionTriggers(key))
+	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{
 		App: string(rest.AppOf(c.R)), Name: c.R.PathValue("name"), WithTriggers: withTriggers(c),
 	}}})
 	if err != nil {
@@ -220,6 +227,7 @@ func (s *Functions) deleteFunction(c *rest.Request) error {
 	if len(triggers) > 0 {
 		updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteTxn(triggers...))
 	}
+	s.Executions.reconcile(c, view, string(key.Name))
 	return c.NoContent()
 }
 
@@ -313,9 +321,17 @@ func (s *Functions) deleteVersion(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteVersion{DeleteVersion: &clusterpb.DeleteVersion{
-		Version: &clusterpb.VersionRef{App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), Version: uint64(n)},
-	}}})
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	}
+	key := state.VersionKey{App: rest.AppOf(c.R), Function: state.FunctionName(c.R.PathValue("name")), Number: n}
+	err = s.Executions.ifUnused(c, view, key, func() error {
+		_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteVersion{DeleteVersion: &clusterpb.DeleteVersion{
+			Version: &clusterpb.VersionRef{App: string(key.App), Function: string(key.Function), Version: uint64(n)},
+		}}})
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
@@ -181,7 +182,7 @@ func (p *planner) removeRest(spec *AppSpec, used map[string]bool) {
 		if _, kept := spec.Functions[string(f.Name)]; kept {
 			continue
 		}
-		deletes := p.backlog(events.KindAsync, string(f.Name))
+		deletes := p.unfinished(f)
 		if !slices.Contains(p.view.CurrentRelease(p.app).GetDeclared(), string(f.Name)) { // the file may be meant for another app
 			deletes = strings.TrimSuffix("function "+f.Key().String()+", which was deployed on its own, and "+deletes, ", and ")
 		} else if !slices.Contains(p.view.Pinned(f.Key()), f.Alias(state.Live).Version) { // no rollback could bring it back
@@ -204,6 +205,17 @@ func (p *planner) removeRest(spec *AppSpec, used map[string]bool) {
 func (p *planner) removeFunction(f *state.Function, deletes string) {
 	p.op.Versions = append(p.op.Versions, &clusterpb.LiveVersion{Function: string(f.Name)})
 	p.step(PlanStep{Action: "removed", Kind: "function", Name: string(f.Name), Deletes: deletes}, "")
+}
+
+// unfinished describes the calls and executions that are lost with a function, or returns "" if there are none.
+func (p *planner) unfinished(f *state.Function) string {
+	open, err := p.Executions.open(p.c, p.view, durable.Query{Function: string(f.Name)})
+	p.fail(err)
+	backlog := p.backlog(events.KindAsync, string(f.Name))
+	if open != "" && backlog != "" {
+		return open + ", and " + backlog
+	}
+	return open + backlog
 }
 
 // unprocessed describes what is lost with a trigger. One with a subscription can get an event at any
@@ -528,7 +540,7 @@ func (p *planner) rollback(number uint64) error {
 	for _, f := range p.view.Functions(p.app) {
 		if needed[string(f.Name)] {
 			continue
-		} else if backlog := p.backlog(events.KindAsync, string(f.Name)); backlog != "" || len(p.view.Pinned(f.Key())) == 0 {
+		} else if backlog := p.unfinished(f); backlog != "" || len(p.view.Pinned(f.Key())) == 0 {
 			p.out.Warnings = append(p.out.Warnings, fmt.Sprintf("function %s stays, because removing it would lose %s", f.Name, cmp.Or(backlog, "its code")))
 		} else {
 			p.removeFunction(f, "")
@@ -586,6 +598,13 @@ func (p *planner) verify() error {
 	var err error
 	if p.after, _, err = view.Simulate(&clusterpb.Command{Op: &clusterpb.Command_CommitRelease{CommitRelease: op}}); err != nil {
 		return err
+	}
+	for _, t := range p.after.Triggers(p.app) { // a function may become durable while its triggers stay the same
+		for _, warning := range durableWarnings(p.after, t) {
+			if only := p.op.GetFunction(); only == "" || only == t.GetFunction() {
+				p.out.Warnings = append(p.out.Warnings, "trigger "+t.GetName()+": "+warning)
+			}
+		}
 	}
 	for _, put := range p.op.GetPuts() {
 		r, engines := put.GetResource(), p.Triggers.Connector

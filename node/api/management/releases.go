@@ -33,8 +33,9 @@ const (
 // Releases plans, commits and rolls back the changes of whole apps. It is safe for concurrent use.
 type Releases struct {
 	// Triggers provides the event system, the domains and the connections.
-	Triggers *Triggers
-	Deployer *deploy.Deployer
+	Triggers   *Triggers
+	Deployer   *deploy.Deployer
+	Executions Executions
 }
 
 // AppSpec is what an app should consist of. A release removes the functions, triggers and sources
@@ -298,6 +299,9 @@ func (s *Releases) commit(p *planner) error {
 	}
 	if err := propose(); err != nil {
 		return err
+	}
+	if slices.ContainsFunc(p.op.GetVersions(), func(v *clusterpb.LiveVersion) bool { return v.GetVersion() == 0 }) {
+		s.Executions.reconcile(c, p.view, "")
 	}
 	for _, key := range p.captures {
 		revision := p.view.Source(key).GetRevision()

@@ -3,6 +3,7 @@ package management
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -201,7 +202,7 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 	if old := view.Trigger(state.AppName(out.App), out.Name); old != nil {
 		out.Created = triggerView(old, s.Clock.Now()).Created
 	}
-	out.Warnings = append(trigger.Warnings(view, t), s.begin(c.R.Context(), t, out.Revision)...)
+	out.Warnings = slices.Concat(trigger.Warnings(view, t), durableWarnings(view, t), s.begin(c.R.Context(), t, out.Revision))
 	updateSubscriptions(c, s.Events, s.Logger, trigger.ChangeTxn(view.Trigger(state.AppName(out.App), out.Name), t))
 	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
 	return c.Reply(http.StatusOK, out)

@@ -92,8 +92,8 @@ func actionOf(r *http.Request) audit.Action {
 			names = append(names, value)
 		}
 	}
-	if len(names) == 1 { // two are a kind and a name
-		names = []string{strings.TrimSuffix(parts[0], "s"), names[0]}
+	if len(names) == 1 || len(names) == 2 && parts[0] == "executions" { // elsewhere, two are a kind and a name
+		names = append([]string{strings.TrimSuffix(parts[0], "s")}, names...)
 	}
 	a.Object = cmp.Or(strings.Join(names, "/"), a.Object)
 	switch last := parts[len(parts)-1]; {

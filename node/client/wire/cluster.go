@@ -108,6 +108,8 @@ type Status struct {
 	// Problems lists what is wrong, the most urgent first. Warnings has the same as lines of text.
 	Problems []Alert  `json:"problems,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
+	// Notes mention what is no problem of the cluster, such as a durable execution that has failed.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // BlobStoreStatus describes the cluster's S3 store. The figures are sums over the nodes.

@@ -1,0 +1,236 @@
+package management
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/durable"
+	"github.com/covey-dev/covey/events/durable/durablepb"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	// maxAnswer has room for a callback's result of 1 MiB, however JSON escapes it.
+	maxAnswer = 7 << 20
+	// reconcileTimeout bounds how long a deletion waits for its executions to stop. The leader stops the rest.
+	reconcileTimeout = 20 * time.Second
+)
+
+// Executions serves durable executions, and guards the deletions that would stop them. It is safe for concurrent use.
+type Executions struct {
+	// Engine is nil if the node has no events.
+	Engine *durable.Engine
+}
+
+// Routes lists the endpoints that s serves.
+func (s Executions) Routes() []rest.Route {
+	const execution = "/v1/apps/{app}/executions/{name}/{execution}"
+	routes := []rest.Route{
+		// Executions lists an app's durable executions, newest first.
+		{Method: "GET", Path: "/v1/apps/{app}/executions", Action: auth.Read, Handle: s.list, Out: wire.Executions{}, Params: "function execution-status open marker max"},
+		// Execution describes an execution, with a timeline of its latest events. Inputs, results and callback IDs
+		// also need the invoke scope.
+		{Method: "GET", Path: execution, Action: auth.Read, Handle: s.show, Out: wire.ExecutionDetail{}, Params: "marker max"},
+		// StopExecution ends an execution, unless it has ended. It does not interrupt a running step.
+		{Method: "POST", Path: execution + "/stop", Action: auth.Deploy, Handle: s.change(durable.Stopped), In: wire.ExecutionChange{}, Out: wire.Execution{}},
+		// PauseExecution stops invoking the function for an open execution. Its timers and callbacks go on.
+		{Method: "POST", Path: execution + "/pause", Action: auth.Deploy, Handle: s.change(durable.Paused), In: wire.ExecutionChange{}, Out: wire.Execution{}},
+		// ResumeExecution continues a paused execution.
+		{Method: "POST", Path: execution + "/resume", Action: auth.Deploy, Handle: s.change(durable.Running), In: wire.ExecutionChange{}, Out: wire.Execution{}},
+		// DeleteExecution deletes an execution that has ended, which frees its name.
+		{Method: "DELETE", Path: execution, Action: auth.Deploy, Handle: s.remove},
+		// AnswerCallback answers a callback. It fails with 409 unless an execution waits for it.
+		{Method: "POST", Path: "/v1/apps/{app}/callbacks", Action: auth.Invoke, Handle: s.answer, In: wire.CallbackAnswer{}, Once: true},
+	}
+	if s.Engine == nil {
+		for i := range routes {
+			routes[i].Handle = func(*rest.Request) error { return rest.ErrNoEvents }
+		}
+	}
+	return routes
+}
+
+func pagingOf(c *rest.Request) (durable.Paging, error) {
+	n, err := strconv.ParseUint(cmp.Or(c.R.URL.Query().Get("max"), "0"), 10, 31)
+	if err != nil {
+		return durable.Paging{}, rest.BadRequest("max must be a positive number")
+	}
+	return durable.Paging{Marker: c.R.URL.Query().Get("marker"), Limit: int(n)}, nil
+}
+
+func (s Executions) list(c *rest.Request) (err error) {
+	in := c.R.URL.Query()
+	q := durable.Query{Function: in.Get("function"), Status: strings.ToUpper(in.Get("status")), Open: in.Get("open") == "true"}
+	if q.Paging, err = pagingOf(c); err != nil {
+		return err
+	} else if q.Status != "" && !slices.Contains(durable.Statuses(), q.Status) {
+		return rest.BadRequest("the status must be one of " + strings.ToLower(strings.Join(durable.Statuses(), ", ")))
+	}
+	out, err := s.page(c, q)
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+func (s Executions) page(c *rest.Request, q durable.Query) (*wire.Executions, error) {
+	found, next, err := s.Engine.List(c.R.Context(), string(rest.AppOf(c.R)), q)
+	out := &wire.Executions{Items: []wire.Execution{}, Next: next}
+	for _, x := range found {
+		out.Items = append(out.Items, executionView(x))
+	}
+	return out, err
+}
+
+// find returns the execution in the request's path.
+func (s Executions) find(c *rest.Request) (durable.Ref, error) {
+	app, function, name := string(rest.AppOf(c.R)), c.R.PathValue("name"), c.R.PathValue("execution")
+	x, err := s.Engine.Find(c.R.Context(), app, function, name)
+	if errors.Is(err, durable.ErrNotFound) {
+		err = rest.NotFound(fmt.Sprintf("%s/%s has no execution %s, or its retention has passed; see `covey execution list`", app, function, name))
+	}
+	return durable.RefOf(x), err
+}
+
+// change returns the handler that gives an execution a status.
+func (s Executions) change(status string) func(*rest.Request) error {
+	return func(c *rest.Request) error {
+		var in wire.ExecutionChange
+		if err := c.Decode(&in); err != nil {
+			return err
+		}
+		var x *durablepb.Execution
+		ref, err := s.find(c)
+		switch ctx := c.R.Context(); {
+		case err != nil:
+		case status == durable.Stopped:
+			x, err = s.Engine.Stop(ctx, ref, &durable.Failure{Type: "Stopped", Message: in.Reason})
+		case status == durable.Paused:
+			x, err = s.Engine.Pause(ctx, ref, in.Reason, in.PauseTimeout)
+		default:
+			x, err = s.Engine.Resume(ctx, ref, in.Reason)
+		}
+		if err != nil {
+			return err
+		}
+		c.AuditDetail("status=" + strings.ToLower(x.Status))
+		return c.Reply(http.StatusOK, executionView(x))
+	}
+}
+
+func (s Executions) remove(c *rest.Request) error {
+	if ref, err := s.find(c); err != nil {
+		return err
+	} else if err := s.Engine.Delete(c.R.Context(), ref); err != nil {
+		return err
+	}
+	c.AuditDetail("with its history")
+	return c.NoContent()
+}
+
+func (s Executions) answer(c *rest.Request) error {
+	var in wire.CallbackAnswer
+	if err := c.DecodeUpTo(&in, maxAnswer); err != nil {
+		return err
+	}
+	answer := durable.Answer{Result: []byte(in.Result), Heartbeat: in.Heartbeat}
+	switch ref, err := durable.ParseCallback(in.ID); {
+	case err != nil:
+		return err
+	case ref.App != string(rest.AppOf(c.R)): // the router has only authorized the path
+		return rest.NotFound("the callback belongs to app " + ref.App)
+	case in.Result != "" && in.Error != "", in.Heartbeat && (in.Result != "" || in.Error != ""):
+		return rest.BadRequest("an answer has only one of a result, an error and a heartbeat")
+	case in.Error != "":
+		answer.Failure = &durable.Failure{Message: in.Error}
+	}
+	if err := s.Engine.Callback(c.R.Context(), in.ID, answer); err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+// possible reports whether a function, or with "" any of the request's app, can have open executions.
+// Deleting the others does not depend on the events group.
+func (s Executions) possible(c *rest.Request, view *state.View, function string) bool {
+	return s.Engine != nil && slices.ContainsFunc(view.StoredFunctions(rest.AppOf(c.R)), func(f *state.Function) bool {
+		return (function == "" || function == string(f.Name)) && slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return v.Config.GetDurable() })
+	})
+}
+
+// open names the open executions that match q, or returns "" if there are none.
+func (s Executions) open(c *rest.Request, view *state.View, q durable.Query) (string, error) {
+	if q.Open = true; !s.possible(c, view, q.Function) {
+		return "", nil
+	}
+	page, err := s.page(c, q)
+	if err != nil {
+		return "", fmt.Errorf("look for open executions: %w", err)
+	}
+	return page.OpenNames(), nil
+}
+
+// checkDeletion refuses to delete a function, or with "" an app, that has open executions, unless the request confirms it.
+func (s Executions) checkDeletion(c *rest.Request, view *state.View, function string) error {
+	if c.R.URL.Query().Get("executions") == "true" {
+		return nil
+	}
+	names, err := s.open(c, view, durable.Query{Function: function})
+	if names != "" {
+		return rest.Error(http.StatusConflict, wire.CodeConflict, "nothing was deleted, because this would stop "+names+"; delete again, and confirm it (in the API, with executions=true)")
+	}
+	return err
+}
+
+// reconcile stops the executions of what the request has deleted. before is the state that still had it.
+func (s Executions) reconcile(c *rest.Request, before *state.View, function string) {
+	if !s.possible(c, before, function) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.R.Context()), reconcileTimeout)
+	defer cancel()
+	if err := s.Engine.Reconcile(ctx, string(rest.AppOf(c.R))); err != nil {
+		c.W.Header().Set(wire.HeaderWarning, "the leader will stop the remaining executions in the background: "+rest.FailureOf(err).Detail)
+	}
+}
+
+// ifUnused calls remove to delete a version, unless open executions run on it.
+func (s Executions) ifUnused(c *rest.Request, view *state.View, key state.VersionKey, remove func() error) error {
+	if v := view.Version(key); s.Engine == nil || v == nil || !v.Config.GetDurable() {
+		return remove()
+	}
+	err := s.Engine.IfUnused(c.R.Context(), key, func(ctx context.Context) error {
+		defer func(r *http.Request) { c.R = r }(c.R)
+		c.R = c.R.WithContext(ctx) // the proposal must end while the version still refuses new executions
+		return remove()
+	})
+	if !errors.Is(err, durable.ErrInUse) {
+		return err
+	}
+	names, _ := s.open(c, view, durable.Query{Function: string(key.Function), Version: uint64(key.Number)}) // it is refused either way
+	return rest.Error(http.StatusConflict, wire.CodeConflict,
+		fmt.Sprintf("%s is needed by %s; wait, or use `covey execution stop`", key, cmp.Or(names, "open executions")))
+}
+
+// durableWarnings describes the settings of a trigger that do less than they seem to for a durable function.
+func durableWarnings(view *state.View, t *clusterpb.Trigger) (all []string) {
+	some, _ := view.Durable(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier())
+	if some && (t.GetOnSuccess() != nil || t.GetOnFailure() != nil) {
+		all = append(all, "onSuccess and onFailure only report whether an execution has started; send its outcome from a step")
+	}
+	if some && t.GetSchedule().GetNoOverlap() {
+		all = append(all, "noOverlap does not keep executions apart, because a run counts as finished once its execution has started")
+	}
+	return all
+}
