@@ -483,7 +483,7 @@ func (n *Node) openInspector(context.Context) error {
 		Name: n.cfg.Name, Build: n.cfg.Build, DataDir: n.cfg.DataDir, BlobCache: n.cfg.BlobCache,
 		Network: n.networkMode(), ACME: n.domains.acme != nil, Draining: n.draining.Load, Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote,
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Connections: n.connected.Manager, Certificates: n.domains.certificates,
-		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(),
+		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(), Durable: n.durable,
 		Records: n.records, History: n.history, Journal: n.journal, Access: n.access, Logger: n.log,
 	})
 	n.instances = deploy.NewInstances(deploy.Config{

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -46,6 +47,7 @@ type Config struct {
 
 	Cluster      *cluster.Cluster
 	Events       *broker.Broker
+	Durable      *durable.Engine
 	Blobs        *clusterstore.Store
 	Connections  *connector.Manager
 	Certificates *certs.Store

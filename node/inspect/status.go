@@ -142,7 +142,7 @@ func (in *Inspector) Status(ctx context.Context) wire.Status {
 	ctx, cancel := context.WithTimeout(ctx, query.Timeout)
 	defer cancel()
 	var nodes []query.Result[nodeStatus]
-	var connections, failing []wire.Alert
+	var connections, failing, stalled []wire.Alert
 	var asking sync.WaitGroup
 	asking.Go(func() { in.quorums(ctx, &s) })
 	asking.Go(func() { nodes = in.status.Live(ctx, padding()) })
@@ -150,10 +150,11 @@ func (in *Inspector) Status(ctx context.Context) wire.Status {
 	asking.Go(func() { blobs = in.copies(ctx) })
 	asking.Go(func() { connections = in.connectionProblems(ctx) })
 	asking.Go(func() { failing = in.failingVersions(ctx) })
+	asking.Go(func() { stalled, s.Notes = in.executionProblems(ctx) })
 	_, err := in.cluster.Consistent(ctx)
 	asking.Wait()
 	s.Quorum, s.BlobStore = err == nil, in.sumBlobStore(nodes)
-	s.Problems = in.problems(&s, slices.Concat(blobs.addTo(&s, view), in.silentNodes(nodes), nodeProblems(nodes), failing, connections))
+	s.Problems = in.problems(&s, slices.Concat(blobs.addTo(&s, view), in.silentNodes(nodes), nodeProblems(nodes), failing, connections, stalled))
 	slices.SortStableFunc(s.Problems, func(a, b wire.Alert) int { return strings.Compare(a.Severity, b.Severity) }) // critical first
 	for _, p := range s.Problems {
 		s.Warnings = append(s.Warnings, p.String())
