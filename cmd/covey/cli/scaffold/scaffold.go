@@ -37,9 +37,9 @@ func sdkOf(template string) string {
 	switch template {
 	case manifest.Go, manifest.Plugin:
 		return manifest.Go
-	case manifest.NodeJS, "typescript":
+	case manifest.NodeJS, "typescript", "durable-ts":
 		return manifest.NodeJS
-	case manifest.Python, App:
+	case manifest.Python, App, "durable":
 		return manifest.Python
 	}
 	return ""
@@ -72,6 +72,8 @@ func Templates() []Template {
 		{manifest.HTTP, "a web server that listens on $PORT, in Python", nil, []string{"python3", "-m", "unittest"}},
 		{manifest.Wasm, "a WebAssembly module (WASI), in Go", nil, []string{"go", "test", "./..."}},
 		{manifest.Plugin, "a go-plugin gRPC plugin, in Go", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}},
+		{"durable", "a durable function in Python: steps, and a wait between them", nil, []string{"python3", "-m", "unittest"}},
+		{"durable-ts", "the same in TypeScript", []string{"npm", "install"}, []string{"npm", "test"}},
 		{App, "a whole app in Python: two functions, routes, a queue and a table", nil, []string{"python3", "-m", "unittest"}},
 	}
 }
