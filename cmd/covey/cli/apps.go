@@ -139,13 +139,17 @@ that are confined to it. This cannot be undone. If it is interrupted, run it aga
 	}
 	confirm := g.confirmation(cmd)
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if err := confirm("delete app %s with all its functions and data", args[0]); err != nil {
+		remove, stops := c.DeleteApp, alsoStops(cmd.Context(), c, args[0], "")
+		if stops != "" {
+			remove = c.DeleteAppWithExecutions
+		}
+		if err := confirm("delete app %s with all its functions and data%s", args[0], stops); err != nil {
 			return err
 		}
-		if err := c.DeleteApp(cmd.Context(), args[0]); err != nil {
+		if err := remove(cmd.Context(), args[0]); err != nil {
 			return fmt.Errorf("delete app %s: %w", args[0], err)
 		}
-		g.say("deleted app %s", args[0])
+		g.say("deleted app %s%s", args[0], stops)
 		return nil
 	})
 	return cmd

@@ -41,7 +41,7 @@ func backupScheduleCommand(sess *session) *cobra.Command {
 
 func createBackupScheduleCommand(sess *session) *cobra.Command {
 	var in wire.BackupSchedule
-	var every time.Duration
+	every := 24 * time.Hour
 	cmd := &cobra.Command{
 		Use: "create DESTINATION", Short: "Back up now and then regularly, to a directory or an S3 store",
 		Long: `Test DESTINATION, replace the cluster's backup schedule, and start a backup. The cluster reads
@@ -66,7 +66,7 @@ To be able to restore secrets, variables and access keys, give a --recipient.`,
 			return showBackups(sess, backups)
 		}),
 	}
-	cmd.Flags().DurationVar(&every, "every", 24*time.Hour, "time between two backups")
+	cmd.Flags().Var((*ageValue)(&every), "every", "time between two backups")
 	cmd.Flags().IntVar(&in.Keep, "keep", 7, "number of complete backups to keep")
 	cmd.Flags().StringVar(&in.Node, "node", "", "node that writes the backups")
 	recipientFlag(cmd, &in.Recipients)

@@ -46,7 +46,7 @@ event in the app. ID is any of its names. The token needs the admin scope.`,
 		Example: "  covey advisories exception create CVE-2021-23337 --app shop --expires 30d --reason unreachable",
 		Args:    exactly(1, "ID"),
 	}
-	reason := cmd.Flags().String("reason", "", "why the vulnerability is acceptable (required)")
+	reason := cmd.Flags().String("reason", "", "the reason to record (why the vulnerability is acceptable; required)")
 	until := cmd.Flags().String("expires", "", "expiry within a year, as days (30d) or as YYYY-MM-DD (required)")
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		expires, _ := time.ParseInLocation(time.DateOnly, *until, time.Local)

@@ -128,6 +128,24 @@ func (v *timeValue) Set(text string) error {
 	return nil
 }
 
+// ageValue is a flag that takes a duration, which may begin with days.
+type ageValue time.Duration
+
+func (v *ageValue) String() string {
+	if *v == 0 {
+		return "0" // the help then shows no default
+	}
+	return time.Duration(*v).String()
+}
+
+func (*ageValue) Type() string { return "duration" }
+
+func (v *ageValue) Set(text string) error {
+	d, err := clock.ParseAge(text)
+	*v = ageValue(d)
+	return err
+}
+
 // bytesValue is a flag that takes "64MiB", "64M", "1GiB" or plain bytes.
 type bytesValue uint64
 
@@ -159,10 +177,14 @@ type payloadFlags struct {
 
 func (in *payloadFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVarP(&in.data, "data", "d", "", "the payload")
-	f.StringVarP(&in.file, "file", "f", "", "file that contains the payload, or - for standard input")
+	in.registerBody(cmd)
 	f.StringVar(&in.contentType, "content-type", "", "media type of the payload")
 	f.StringArrayVar(&in.attributes, "attribute", nil, "metadata to send with the payload (`NAME=VALUE`, repeatable)")
+}
+
+func (in *payloadFlags) registerBody(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&in.data, "data", "d", "", "the payload")
+	cmd.Flags().StringVarP(&in.file, "file", "f", "", "file that contains the payload, or - for standard input")
 }
 
 // read returns the payload and its media type.

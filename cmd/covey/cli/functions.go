@@ -168,32 +168,42 @@ func (g functionCommands) deleteCommand() *cobra.Command {
 		Use: "delete [APP/]NAME[:VERSION]", Short: "Delete a function or one of its versions",
 		Example: "  covey function delete hello\n  covey function delete hello:3",
 		Args:    exactly(1, "NAME"),
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, name, qualifier, err := g.target(args[0])
-			if err != nil {
-				return err
-			}
-			switch {
-			case qualifier == "" && triggers:
-				err = c.DeleteFunctionWithTriggers(cmd.Context(), app, name)
-			case qualifier == "":
-				err = c.DeleteFunction(cmd.Context(), app, name)
-			default:
-				version, bad := strconv.ParseUint(qualifier, 10, 64)
-				if bad != nil {
-					return usagef("%q is not a version; to delete an alias, use covey alias delete", qualifier)
-				}
-				err = c.DeleteVersion(cmd.Context(), app, name, version)
-			}
-			if err != nil {
-				return fmt.Errorf("delete %s: %w", args[0], err)
-			}
-			g.say("deleted %s", args[0])
-			return nil
-		}),
 	}
+	confirm := g.confirmation(cmd)
+	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		app, name, qualifier, err := g.target(args[0])
+		if err != nil {
+			return err
+		}
+		var stops string
+		if qualifier == "" {
+			stops = alsoStops(cmd.Context(), c, app, name)
+		}
+		if err := confirm("delete function %s%s", args[0], stops); err != nil {
+			return err
+		}
+		switch {
+		case stops != "":
+			err = c.DeleteFunctionWithExecutions(cmd.Context(), app, name, triggers)
+		case qualifier == "" && triggers:
+			err = c.DeleteFunctionWithTriggers(cmd.Context(), app, name)
+		case qualifier == "":
+			err = c.DeleteFunction(cmd.Context(), app, name)
+		default:
+			version, bad := strconv.ParseUint(qualifier, 10, 64)
+			if bad != nil {
+				return usagef("%q is not a version; to delete an alias, use covey alias delete", qualifier)
+			}
+			err = c.DeleteVersion(cmd.Context(), app, name, version)
+		}
+		if err != nil {
+			return fmt.Errorf("delete %s: %w", args[0], err)
+		}
+		g.say("deleted %s%s", args[0], stops)
+		return nil
+	})
 	cmd.Flags().BoolVar(&triggers, "triggers", false, "also delete the triggers that depend on it")
-	return g.destructive(cmd, "delete function %s")
+	return cmd
 }
 
 // showShares prints how the concurrency limit is divided among the nodes.

@@ -105,7 +105,7 @@ func (g itemCommands) putCommand() *cobra.Command {
 		})
 	writeFlags(cmd, &w)
 	cmd.Flags().BoolVar(&w.New, "if-absent", false, "fail if the item already exists")
-	cmd.Flags().DurationVar(&w.TTL, "ttl", 0, "time until it expires (default the table's setting)")
+	cmd.Flags().Var((*ageValue)(&w.TTL), "ttl", "time until it expires (default the table's setting)")
 	return cmd
 }
 

@@ -54,7 +54,7 @@ standard input. When the command succeeds, a majority of the voters has stored i
 	f.StringVar(&p.source, "source", "", "producer of the event, as a URI reference")
 	f.StringVar(&p.subject, "subject", "", "subject of the event")
 	if kind == "queue" {
-		f.DurationVar(&p.delay, "delay", 0, "how long to delay the delivery of a new message (default the queue's setting)")
+		f.Var((*ageValue)(&p.delay), "delay", "how long to delay the delivery of a new message (default the queue's setting)")
 	}
 	return cmd
 }

@@ -95,6 +95,9 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	for _, p := range s.Problems {
 		t.row(p.Severity, p.String())
 	}
+	for _, note := range s.Notes {
+		t.row("note", note)
+	}
 	return t.write(g.env.Stdout)
 }
 

@@ -261,6 +261,12 @@ func (f *localFunction) update(ctx context.Context) (err error) {
 			_ = r.c.DeleteVersion(ctx, f.app, name, old) // only to stop its instances sooner
 		}
 	}
+	if view := f.runner.Node.Cluster().View(); f.versions == nil && !f.once && slices.ContainsFunc(view.Functions(state.AppName(f.app)), func(fn *state.Function) bool {
+		durable, _ := view.Durable(fn.App, fn.Name, "")
+		return durable
+	}) {
+		f.say("to use `covey execution` in another terminal: export COVEY_ADDR=http://%s COVEY_TOKEN=%s", f.runner.Node.APIAddr(), f.runner.Token)
+	}
 	f.versions = r.plan.Versions
 	return nil
 }

@@ -90,7 +90,7 @@ is invoke.`,
 	f.StringVar(&in.kind, "kind", wire.KindAPI, "kind of token: api, join or aws-key")
 	f.StringSliceVar(&in.scopes, "scope", nil, "scopes of an API token or access key: read, invoke, deploy, admin")
 	f.StringVar(&in.app, "only-app", "", "restrict the API token or access key to this app, or an API token to the apps PREFIX*")
-	f.DurationVar(&in.ttl, "ttl", 0, "time until it expires (default 90 days, or 1 hour for a join token)")
+	f.Var((*ageValue)(&in.ttl), "ttl", "time until it expires (default 90 days, or 1 hour for a join token)")
 	f.BoolVar(&in.forever, "forever", false, "create an API token or access key that never expires")
 	f.IntVar(&in.uses, "uses", 0, "number of nodes that can use the join token (default 1)")
 	f.StringVar(&in.description, "description", "", "free-form description")
