@@ -34,6 +34,9 @@ printed() { retry grep -oP "$1" "$log"; }
 # use_dev pastes the export lines of covey dev.
 use_dev() { eval "$(printed '^export COVEY_ADDR.*' && printed '^export COVEY_TOKEN.*')"; }
 
+# wheels NAME takes the place of PyPI, with a directory from scripts/install-test-deps.
+wheels() { export PIP_NO_INDEX=1 UV_OFFLINE=1 {PIP,UV}_FIND_LINKS=/usr/local/share/covey-test/$1; }
+
 # machine N moves to another machine, with its own address and data directory.
 machine() {
 	unset COVEY_ADDR COVEY_TOKEN
