@@ -70,6 +70,10 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 	} else if inv.GetRequestId() != requestID {
 		return errSuperseded
 	}
+	if inv.Revoked && out.Status == Failed {
+		// The JavaScript SDK goes on without a token, and takes the next refusal as final. A real failure recurs in the replay.
+		out = output{Status: Pending}
+	}
 	if failure == nil && out.Status == Pending && !c.head.Runnable && !slices.ContainsFunc(c.operations, Waits) {
 		failure = &Failure{Type: "InvalidParameterValueException", Message: "Cannot return PENDING status with no pending operations."}
 	}
