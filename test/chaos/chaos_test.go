@@ -73,6 +73,8 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	cl := c.client(c.nodes...)
 	c.deploy(cl, functions.path)
 	schedules, ledgers := c.schedules(cl), c.ledgers(cl)
+	money := newBank(c, functions.path+"-bank")
+	money.open(length)
 
 	l := startLoad(c, cl, seed)
 	defer l.finish()
@@ -101,7 +103,9 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	for _, l := range ledgers {
 		l.audit(c)
 	}
+	money.audit()
 	c.checkData(cl)
+	money.checkTimers()
 	if n := j.faults["destroy"]; length >= 10*time.Minute && n < minDestroyed && os.Getenv("COVEY_CHAOS_FAULTS") == "" {
 		t.Errorf("only %d disks were destroyed", n)
 	}

@@ -46,7 +46,7 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: newNetwork(t, netip.AddrFrom4([4]byte{10, 99, 0, 1})), journal: j, bin: t.TempDir(), logs: logs}
 	c.voters, c.spoiledBlobs = 3, map[string]bool{}
-	if err := errors.Join(buildSkewable(c.bin), testenv.Build(c.bin, "test/chaos/subscriber")); err != nil {
+	if err := errors.Join(buildSkewable(c.bin), testenv.Build(c.bin, "test/chaos/subscriber", "test/fixtures/durable")); err != nil {
 		t.Fatal(err)
 	}
 	for i := range n {
