@@ -196,6 +196,7 @@ func (b *bench) steps() []step {
 		{name: "growth", nodes: 1, run: b.growth},
 		{name: "repair", nodes: 1, run: b.repair},
 		{name: "events alone", nodes: 1, run: func(ctx context.Context) error { return b.accepted(ctx, "on one node") }},
+		{name: "durable", nodes: 3, run: b.durable},
 		{name: "starts web", nodes: 1, run: b.webColds},
 		{name: "starts", run: b.starts},
 		{name: "cluster spread", run: b.spread},

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"os"
+	"path"
 	"sync"
 	"time"
 
@@ -25,6 +26,8 @@ type order struct {
 	GrowAt, GrowMiB int64
 	// The call waits for MS milliseconds, but not beyond Until, if that is set.
 	MS, Until int64
+	// These are set in the event of a durable execution.
+	DurableExecutionArn, CheckpointToken string
 }
 
 type receipt struct {
@@ -48,6 +51,9 @@ func main() {
 
 func (h *handler) handle(ctx context.Context, o order) (receipt, error) {
 	r := receipt{Start: time.Now().UnixMilli(), Node: covey.FromContext(ctx).Node}
+	if o.CheckpointToken != "" {
+		return r, lend(ctx, o)
+	}
 	if o.FailOn != "" && o.FailOn == r.Node {
 		return r, errors.New("this node cannot reach the database")
 	}
@@ -69,4 +75,16 @@ func (h *handler) handle(ctx context.Context, o order) (receipt, error) {
 	time.Sleep(time.Duration(o.MS) * time.Millisecond)
 	r.End = time.Now().UnixMilli()
 	return r, nil
+}
+
+// lend stores the event under its execution's name, so that the benchmark can checkpoint in the
+// function's place. It keeps the invocation open until the table is deleted.
+func lend(ctx context.Context, o order) error {
+	table, name := covey.Table(covey.FromContext(ctx).Function), path.Base(path.Dir(o.DurableExecutionArn))
+	_, err := table.Put(ctx, name, o)
+	for err == nil {
+		time.Sleep(5 * time.Second)
+		_, err = table.Get(ctx, name)
+	}
+	return err
 }
