@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/printable"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -113,6 +114,8 @@ func classify(resp *plugins.Result, err error) outcome {
 		return outcome{kind: notStarted, reason: err.Error(), after: busy.RetryAfter}
 	case notUp, errors.Is(err, plugins.ErrDraining), errors.Is(err, plugins.ErrNotStarted):
 		return outcome{kind: notStarted, reason: err.Error()}
+	case errors.Is(err, errdefs.ErrInvalid): // a durable function has refused its input
+		return outcome{kind: permanent, reason: err.Error()}
 	case errors.Is(err, plugins.ErrTooDeep):
 		return tooDeep()
 	default:

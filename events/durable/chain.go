@@ -16,11 +16,12 @@ import (
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins"
 )
 
-// chainAttempts is how often a plain function is called while the outcome stays unknown.
-const chainAttempts = 5
+// chainAttempts is how often a plain function is called while it fails to start, or the outcome stays unknown.
+const chainAttempts = 8
 
 // resolver prepares the chained calls of a checkpoint. An unknown function fails its call for good,
 // so it takes a consistent view.
@@ -117,13 +118,14 @@ func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb
 	}
 	r, err := w.deliver(ctx, call)
 	_, unknown := errors.AsType[*plugins.UnknownOutcomeError](r.failure)
+	_, broken := errors.AsType[*plugins.StartError](r.failure)
 	switch {
 	case err != nil:
 		return err
 	case r.failure == nil:
 		return w.returned(ctx, &durablepb.Operation{Id: op.Id, Status: Succeeded, Result: inline(bytes.ToValidUTF8(r.body, []byte("\uFFFD")))})
-	case w.calling.Err() != nil, unknown && lease.GetAttempt() < chainAttempts:
-		return w.settle(ctx, settlement(lease, eventspb.Verdict_VERDICT_RETRY, time.Second, r.failure.Error()))
+	case w.calling.Err() != nil, (unknown || broken) && lease.GetAttempt() < chainAttempts:
+		return w.settle(ctx, settlement(lease, eventspb.Verdict_VERDICT_RETRY, backoff.Exponential(time.Second, time.Minute, int(lease.GetAttempt())-1), r.failure.Error()))
 	}
 	return w.returned(ctx, failed(op.Id, failureOf(r.failure)))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -174,7 +175,9 @@ func TestChainedCallsEndAfterTheCallersInvocation(t *testing.T) {
 		f.has(in.checkpoint(chained("x", "missing"), chained("y", "other/plain")), "ResourceNotFoundException", "AccessDeniedException")
 		in.checkpoint(chained("p", "plain"))
 		f.next(0).reply(&plugins.UnknownOutcomeError{Err: errors.New("its node died")})
-		f.next(time.Second).reply("8")
+		f.next(time.Second).reply(&plugins.StartError{})
+		f.next(2 * time.Second).reply("8")
+		f.limit(&clusterpb.Limits{Executions: 1}) // the caller must not block its own call
 		in.checkpoint(chained("c", "child:$LATEST"))
 		child, large := f.next(0), strings.Repeat("9", 200_000)
 		child.reply(`{"Status":"SUCCEEDED","Result":"` + large + `"}`)
@@ -313,5 +316,37 @@ func TestDeletingAFunctionStopsItsExecutionsAndTellsTheirCallers(t *testing.T) {
 		f.has(f.next(0), `"Status":"STOPPED"`, "FunctionDeleted")
 		_, _, err := f.Get(f.Context(), child.ref)
 		f.is(err, ErrNotFound)
+	})
+}
+
+func TestCallersOfARouteNeverShareAnExecution(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		call := plugins.NewCall("", "shop", "order", "", nil)
+		call.Routed, call.Detach = f.cluster.View(), true
+		for range 2 {
+			_, err := f.Invoke(f.Context(), f.cluster.View().Function("shop", "order").Newest(), &call)
+			f.ok(err)
+			f.next(0)
+		}
+	})
+}
+
+func TestWaitingCallersLeaveMemoryToTheirExecutions(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		memory, app := budget.New(100<<20), budget.Share{Kind: budget.App, Name: "shop"}
+		ctx, hold := memory.Hold(f.Context(), app)
+		f.ok(hold.Take(45 << 20))
+		call, ended := plugins.NewCall("", "shop", "order", "", nil), make(chan error, 1)
+		go func() {
+			_, err := f.Invoke(ctx, f.cluster.View().Function("shop", "order").Newest(), &call)
+			ended <- err
+		}()
+		in := f.next(0)
+		release, err := memory.Reserve(app, 20<<20)
+		f.ok(err)
+		release()
+		in.reply(&plugins.FunctionError{Type: "ResponseTooLarge"}) // which is final
+		f.ok(<-ended)
+		f.has(f.describe(in.ref), "--max-body")
 	})
 }

@@ -78,6 +78,8 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 		failure = &Failure{Type: "InvalidParameterValueException", Message: "Cannot return PENDING status with no pending operations."}
 	}
 	switch c.recordInvocation(inv, cmp.Or(failure, out.Error)); {
+	case failure != nil && failure.Type == "ResponseTooLarge": // each replay would return the same
+		c.end(Failed, c.now, nil, &Failure{Type: "Function.ResponseSizeTooLarge", Message: "the result is too large; keep it in a bucket, or raise `covey start --max-body`"})
 	case failure != nil:
 		c.retry(failure)
 	case out.Status == Pending:

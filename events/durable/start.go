@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -31,15 +32,22 @@ func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Cal
 	switch _, notULID := ulid.ParseStrict(name); {
 	case call.Execution == "" && call.Queue != "": // a redelivery might be batched differently
 		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the function became durable while the event was being delivered")
-	case call.Execution == "" && (notULID != nil || call.Routed != nil):
-		// Callers may reuse their own request IDs, and a stranger must not take a name such as order-42.
-		name = dispatch.ExecutionName("request "+name, call.Body)
+	case call.Execution == "" && call.Routed != nil: // a stranger chooses the request ID, and must not join another's execution
+		name = newID(time.Now().UnixMilli())
+	case call.Execution == "" && notULID != nil: // callers may reuse their own IDs
+		name = dispatch.ExecutionName("request "+call.Caller+" "+name, call.Body)
 	case !isWord(name, maxName):
 		return nil, fmt.Errorf("%w: the execution name %.80q must have 1 to %d letters, digits, '-' and '_'", ErrConstraint, name, maxName)
 	}
 	input, err := inputOf(call.Body)
 	if err != nil {
 		return nil, err
+	}
+	// A caller that waits keeps its body in memory. In the app's share, it would starve its own execution.
+	if hold := budget.From(ctx); hold.Trusted() && !call.Detach && call.Queue == "" {
+		if err := hold.Assign(budget.App, call.App+"/waiting"); err != nil {
+			return nil, err
+		}
 	}
 	head, created, err := e.start(ctx, v, &durablepb.Execution{Name: name, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth)}, input, nil)
 	if err != nil && call.Queue != "" { // the event waits, and its name makes any repetition harmless
@@ -95,9 +103,13 @@ func (e *Engine) start(ctx context.Context, v *state.Version, h *durablepb.Execu
 	}
 	c.head.Trace = e.span(c.head, "start "+h.App+"/"+h.Function, c.now, c.now, "")
 	keyspace, limit := RefOf(h).keyspace(), cmp.Or(e.limits(h.App).GetExecutions(), state.DefaultExecutions)
+	room := uint64(limit)
+	if h.Parent != nil { // each level has more, or callers could take all the room that their calls need
+		room += uint64(h.Depth) * (room/plugins.MaxDepth + 1)
+	}
 	_, err = e.commit(ctx, c,
 		atRevision(keyspace, namePrefix+h.Name, 0), atRevision(keyspace, sealKey(h.Version), 0),
-		&eventspb.Condition{Keyspace: openKeyspace(h.App), Test: &eventspb.Condition_Fewer{Fewer: uint64(limit)}})
+		&eventspb.Condition{Keyspace: openKeyspace(h.App), Test: &eventspb.Condition_Fewer{Fewer: room}})
 	refusal, refused := errors.AsType[*events.ConditionError](err)
 	if refused && refusal.Index == 0 || errors.Is(err, events.ErrQuota) {
 		if other, err := e.Find(ctx, h.App, h.Function, h.Name); !errors.Is(err, ErrNotFound) {
@@ -141,6 +153,9 @@ func (e *Engine) await(ctx context.Context, head *durablepb.Execution, deadline 
 		defer cancel()
 	}
 	err := e.cfg.Broker.AwaitDelete(ctx, openKeyspace(head.App), openKey(head))
+	if hold := budget.From(ctx); err == nil && hold.Trusted() {
+		err = hold.Assign(budget.App, head.App)
+	}
 	if err == nil {
 		err = e.outcome(ctx, RefOf(head), res)
 	}

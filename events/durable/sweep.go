@@ -47,8 +47,10 @@ func (e *Engine) Sweep(ctx context.Context, interval time.Duration) {
 			e.log.Warn().Err(err).Msg("failed to sweep durable executions; retrying")
 		}
 		if failing = err != nil; !failing && len(durable) == 0 {
-			idle = view
-			e.metrics.open.Reset()
+			if left, _, err := e.queues(ctx, string(events.KindRun)+"/"); err == nil && len(left) == 0 {
+				idle = view
+				e.metrics.open.Reset()
+			}
 		}
 	}
 }

@@ -230,17 +230,14 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	}
 	app := view.App(ver.Key.App)
 	if ver.Config.GetDurable() && !r.call.Replay && p.cfg.Durable != nil {
-		return r.execute(ctx, app, ver)
+		return r.execute(ctx, app, p.tables.find(view, ver))
 	}
 	if r.call.Proxied && hasSessions(ver) {
 		ver = r.resume(view, ver)
 	}
 	r.target = p.tables.find(view, ver)
 	r.span = p.cfg.Tracer.Start(&r.call, uint64(ver.Key.Number), r.start)
-	if err := p.limits.allow(r.target); err != nil {
-		return nil, err
-	}
-	if err := r.admit(app, r.target.name); err != nil {
+	if err := r.admit(app, r.target); err != nil {
 		return nil, err
 	}
 	leave, err := p.limits.enter(app, r.target.name)
@@ -269,23 +266,27 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	return resp, nil
 }
 
-// admit applies the app's limit on the size of a call, and its budget.
-func (r *run) admit(app *state.App, name string) error {
-	if err := app.CheckBody(len(r.call.Body)); err != nil && !r.call.Replay {
-		return fmt.Errorf("%w: %w: %w", plugins.ErrNotStarted, frame.ErrTooLarge, err)
+// admit applies the limits on the rate and the size of calls, and the app's budget.
+func (r *run) admit(app *state.App, t *target) error {
+	if !r.call.Replay { // its execution has been admitted
+		if err := r.path.limits.allow(t); err != nil {
+			return err
+		} else if err := app.CheckBody(len(r.call.Body)); err != nil {
+			return fmt.Errorf("%w: %w: %w", plugins.ErrNotStarted, frame.ErrTooLarge, err)
+		}
 	}
-	return r.path.checkBudget(app, name)
+	return r.path.checkBudget(app, t.name)
 }
 
-// execute starts a durable execution. The limits on rate and concurrency apply to its invocations.
+// execute starts a durable execution. The limits on concurrency apply to its invocations.
 // A caller that waits for days holds up neither those nor the deletion of this node.
-func (r *run) execute(ctx context.Context, app *state.App, ver *state.Version) (*plugins.Result, error) {
-	if err := r.admit(app, ver.Key.String()); err != nil {
+func (r *run) execute(ctx context.Context, app *state.App, t *target) (*plugins.Result, error) {
+	if err := r.admit(app, t); err != nil {
 		return nil, err
 	}
 	r.path.entered.Add(-1)
 	defer r.path.entered.Add(1)
-	return r.path.cfg.Durable(ctx, ver, &r.call)
+	return r.path.cfg.Durable(ctx, t.version, &r.call)
 }
 
 // consistentTimeout bounds the consistent read for an unknown name.

@@ -560,3 +560,19 @@ func TestReplayIsNotRepeatedEvenIfIdempotent(t *testing.T) {
 		t.Errorf("got %v after asking %v, want an unknown outcome after one", err, w.asked)
 	}
 }
+
+func TestRateLimitsTheStartsOfExecutionsAndNotTheirReplays(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t, &clusterpb.VersionConfig{Durable: true, Rate: &clusterpb.Rate{PerSecond: 1, Burst: 1}})
+		w.load = capacity.Load{Instances: 1, Free: 1}
+		w.path.cfg.Durable = func(context.Context, *state.Version, *plugins.Call) (*plugins.Result, error) {
+			return answer("started"), nil
+		}
+		_, first := w.invoke(&plugins.Call{})
+		_, second := w.invoke(&plugins.Call{})
+		if _, replay := w.invoke(&plugins.Call{Replay: true}); first != nil || second == nil || replay != nil {
+			t.Errorf("got %v, %v and %v; want only the second start refused", first, second, replay)
+		}
+	})
+}

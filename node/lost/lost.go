@@ -134,6 +134,8 @@ func (d *Data) discard(ctx context.Context, e entry) (remedy string, err error) 
 			return refusal.Message, nil
 		}
 		return "", err
+	case strings.HasPrefix(r.GetQueue(), string(events.KindChain)+"/"):
+		return "an execution waits for it; stop the one that `covey status` names", nil
 	case r.GetQueue() != "":
 		txn.Purges = []*eventspb.Purge{{Queue: r.GetQueue(), Seqs: []uint64{r.GetNumber()}, Dead: r.GetDead()}}
 	case r.GetStream() != "":

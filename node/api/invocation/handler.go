@@ -280,7 +280,11 @@ func (in *exchange) readBody() error {
 	if in.streamBody {
 		return nil
 	}
-	body, err := in.s.Bodies.Read(in.w, in.r, in.sc.small[:])
+	bodies := in.s.Bodies
+	if in.action == ownExecution && in.r.ContentLength > bodies.Max { // the SDKs checkpoint a result that is too large for a response
+		bodies = &rest.Bodies{Max: 2*bodies.Max + 1<<20, Timeout: bodies.Timeout}
+	}
+	body, err := bodies.Read(in.w, in.r, in.sc.small[:])
 	in.body = body
 	return err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/durable/durablepb"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -228,6 +229,9 @@ func durableWarnings(view *state.View, t *clusterpb.Trigger) (all []string) {
 	some, _ := view.Durable(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier())
 	if some && (t.GetOnSuccess() != nil || t.GetOnFailure() != nil) {
 		all = append(all, "onSuccess and onFailure only report whether an execution has started; send its outcome from a step")
+	}
+	if some && strings.Contains(t.GetRoute().GetPath(), "{") && trigger.Format(view, t) != "lambda" {
+		all = append(all, "an execution gets only the request's body; for its path, query and headers, add format: lambda")
 	}
 	if some && t.GetSchedule().GetNoOverlap() {
 		all = append(all, "noOverlap does not keep executions apart, because a run counts as finished once its execution has started")
