@@ -23,15 +23,16 @@ func (in *Inspector) executionProblems(ctx context.Context) (stalled []wire.Aler
 	}
 	found, err := in.cfg.Durable.Problems(ctx)
 	for _, p := range found {
+		x, quoted := p.Execution, fmt.Sprintf("%.200q", p.Reason)
 		// Backquotes would make the function's text look like a command that Covey recommends.
-		x, reason := p.Execution, strings.ReplaceAll(p.Reason, "`", "'")
+		reason := strings.ReplaceAll(quoted, "`", "'")
 		name := fmt.Sprintf("execution %s of %s/%s:%d", x.Name, x.App, x.Function, x.Version)
 		see := fmt.Sprintf("see `covey execution show %s/%s %s`", x.App, x.Function, x.Name)
 		if x.EndMs != 0 && len(notes) < maxExecutions {
-			notes = append(notes, fmt.Sprintf("%s has failed: %.200q; %s", name, reason, see))
+			notes = append(notes, fmt.Sprintf("%s has failed: %s; %s", name, reason, see))
 		} else if x.EndMs == 0 && len(stalled) < maxExecutions {
 			stalled = append(stalled, wire.Alert{
-				Severity: wire.Warning, Text: fmt.Sprintf("%s makes no progress: %.200q", name, reason),
+				Severity: wire.Warning, Text: fmt.Sprintf("%s makes no progress: %s", name, reason),
 				Remedy: see + "; it stays on its version, so if the code is at fault, stop it and start another",
 			})
 		}
