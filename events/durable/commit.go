@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -184,6 +185,9 @@ func (b *builder) append(to Ref, kind events.Kind, m *eventspb.Message) {
 	m.Id, m.TimeUnixMs = headPrefix+to.ID, b.now
 	b.Appends = append(b.Appends, &eventspb.Append{Queue: to.name(kind), Message: events.Encode(m)})
 }
+
+// recipient returns the ID of the execution that a message is for.
+func recipient(m *eventspb.Message) string { return strings.TrimPrefix(m.GetId(), headPrefix) }
 
 // close adds what follows from an execution's end.
 func (b *builder) close(h *durablepb.Execution, root *durablepb.Operation) {

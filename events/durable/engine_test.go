@@ -153,8 +153,8 @@ func TestPauseReachesARunningInvocation(t *testing.T) {
 		x, err := f.Pause(f.Context(), in.ref, "audit", true)
 		in.checkpoint(wait("w", 5))
 		f.equal([]any{x.GetStatus(), err, in.CheckpointToken}, []any{Pausing, nil, ""})
-		in.reply(pending)
-		f.quiet(310 * time.Second) // past the timeout
+		in.reply(`{"Status":"FAILED"}`) // as the JavaScript SDK does without a token
+		f.quiet(310 * time.Second)      // past the timeout
 		_, err = f.Resume(f.Context(), in.ref, "")
 		f.ok(err)
 		in = f.next(0)

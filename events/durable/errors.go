@@ -16,7 +16,7 @@ var (
 	ErrNotFound = errdefs.New(errdefs.ErrNotFound, "no such execution")
 	// ErrNameTaken means that a synchronous call has the name of an execution with other input.
 	ErrNameTaken = errdefs.New(errdefs.ErrConflict, "an execution with this name was started with other input")
-	// ErrToken means that the invocation must end. AWS's SDKs recognize the first three words, so
+	// ErrToken means that the invocation must end. AWS's Python SDK recognizes the first three words, so
 	// nothing may precede them.
 	ErrToken = errdefs.New(errdefs.ErrInvalid, "Invalid checkpoint token: another invocation has taken over, or the execution has ended")
 	// ErrCallbackClosed means that nothing waits for a callback any longer.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/events"
@@ -58,7 +57,7 @@ func (e *Engine) addStalled(ctx context.Context, found []Problem, ref Ref, kind 
 	now, _ := e.cfg.Dates()
 	cutoff, limit := now.Add(-stalledAfter).UnixMilli(), len(found)+problemsPerQueue
 	for _, m := range oldest.GetMessages() {
-		ref.ID = strings.TrimPrefix(m.GetMessage().GetId(), headPrefix)
+		ref.ID = recipient(m.GetMessage())
 		waiting := m.GetState() != eventspb.State_STATE_LEASED && m.GetMessage().GetTimeUnixMs() < cutoff
 		if len(found) == limit || !waiting && m.GetAttempt() <= stalledFailures || slices.ContainsFunc(found, func(p Problem) bool { return RefOf(p.Execution) == ref }) {
 			continue

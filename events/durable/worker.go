@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -40,7 +39,7 @@ type worker struct {
 func (e *Engine) Work(ctx context.Context, task *events.Task, pace dispatch.Pace) {
 	kind, app, function, _ := events.Split(task.GetLease().GetQueue())
 	w := &worker{Engine: e, task: task, requestID: ulid.Make().String(), secret: rand.Text()}
-	w.ref = Ref{app, function, strings.TrimPrefix(task.GetMessage().GetId(), headPrefix)}
+	w.ref = Ref{app, function, recipient(task.GetMessage())}
 	calling, cancel := context.WithCancel(ctx)
 	defer cancel()
 	writing, stop := context.WithCancel(context.WithoutCancel(ctx))
