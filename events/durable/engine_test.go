@@ -335,14 +335,14 @@ func TestWaitingCallersLeaveMemoryToTheirExecutions(t *testing.T) {
 	simulate(t, func(f *fixture) {
 		memory, app := budget.New(100<<20), budget.Share{Kind: budget.App, Name: "shop"}
 		ctx, hold := memory.Hold(f.Context(), app)
-		f.ok(hold.Take(45 << 20))
+		f.ok(hold.Take(40 << 20))
 		call, ended := plugins.NewCall("", "shop", "order", "", nil), make(chan error, 1)
 		go func() {
 			_, err := f.Invoke(ctx, f.cluster.View().Function("shop", "order").Newest(), &call)
 			ended <- err
 		}()
 		in := f.next(0)
-		release, err := memory.Reserve(app, 20<<20)
+		release, err := memory.Reserve(app, 15<<20)
 		f.ok(err)
 		release()
 		in.reply(&plugins.FunctionError{Type: "ResponseTooLarge"}) // which is final

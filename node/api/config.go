@@ -52,7 +52,7 @@ type Config struct {
 	Code    management.Code
 	Invoker invocation.Invoker
 	Async   invocation.Async
-	// Durable serves durable executions.
+	// Durable serves durable executions. It is nil if the node has no events.
 	Durable    *durable.Engine
 	Inspector  Inspector
 	Members    management.Members

@@ -41,8 +41,12 @@ type Error struct {
 
 // Error returns the code and the detail.
 func (e *Error) Error() string {
-	if e.Problem.Error != nil {
-		return fmt.Sprintf("function error: %s: %s", e.Problem.Error.Type, e.Problem.Error.Message)
+	if f := e.Problem.Error; f != nil {
+		text := f.Message
+		if f.Type != "" { // an execution's timeout has none
+			text = f.Type + ": " + text
+		}
+		return "function error: " + text
 	}
 	text := e.Detail
 	if text == "" {

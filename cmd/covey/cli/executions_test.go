@@ -168,6 +168,9 @@ func TestExecutionShowsItsTimelineAndTakesCallbacks(t *testing.T) {
 	s.want(ExitOK, "execution callback order o1 --error rude", "")
 	s.want(ExitConflict, "execution callback order o1", "waits for no callback")
 	s.want(ExitOK, show, `pickup +succeeded .* Ada\n.*review +failed .* rude\n`)
+
+	s.must(s.request(http.DefaultClient, "POST", fmt.Sprintf("http://%s/2025-12-01/durable-executions/%s/stop", s.Nodes[0].APIAddr(), url.PathEscape(arn)), "", "StopTimestamp"))
+	s.await("audit", `stop .*execution/order/`)
 }
 
 func TestExecutionThatMakesNoProgressIsReportedAndCanBeStopped(t *testing.T) {

@@ -66,7 +66,9 @@ func (s *Handler) durable(action permission.Action, serve func(*durableRequest) 
 		defer q.done()
 		var out any
 		err := q.authorize()
-		if err == nil {
+		if err == nil && s.Durable == nil {
+			err = rest.ErrNoEvents
+		} else if err == nil {
 			out, err = serve(q)
 		}
 		if err == nil && q.byOperator() {
