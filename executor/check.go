@@ -17,7 +17,7 @@ import (
 // Check waits its turn for about memoryWait.
 func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duration) error {
 	var packages []string
-	// Keep unpacking out of the start timeout. The start reports any error.
+	// Unpack before memory is reserved. The start reports any error.
 	if spec.Image {
 		_ = e.Prepare(ctx, &spec)
 		if ctx.Err() != nil {
@@ -35,7 +35,7 @@ func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duratio
 	err := e.checkOnce(ctx, spec, memoryWait)
 	// Large Python packages may start in time only from bytecode, which takes too long to
 	// compile before every check.
-	if errors.Is(err, errNotReady) && len(packages) > 0 && e.Prepare(ctx, &spec) == nil {
+	if errors.Is(err, errStillBusy) && len(packages) > 0 && e.Prepare(ctx, &spec) == nil {
 		return e.checkOnce(ctx, spec, memoryWait)
 	}
 	return err
@@ -51,7 +51,7 @@ func (e *Executor) checkOnce(ctx context.Context, spec Spec, memoryWait time.Dur
 		}
 		call := &plugins.Call{Wait: memoryWait > 0}
 		if call.Wait {
-			call.Deadline = time.Now().Add(memoryWait + p.startTimeout(&spec))
+			call.Deadline = time.Now().Add(memoryWait + LongestStart(p.startTimeout(&spec)))
 		}
 		g, err := p.acquire(ctx, call)
 		if err == nil {

@@ -183,8 +183,8 @@ type Spec struct {
 	Timeout time.Duration
 	// IdleTTL is how long an idle instance is kept.
 	IdleTTL time.Duration
-	// StartTimeout bounds the time from exec to READY, including the function's
-	// initialisation; 0 means Config.StartTimeout.
+	// StartTimeout bounds the idle time from exec to READY, including the function's
+	// initialisation; 0 means Config.StartTimeout. See LongestStart.
 	StartTimeout time.Duration
 	// StopTimeout is how long a stopping instance may take to exit; 0 means one second.
 	StopTimeout time.Duration

@@ -31,6 +31,7 @@ type fakeLauncher struct {
 	ping     func(context.Context) error
 	initTime time.Duration
 	compiles time.Duration // how long that takes
+	fetches  time.Duration // likewise
 
 	cgroups      bool // which lets the executor overcommit
 	maxInstances int
@@ -69,6 +70,13 @@ func (l *fakeLauncher) launch(ctx context.Context, in *instance) (*launched, err
 	f := &fakeInstance{l: l, n: len(l.started) + 1, id: in.id, gone: make(chan struct{}), memory: 1 << 20, drains: true}
 	l.started = append(l.started, f)
 	l.mu.Unlock()
+	select {
+	case <-time.After(l.fetches):
+	case <-ctx.Done():
+		f.exit(sandbox.State{})
+		return nil, ctx.Err()
+	}
+	in.spawned <- fakeProcess{f}
 	if l.onLaunch != nil {
 		if err := l.onLaunch(ctx, f.n, f); err != nil {
 			f.exit(sandbox.State{})

@@ -118,7 +118,8 @@ type instance struct {
 	// When the instance was requested, began launching and became ready.
 	requestedAt, began, readyAt time.Time
 
-	*launched // set by the supervisor once the process is running
+	*launched              // set by the supervisor once the process is running
+	spawned   chan process // the launcher sends the process before it waits for the handshake
 	log       *instanceLog
 	attached  Attachment // supervisor only
 	secrets   Secrets    // set by the supervisor before the instance is ready

@@ -99,6 +99,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			if sp, err = spawn(ctx, in, mounts, filter); err != nil {
 				return plugins.Spawned{}, err
 			}
+			in.spawned <- sp.process
 			for _, o := range in.log.outputs {
 				readers.Go(o.run)
 			}

@@ -236,7 +236,7 @@ func (p *pool) await(ctx context.Context, deadline time.Time, w *waiter) (grant,
 	var expired <-chan time.Time
 	if _, bounded := ctx.Deadline(); !bounded || !deadline.IsZero() {
 		spec := p.spec.Load()
-		timeout := spec.Timeout + p.startTimeout(spec)
+		timeout := spec.Timeout + LongestStart(p.startTimeout(spec))
 		if !deadline.IsZero() {
 			timeout = deadline.Sub(w.since)
 		}

@@ -110,8 +110,8 @@ func TestWaitWithoutADeadlineIsBounded(t *testing.T) {
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, plugins.ErrNotStarted) {
 			t.Errorf("got %v", err)
 		}
-		if took := time.Since(began); took != 2*time.Second {
-			t.Errorf("waited %v, want 2s", took)
+		if took := time.Since(began); took != 5*time.Second {
+			t.Errorf("waited %v, want 5s: the longest start and one call", took)
 		}
 		if err := <-running; !errors.Is(err, plugins.ErrTimeout) {
 			t.Errorf("the running call got %v", err)

@@ -23,6 +23,7 @@ func (p *pool) startLocked(spec *Spec, now time.Time) *instance {
 		lastUsed:    now,
 		clock:       e.memory.clock(),
 		dead:        make(chan struct{}),
+		spawned:     make(chan process, 1),
 		woken:       make(chan struct{}, 1),
 	}
 	in.ctx, in.cancel = context.WithCancel(e.ctx)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/internal/backoff"
@@ -23,9 +24,6 @@ const memoryBackoff = 50 * time.Millisecond
 
 // probeFor is how long after the backoff a pool starts only one instance at a time.
 const probeFor = time.Second
-
-// errNotReady means that an instance exceeded its start timeout.
-var errNotReady = errors.New("not ready")
 
 // start launches the instance and waits for READY. On error, no process is left
 // running.
@@ -60,9 +58,11 @@ func (in *instance) start() error {
 		return err
 	}
 
-	limit := p.startTimeout(in.spec)
-	ctx, cancel := context.WithTimeoutCause(in.ctx, limit, fmt.Errorf("%w within %v (--start-timeout)", errNotReady, limit))
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(in.ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { cancel(in.awaitStartTimeout(ctx)) })
+	defer watcher.Wait()
+	defer cancel(nil)
 	in.began = time.Now()
 	var err error
 	if in.launched, err = e.launch.launch(ctx, in); err != nil {

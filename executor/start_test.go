@@ -75,6 +75,41 @@ func TestCompilingMayTakeLongerThanAStart(t *testing.T) {
 	})
 }
 
+func TestStartTimeoutCountsOnlyIdleTime(t *testing.T) {
+	const s = time.Second
+	for _, c := range []struct {
+		name                    string
+		fetch, busy, idle, took time.Duration
+		reason                  string
+	}{
+		{name: "large code", fetch: 60 * s, idle: 9 * s, took: 69 * s},
+		{name: "busy node", busy: 30 * s, idle: 9 * s, took: 39 * s},
+		{name: "hangs after its imports", busy: 15 * s, idle: time.Hour, took: 25 * s, reason: "not ready within 10s (--start-timeout)"},
+		{name: "spins", busy: time.Hour, took: 40 * s, reason: "still busy after 40s"},
+		{name: "fetch hangs", fetch: time.Hour, took: fetchTimeout, reason: "unpack the code within 5m0s"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			onFakes(t, func(_ *Config, l *fakeLauncher) {
+				l.fetches, l.initTime = c.fetch, c.busy+c.idle
+				l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error {
+					f.set(func() { f.computing = true })
+					time.AfterFunc(c.busy, func() { f.set(func() { f.computing = false }) })
+					return nil
+				}
+			}, func(t *testing.T, r *rig) {
+				began := time.Now()
+				err := r.call(t.Context(), testSpec(func(spec *Spec) { spec.StartTimeout, spec.Timeout = 10*s, 10*time.Minute }), "r")
+				if failed, ok := errors.AsType[*StartError](err); c.reason == "" && err != nil || c.reason != "" && (!ok || !strings.HasSuffix(failed.Reason, c.reason)) {
+					t.Errorf("got %v, want %q", err, c.reason)
+				}
+				if took := time.Since(began).Round(s); took != c.took {
+					t.Errorf("took %v on the fake clock, want %v", took, c.took)
+				}
+			})
+		})
+	}
+}
+
 func TestFailedStartDoesNotHarmCallsThatOthersCanServe(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) {
 		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {

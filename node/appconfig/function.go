@@ -51,7 +51,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "durable", Value: &c.Durable, NoFile: true, Help: "run every call as a durable execution, which can wait for days and survives the loss of its node"},
 		{Name: "durableTimeout", Value: (*setting.Millis)(&c.DurableTimeoutMs), NoFile: true, Help: "maximum duration of a whole execution: up to 366d (default 30d)"},
 		{Name: "durableRetention", Value: (*setting.Millis)(&c.DurableRetentionMs), NoFile: true, Help: "how long an execution and its name are kept after its end: up to 90d (default 14d)"},
-		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Help: "maximum time for an instance to start (default 10s, or 30s for http and lambda)"},
+		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Help: "time for an instance to start, and up to four times that while it is busy (default 10s, or 30s for http and lambda)"},
 		{Name: "stopTimeout", Value: (*setting.Millis)(&c.StopTimeoutMs), Help: "time that an instance gets to exit before it is killed: up to 5m (default 10s)"},
 		{
 			Name: "health", Value: &c.Health, Validate: matching(healthSyntax, "a path such as /up, or none"), Keywords: setting.Schema{"pattern": healthSyntax.String()},

@@ -42,7 +42,7 @@ type checkRequest struct {
 // CheckStart starts and stops an instance of an uncommitted version on one of the able
 // nodes, of which there is at least one. Its error is meant for the client.
 func (s *Instances) CheckStart(ctx context.Context, ver *state.Version, able []*state.Member) error {
-	ctx, cancel := context.WithTimeout(ctx, checkOverhead+time.Duration(ver.Config.GetStartTimeoutMs())*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, checkOverhead+executor.LongestStart(time.Duration(ver.Config.GetStartTimeoutMs())*time.Millisecond))
 	defer cancel()
 	config, err := proto.Marshal(ver.Config)
 	if err != nil {

@@ -332,7 +332,7 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 // the function's timeout.
 func (r *run) finalDeadline() time.Time {
 	start := time.Duration(r.target.version.Config.GetStartTimeoutMs()) * time.Millisecond
-	d := r.start.Add(r.target.timeout + max(maxWait, start+maxWait/2))
+	d := r.start.Add(r.target.timeout + max(maxWait, start+maxWait/2, executor.LongestStart(start)))
 	if own := r.call.Deadline; !own.IsZero() && own.Before(d) {
 		return own
 	}

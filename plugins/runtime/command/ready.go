@@ -28,7 +28,7 @@ const (
 // the start timeout.
 func (s *server) awaitReady(search *portSearch) error {
 	began, waiting := time.Now(), waitLog{output: os.Stderr}
-	for backoff := minPollInterval; ; backoff = min(2*backoff, maxPollInterval) {
+	for backoff := minPollInterval; ; backoff = min(2*backoff, max(maxPollInterval, time.Since(began)/100)) {
 		at, err := search.wanted()
 		if err != nil {
 			if other, ok := search.guess(); ok {

@@ -32,7 +32,7 @@ const (
 	envPort   = "PORT"
 
 	// Bounds of the readiness polling interval. It starts short because it adds to cold
-	// start latency.
+	// start latency. During a long start, it grows to a hundredth of the time so far.
 	minPollInterval, maxPollInterval = 200 * time.Microsecond, 5 * time.Millisecond
 	// relistenTimeout is how long a server may refuse connections, as during a reload.
 	relistenTimeout = 2 * time.Second

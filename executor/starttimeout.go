@@ -1,0 +1,59 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+const (
+	// fetchTimeout bounds the part of a start that precedes its process: fetching and unpacking the code.
+	fetchTimeout = 5 * time.Minute
+	// busyFactor stretches the start timeout of a busy instance, but not beyond maxBusyStart.
+	busyFactor, maxBusyStart = 4, 5 * time.Minute
+	// startSamples is how often an instance is sampled within its start timeout.
+	startSamples = 50
+)
+
+// errStillBusy means that an instance was working on its start until its time ran out.
+var errStillBusy = errors.New("still busy")
+
+// LongestStart returns how long a process may take to become ready under a start timeout, if it
+// computes or waits for a CPU or a disk all the time.
+func LongestStart(timeout time.Duration) time.Duration {
+	return max(timeout, min(busyFactor*timeout, maxBusyStart))
+}
+
+// awaitStartTimeout returns an error when the instance has had its time to start, or nil when ctx is done.
+//
+// Only idle time counts towards the timeout. Killing an instance that is slow because the node is
+// busy would waste its work, and its replacement would be no faster.
+func (in *instance) awaitStartTimeout(ctx context.Context) error {
+	var proc process
+	select {
+	case proc = <-in.spawned:
+	case <-time.After(fetchTimeout):
+		return fmt.Errorf("the node did not fetch and unpack the code within %v", fetchTimeout)
+	case <-ctx.Done():
+		return nil
+	}
+	timeout := in.p.startTimeout(in.spec)
+	step, longest := max(timeout/startSamples, time.Millisecond), LongestStart(timeout)
+	samples, began := time.Tick(step), time.Now()
+	var idle time.Duration
+	for idle < timeout && time.Since(began) < longest {
+		select {
+		case <-samples:
+		case <-ctx.Done():
+			return nil
+		}
+		if proc.Waiting() {
+			idle += step
+		}
+	}
+	if idle < min(timeout, longest/2) {
+		return fmt.Errorf("not ready within %v (--start-timeout), and %w after %v", timeout, errStillBusy, longest)
+	}
+	return fmt.Errorf("not ready within %v (--start-timeout)", timeout)
+}
