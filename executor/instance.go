@@ -66,6 +66,7 @@ type launched struct {
 	plane   plane
 	health  health
 	link    *network.Link // may be nil
+	dir     string        // the instance's private directory, whose contents are untrusted
 	// fetch and spawn are the times taken to get the code and the process.
 	fetch, spawn time.Duration
 	// hung is [plugins.Client.Hung], and database [sandbox.Process.WrittenDatabase]. Both may be nil.
@@ -424,6 +425,7 @@ func (in *instance) watch() {
 	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.footprint.base, weight: 1, told: in.charged.Load()}
 	files := newFileWatch(in)
 	defer files.early.Stop()
+	defer files.clearHealth()
 	for dormant := false; ; {
 		select {
 		case <-files.early.C:

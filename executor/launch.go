@@ -128,6 +128,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		health:   l.health,
 		hung:     client.Hung,
 		database: sp.process.WrittenDatabase,
+		dir:      sp.process.Dir(),
 		link:     sp.process.Network(),
 		fetch:    sp.fetch,
 		spawn:    sp.spawn,
@@ -244,6 +245,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		web := container.Server{Health: spec.Health, Host: spec.HealthHost, StartTimeout: in.p.startTimeout(spec), OwnNetwork: h.Process.Network() != nil}
 		if h.Image != nil {
 			web.Check, web.CheckTimeout = h.Image.Healthcheck, h.Image.HealthcheckTimeout
+			web.CheckInterval, web.CheckRetries = h.Image.HealthcheckInterval, h.Image.HealthcheckRetries
 		}
 		setup.Env = append(setup.Env, web.Variable())
 	}

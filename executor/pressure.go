@@ -165,9 +165,15 @@ func (s *shortages) note(subject string, err error) {
 	s.latest[subject] = shortage{err, time.Now()}
 }
 
+func (s *shortages) forget(subject string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.latest, subject)
+}
+
 // Shortages describes what the node has run out of in the last five minutes: memory, descriptors,
 // process ids, user ids or connections. It also names the functions that have written a database
-// to their temporary files. Each error has a remedy.
+// to their temporary files, or that are unhealthy. Each error has a remedy.
 func (e *Executor) Shortages() (errs []error) {
 	s := &e.shortages
 	s.mu.Lock()

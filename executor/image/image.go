@@ -30,8 +30,9 @@ type Image struct {
 	Volumes              []string // sorted
 	StopSignal           string
 	// Healthcheck is the command of HEALTHCHECK, or nil.
-	Healthcheck        []string
-	HealthcheckTimeout time.Duration
+	Healthcheck                             []string
+	HealthcheckTimeout, HealthcheckInterval time.Duration
+	HealthcheckRetries                      int
 
 	release func()
 }
@@ -67,8 +68,9 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 			StopSignal           string
 			ExposedPorts         map[string]struct{}
 			Healthcheck          struct {
-				Test    []string
-				Timeout time.Duration
+				Test              []string
+				Timeout, Interval time.Duration
+				Retries           int
 			}
 		}
 		RootFS struct {
@@ -90,6 +92,7 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 	img = Image{Entrypoint: slices.Clip(c.Entrypoint), Cmd: slices.Clip(c.Cmd), Env: slices.Clip(c.Env), WorkingDir: c.WorkingDir, User: c.User}
 	img.Volumes, img.StopSignal = volumes, c.StopSignal
 	if test := c.Healthcheck.Test; len(test) > 1 && strings.HasPrefix(test[0], "CMD") {
+		img.HealthcheckInterval, img.HealthcheckRetries = c.Healthcheck.Interval, c.Healthcheck.Retries
 		if img.Healthcheck, img.HealthcheckTimeout = test[1:], c.Healthcheck.Timeout; test[0] == "CMD-SHELL" {
 			img.Healthcheck = append([]string{"/bin/sh", "-c"}, test[1:]...)
 		}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -28,6 +29,15 @@ const makeProbeImage = `cp "$2" "$1/probe"; cd "$1"; umoci init --layout layout;
 	umoci config --image layout:probe --config.entrypoint probe --config.cmd one --config.cmd two --config.user app --config.workingdir /srv \
 		--config.env PATH=/bin --config.env GREETING=hello --config.volume /data/db --config.stopsignal SIGUSR1 --config.exposedports 8080
 	umoci unpack --image layout:probe bundle`
+
+// makeCheckedImage writes the same files to $1/checked.tar, as `docker save` would, because umoci cannot set a
+// HEALTHCHECK. This one passes only once.
+const makeCheckedImage = `cd "$1"; tar cf layer.tar -C build/rootfs .
+	echo '{"os": "linux", "architecture": "'$2'", "rootfs": {"type": "layers", "diff_ids": ["sha256:'$(sha256sum <layer.tar | cut -c-64)'"]},
+		"config": {"User": "app", "Cmd": ["/bin/httpd", "-f", "-p", "8080", "-h", "/srv"],
+			"Healthcheck": {"Test": ["CMD-SHELL", "mkdir /run/checked"], "Interval": 100000000, "Retries": 2}}}' >config.json
+	echo '[{"Config": "config.json", "RepoTags": ["checked:1"], "Layers": ["layer.tar"]}]' >manifest.json
+	tar cf checked.tar manifest.json config.json layer.tar`
 
 // knownDifferences holds what the probe finds under Covey where that differs from Docker, and the
 // words with which the guide says so.
@@ -82,6 +92,11 @@ func TestIntegrationProgramsFindTheMachineThatTheyExpect(t *testing.T) {
 	})
 	want := probeUnderRunc(t, dir)
 	compareProbes(t, parseProbe(awaitLog("probe", "probe stop=")), want)
+
+	shell(t, makeCheckedImage, dir, runtime.GOARCH)
+	deploy("sick", "min: 1\nimage: "+dir+"/checked.tar")
+	awaitLog("sick", "unhealthy, because the image's HEALTHCHECK fails: exit status 1")
+	c.awaitOutput(t, "fails its health check", "status")
 
 	deploy("migrate", image+"runtime: exec\nscratch: 16MiB\nsecretFiles: [KEY]\nentrypoint: sh -c\n"+
 		`command: "'echo $(stat -c %U:%a $KEY_FILE; cat $KEY_FILE; dd if=/dev/zero of=/run/big bs=1M count=30 2>&1 | grep -o No.space)'"`)

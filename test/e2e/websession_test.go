@@ -16,7 +16,7 @@ import (
 func (c *cluster) awaitOutput(t *testing.T, want string, args ...string) {
 	t.Helper()
 	testenv.Poll(t, func() error {
-		if out, err := covey(append(args, "--data-dir", c.nodes[1].dir)...); !strings.Contains(fmt.Sprint(out, err), want) {
+		if out, err := covey(append(args, "--data-dir", c.nodes[len(c.nodes)-1].dir)...); !strings.Contains(fmt.Sprint(out, err), want) {
 			return fmt.Errorf("%v lacks %q: %s, %w", args, want, out, err)
 		}
 		return nil

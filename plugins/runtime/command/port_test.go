@@ -1,14 +1,17 @@
 package command
 
 import (
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os"
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/plugins/runtime/container"
@@ -86,4 +89,28 @@ func TestHealthcheckOfAnImageDecidesUnlessItIsOverridden(t *testing.T) {
 			t.Errorf("%+v: got %v", c.web, err)
 		}
 	}
+}
+
+func TestOnlyConsecutiveFailuresMakeAServerUnhealthy(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		marker, err := os.Create(t.TempDir() + "/marker")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer marker.Close()
+		const results = "--+----++" // of the checks
+		var marked, log strings.Builder
+		s := &server{dead: make(chan struct{})}
+		s.watchHealth(func() error {
+			info, _ := marker.Stat()
+			if fmt.Fprint(&marked, info.Size()); marked.Len() == len(results) {
+				close(s.dead)
+			}
+			return map[byte]error{'-': io.EOF}[results[marked.Len()-1]]
+		}, &log, marker)
+		if marked.String() != "000000110" || log.String() != "covey: the instance is unhealthy, because EOF\ncovey: the instance is healthy again\n" {
+			t.Errorf("before each check, the marker had %s; the log is:\n%s", &marked, &log)
+		}
+	})
 }

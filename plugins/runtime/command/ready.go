@@ -1,12 +1,9 @@
 package command
 
 import (
-	"cmp"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
-	"os/exec"
 	"strings"
 	"time"
 
@@ -16,8 +13,8 @@ import (
 const (
 	// slowStart is when the log first explains what the runtime is waiting for.
 	slowStart = 3 * time.Second
-	// healthInterval is the pause after a failed health check. healthTimeout is Docker's default.
-	healthInterval, healthTimeout = 100 * time.Millisecond, 30 * time.Second
+	// healthInterval is the pause after a failed health check.
+	healthInterval = 100 * time.Millisecond
 	// lateListen is how long after a guess the server can still claim its traffic on $PORT.
 	lateListen = 5 * time.Minute
 
@@ -95,59 +92,4 @@ func (s *server) preferPort(search *portSearch) {
 			return
 		}
 	}
-}
-
-// checkHealth requests the function's health path, or else runs its image's HEALTHCHECK.
-func (s *server) checkHealth() error {
-	switch path := s.web.Health; {
-	case path == "" && len(s.web.Check) > 0:
-		if err := s.runHealthcheck(); err != nil {
-			return fmt.Errorf("the image's HEALTHCHECK fails: %w; `health` in covey.yaml replaces it with a path, or with none", err)
-		}
-		return nil
-	case path == "" || path == "none":
-		return nil
-	}
-	request, err := http.NewRequest(http.MethodGet, "http://"+s.address.Load().String()+"/"+strings.TrimPrefix(s.web.Health, "/"), nil)
-	if err != nil {
-		return err
-	}
-	request.Host = cmp.Or(s.web.Host, request.Host)
-	response, err := (&http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: healthTimeout}).RoundTrip(request)
-	if err != nil {
-		return fmt.Errorf("the health check fails: %w", err)
-	}
-	defer response.Body.Close()
-	if response.StatusCode >= http.StatusBadRequest {
-		return fmt.Errorf("the health check GET %s (Host: %s) returns status %d", s.web.Health, request.Host, response.StatusCode)
-	}
-	return nil
-}
-
-// runHealthcheck runs the image's command with the server's user, directory and environment.
-func (s *server) runHealthcheck() error {
-	path, err := exec.LookPath(s.web.Check[0])
-	if err != nil {
-		return err
-	}
-	output, err := inputFile(nil)
-	if err != nil {
-		return err
-	}
-	defer output.Close()
-	s.reaping.Lock()
-	check, err := s.running.start(&executable{path: path, args: s.web.Check, dir: s.program.dir}, s.apiEnv(""), []uintptr{0, output.Fd(), output.Fd()})
-	if err == nil {
-		s.checking = check.pid
-	}
-	s.reaping.Unlock()
-	if err != nil {
-		return err
-	}
-	defer time.AfterFunc(cmp.Or(s.web.CheckTimeout, healthTimeout), check.kill).Stop()
-	if check.wait(); check.status.ExitStatus() == 0 {
-		return nil
-	}
-	text, _ := io.ReadAll(io.NewSectionReader(output, 0, 300)) // the status will do
-	return fmt.Errorf("exit status %d, output %q", check.status.ExitStatus(), text)
 }

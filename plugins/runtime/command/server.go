@@ -95,6 +95,12 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if err != nil {
 		return nil, fmt.Errorf("listen for the node: %w", err)
 	}
+	var marker *os.File
+	if s.hasHealthCheck() {
+		if marker, err = os.Create(filepath.Join(os.Getenv(socketDirKey), container.UnhealthyFile)); err != nil {
+			return nil, fmt.Errorf("prepare the health check: %w", err)
+		}
+	}
 	if s.program, err = resolve(setup, image); err != nil {
 		return nil, err
 	}
@@ -112,6 +118,9 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	}()
 	if err := s.awaitReady(search); err != nil {
 		return nil, err
+	}
+	if marker != nil {
+		go s.watchHealth(s.checkHealth, os.Stderr, marker)
 	}
 	go s.exitWithServer()
 	go s.serveDials(node)

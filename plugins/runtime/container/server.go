@@ -11,13 +11,17 @@ import (
 
 const serverVariable = "COVEY_SERVER"
 
+// UnhealthyFile is a file in the instance's directory. It is empty or missing unless the server keeps failing its health check.
+const UnhealthyFile = ".unhealthy"
+
 // Server tells the runtime http how to find a web server, and when it is ready.
 type Server struct {
 	// Health is the path of the health check, "none" or empty. Host is its Host header.
 	Health, Host string
-	// Check is the command of the image's HEALTHCHECK. A CheckTimeout of 0 means Docker's default.
-	Check        []string
-	CheckTimeout time.Duration
+	// Check is the command of the image's HEALTHCHECK. For its options, 0 means Docker's default.
+	Check                       []string
+	CheckTimeout, CheckInterval time.Duration
+	CheckRetries                int
 	// StartTimeout is how long the node waits for the instance.
 	StartTimeout time.Duration
 	// OwnNetwork means that all listeners in the instance's network are its own.

@@ -2,25 +2,29 @@ package executor
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/runtime/container"
 )
 
 // earlyLooks is how often a new instance's files are examined even if it has no calls. The first
 // look comes after a second, and the intervals double.
 const earlyLooks = 4
 
-// fileWatch warns once an instance has written a database, which will vanish with it. It belongs
-// to the instance's supervisor.
+// fileWatch warns once an instance has written a database, which will vanish with it, and while
+// its runtime marks it as unhealthy. It belongs to the instance's supervisor.
 type fileWatch struct {
-	in      *instance
-	early   *time.Timer
-	looks   int
-	active  bool      // the previous look found that calls had run
-	at      time.Time // of the previous look
-	warning error
+	in        *instance
+	early     *time.Timer
+	looks     int
+	active    bool      // the previous look found that calls had run
+	at        time.Time // of the previous look
+	warning   error
+	unhealthy bool
 }
 
 func newFileWatch(in *instance) *fileWatch {
@@ -30,6 +34,7 @@ func newFileWatch(in *instance) *fileWatch {
 // look examines the files unless the instance has been idle, and renews the warning.
 func (w *fileWatch) look() {
 	in, p := w.in, w.in.p
+	w.lookAtHealth()
 	p.mu.Lock()
 	used := in.busy > 0 || in.lastUsed.After(w.at)
 	p.mu.Unlock()
@@ -48,5 +53,29 @@ func (w *fileWatch) look() {
 	}
 	if w.warning != nil {
 		p.e.shortages.note("database "+p.key.App+"/"+p.key.Function, w.warning)
+	}
+}
+
+func (w *fileWatch) lookAtHealth() {
+	if w.in.spec.Runtime != plugins.RuntimeHTTP {
+		return
+	}
+	p := w.in.p
+	info, err := os.Lstat(filepath.Join(w.in.dir, container.UnhealthyFile))
+	if err != nil || info.Size() == 0 {
+		w.clearHealth()
+		return
+	}
+	w.unhealthy = true
+	p.e.shortages.note("health "+p.key.String(), errdefs.WithRemedy(
+		fmt.Errorf("an instance of %v fails its health check, and still gets requests", p.key),
+		fmt.Sprintf("`covey logs %s/%s` has the reason", p.key.App, p.key.Function)))
+}
+
+// clearHealth withdraws the warning. Another unhealthy instance renews it at its next look.
+func (w *fileWatch) clearHealth() {
+	if w.unhealthy {
+		w.unhealthy = false
+		w.in.p.e.shortages.forget("health " + w.in.p.key.String())
 	}
 }

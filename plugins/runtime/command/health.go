@@ -1,0 +1,107 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+)
+
+// Docker's defaults for HEALTHCHECK.
+const (
+	healthPeriod, healthTimeout = 30 * time.Second, 30 * time.Second
+	healthRetries               = 3
+)
+
+// hasHealthCheck reports whether checkHealth does anything.
+func (s *server) hasHealthCheck() bool {
+	return s.web.Health != "none" && (s.web.Health != "" || len(s.web.Check) > 0)
+}
+
+// watchHealth repeats a check until the server exits, and reports changes in the log and in marker, which is
+// container.UnhealthyFile. Like Docker, it leaves the server running: the cause is often a database
+// that a new instance could not reach either.
+func (s *server) watchHealth(check func() error, log io.Writer, marker *os.File) {
+	period, retries := max(cmp.Or(s.web.CheckInterval, healthPeriod), healthInterval), max(cmp.Or(s.web.CheckRetries, healthRetries), 1)
+	for failures := 0; ; {
+		select {
+		case <-s.dead:
+			return
+		case <-time.After(period):
+		}
+		switch err := check(); {
+		case s.stopping.Load():
+			return
+		case err != nil:
+			if failures++; failures == retries {
+				_ = marker.Truncate(1) // the log still tells
+				fmt.Fprintln(log, "covey: the instance is unhealthy, because", err)
+			}
+		default:
+			if failures >= retries {
+				_ = marker.Truncate(0)
+				fmt.Fprintln(log, "covey: the instance is healthy again")
+			}
+			failures = 0
+		}
+	}
+}
+
+// checkHealth requests the function's health path, or else runs its image's HEALTHCHECK.
+func (s *server) checkHealth() error {
+	switch {
+	case !s.hasHealthCheck():
+		return nil
+	case s.web.Health == "":
+		if err := s.runHealthcheck(); err != nil {
+			return fmt.Errorf("the image's HEALTHCHECK fails: %w; `health` in covey.yaml replaces it with a path, or with none", err)
+		}
+		return nil
+	}
+	request, err := http.NewRequest(http.MethodGet, "http://"+s.address.Load().String()+"/"+strings.TrimPrefix(s.web.Health, "/"), nil)
+	if err != nil {
+		return err
+	}
+	request.Host = cmp.Or(s.web.Host, request.Host)
+	response, err := (&http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: healthTimeout}).RoundTrip(request)
+	if err != nil {
+		return fmt.Errorf("the health check fails: %w", err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode >= http.StatusBadRequest {
+		return fmt.Errorf("the health check GET %s (Host: %s) returns status %d", s.web.Health, request.Host, response.StatusCode)
+	}
+	return nil
+}
+
+// runHealthcheck runs the image's command with the server's user, directory and environment.
+func (s *server) runHealthcheck() error {
+	path, err := exec.LookPath(s.web.Check[0])
+	if err != nil {
+		return err
+	}
+	output, err := inputFile(nil)
+	if err != nil {
+		return err
+	}
+	defer output.Close()
+	s.reaping.Lock()
+	check, err := s.running.start(&executable{path: path, args: s.web.Check, dir: s.program.dir}, s.apiEnv(""), []uintptr{0, output.Fd(), output.Fd()})
+	if err == nil {
+		s.checking = check.pid
+	}
+	s.reaping.Unlock()
+	if err != nil {
+		return err
+	}
+	defer time.AfterFunc(cmp.Or(s.web.CheckTimeout, healthTimeout), check.kill).Stop()
+	if check.wait(); check.status.ExitStatus() == 0 {
+		return nil
+	}
+	text, _ := io.ReadAll(io.NewSectionReader(output, 0, 300)) // the status will do
+	return fmt.Errorf("exit status %d, output %q", check.status.ExitStatus(), text)
+}
