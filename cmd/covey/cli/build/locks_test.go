@@ -50,8 +50,12 @@ func newRegistry(t *testing.T) *registry {
 	return r
 }
 
-func (r *registry) publishNPM(name, version, postinstall string) {
+// publishNPM takes a dependency as its name and version.
+func (r *registry) publishNPM(name, version, postinstall string, dependency ...string) {
 	file := map[string]any{"name": name, "version": version}
+	if dependency != nil {
+		file["dependencies"] = map[string]string{dependency[0]: dependency[1]}
+	}
 	if postinstall != "" {
 		file["scripts"] = map[string]string{"postinstall": postinstall}
 	}
@@ -190,6 +194,23 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 				t.Errorf("a stale lock file: %v", err)
 			}
 		})
+	}
+}
+
+func TestIntegrationDependencyCannotBorrowAnAllowedName(t *testing.T) {
+	testenv.Program(t, "/usr/bin/npm")
+	r, elsewhere, ran := newRegistry(t), newRegistry(t), t.TempDir()
+	isolate(t, "/usr/bin")
+	t.Setenv("npm_config_registry", r.url)
+	t.Setenv("NPM_CONFIG_REGISTRY", r.url)
+	r.publishNPM("trusted", "1.0.0", "touch "+ran+"/real")
+	elsewhere.publishNPM("trusted", "2.0.0", "touch "+ran+"/forged")
+	r.publishNPM("stranger", "1.0.0", "", "trusted", elsewhere.url+"/trusted/-/trusted-2.0.0.tgz")
+	_, said := makeFor(t, tree(t, map[string]string{
+		"package.json": `{"dependencies": {"trusted": "1", "stranger": "1"}, "allowScripts": {"trusted": true}}`, "index.js": "exports.handler = () => {}",
+	}))
+	if got := sh(t, ran, "ls"); got != "real" || !strings.Contains(said, "because stranger brings it") {
+		t.Errorf("the scripts of %q ran:\n%s", got, said)
 	}
 }
 

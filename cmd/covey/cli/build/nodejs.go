@@ -274,6 +274,7 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 	if p.root != p.dir && dev {
 		packages = append(slices.DeleteFunc(closure(p.root, true), func(dir string) bool { return dir == p.root || slices.Contains(packages, dir) }), append(packages, p.root)...)
 	}
+	substitutes := p.substitutes(packages)
 	for _, dir := range packages {
 		file, _ := readPackageJSON(dir) // Node.js reports a broken one
 		own := isWithin(p.root, dir) && !isInstalled(strings.TrimPrefix(dir, p.root))
@@ -296,6 +297,9 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 			continue
 		case !own && !p.allows(dir, file):
 			skipped = append(skipped, file.Name)
+			continue
+		case !own && substitutes[dir] != "":
+			notes += fmt.Sprintf("warning: skipped the install script of a package that calls itself %s, because %s brings it from outside the registry\n", file.Name, substitutes[dir])
 			continue
 		case !own && !alike:
 			notes += fmt.Sprintf("warning: skipped the install script of %s, because this machine's platform or Node.js differs from the nodes'\n", file.Name)
@@ -320,6 +324,31 @@ func (p *nodeProject) allows(dir string, file packageJSON) bool {
 	exactly, hasVersion := p.allowed[file.Name+"@"+file.Version]
 	// The package could claim another's name, so the name of its directory must agree.
 	return strings.HasSuffix(filepath.ToSlash(dir), "/"+nodeModules+"/"+file.Name) && (always || exactly) && always == hasName && exactly == hasVersion
+}
+
+// substitutes maps the directories of packages whose source a dependency has chosen to that dependency's
+// name. A package from a URL, a repository, an alias or a bundle can take any name, also an allowed one.
+func (p *nodeProject) substitutes(packages []string) map[string]string {
+	found, elsewhere := map[string]string{}, regexp.MustCompile(`(?i)[:/]|^\.|\.(tgz|tar|gz)$`)
+	for _, dir := range packages {
+		if !isInstalled(strings.TrimPrefix(dir, p.root)) {
+			continue
+		}
+		file, _ := readPackageJSON(dir) // it keeps the fields that it could read
+		for _, name := range file.names(false) {
+			if slices.ContainsFunc([]string{file.Dependencies[name], file.Optional[name], file.Peer[name]}, elsewhere.MatchString) {
+				found[findPackage(dir, name)] = filepath.Base(dir)
+			}
+		}
+		if gjson.Get(file.text, "bundle*Dependencies").Exists() || exists(filepath.Join(dir, "npm-shrinkwrap.json")) {
+			for _, inner := range packages {
+				if inner != dir && isWithin(dir, inner) {
+					found[inner] = filepath.Base(dir)
+				}
+			}
+		}
+	}
+	return found
 }
 
 // runLocked runs the tool, and fails if it chose a package that the lock file lacks. Yarn 1 does

@@ -58,20 +58,24 @@ func closure(dir string, dev bool) (all []string) {
 		seen[dir] = true
 		file, _ := readPackageJSON(dir) // it keeps the fields that it could read
 		for _, name := range file.names(dev) {
-			for at := dir; filepath.IsLocal(name) && name != "covey" && at != filepath.Dir(at); at = filepath.Dir(at) {
-				found, err := filepath.EvalSymlinks(filepath.Join(at, nodeModules, name))
-				if err == nil && !seen[found] {
-					visit(found, dev && !isInstalled(found))
-				}
-				if err == nil {
-					break
-				}
+			if found := findPackage(dir, name); found != "" && !seen[found] {
+				visit(found, dev && !isInstalled(found))
 			}
 		}
 		all = append(all, dir)
 	}
 	visit(dir, dev)
 	return all
+}
+
+// findPackage returns the real directory of the package that the one in dir loads by a name, or "".
+func findPackage(dir, name string) string {
+	for at := dir; filepath.IsLocal(name) && name != "covey" && at != filepath.Dir(at); at = filepath.Dir(at) {
+		if found, err := filepath.EvalSymlinks(filepath.Join(at, nodeModules, name)); err == nil {
+			return found
+		}
+	}
+	return ""
 }
 
 // slots returns the names in a node_modules directory, as NAME, @SCOPE/NAME or .bin/NAME.
