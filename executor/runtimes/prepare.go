@@ -19,6 +19,9 @@ const (
 	// prepareTimeout bounds a preparation. Compiling the largest module that fits
 	// into an archive takes about a minute on a slow machine.
 	prepareTimeout = 3 * time.Minute
+	// For headStart, a preparation that no start waits for divides its CPU weight by backgroundDivisor.
+	// The version's first instances start at the same time, and calls wait for those.
+	headStart, backgroundDivisor = time.Minute, 16
 	// prepareMemory is the memory limit during preparation. Compiling needs more memory
 	// than running.
 	prepareMemory = 1 << 30
@@ -61,10 +64,15 @@ func (p *Pool) Unpack(ctx context.Context, digest string, dependencies ...string
 // Compile calls Prepare if that may take longer than a start is allowed to: for an image, a
 // runtime with Compiles set, or a Lambda client that must be compiled.
 func (p *Pool) Compile(ctx context.Context, f Function) error {
-	if s := p.warmPools[f.Runtime]; s == nil || !f.Image && !s.rt.Compiles && (f.Runtime != "lambda" || !namesClass(f.Handler)) {
+	if s := p.warmPools[f.Runtime]; s == nil || !f.Image && !s.rt.mustPrepare(f.Handler) {
 		return nil
 	}
 	return p.Prepare(ctx, f)
+}
+
+// mustPrepare reports whether a handler's starts wait for the preparation.
+func (rt *Runtime) mustPrepare(handler string) bool {
+	return rt.Compiles || rt.Name == "lambda" && namesClass(handler)
 }
 
 // namesClass reports whether a Lambda handler looks like Java's or .NET's. A wrong guess
@@ -106,7 +114,7 @@ func (p *Pool) prepare(rt *Runtime, t *codeDir, handler string) {
 
 // compute runs a process that fills a new cache directory, and returns the directory.
 func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (_ string, err error) {
-	ctx, cancel := context.WithTimeout(p.ctx, prepareTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, headStart+prepareTimeout)
 	defer cancel()
 	path := t.path + "." + rt.Name + "-" + strconv.FormatUint(p.serial.Add(1), 10)
 	if err := os.Mkdir(path, 0o755); err != nil {
@@ -123,6 +131,10 @@ func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (_ string, err e
 		return "", err
 	}
 	defer b.discard()
+	if !rt.mustPrepare(handler) {
+		b.process.DivideWeight(backgroundDivisor)
+		defer time.AfterFunc(headStart, func() { b.process.DivideWeight(1) }).Stop()
+	}
 	for _, step := range []func() error{
 		func() error { return b.process.Limit(prepareMemory) },
 		func() error { return b.process.Mount(sandbox.Mount{Source: t.path, Target: sandbox.TaskDir}) },

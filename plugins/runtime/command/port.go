@@ -21,7 +21,8 @@ import (
 
 const (
 	// scanInterval is how often the runtime lists the listeners, which takes the kernel milliseconds.
-	scanInterval = 200 * time.Millisecond
+	// During a long start, the pauses grow to maxScanInterval.
+	scanInterval, maxScanInterval = 200 * time.Millisecond, time.Second
 	// guessDelay is the shortest wait for $PORT once another port is open. A helper often starts first.
 	guessDelay = 2 * time.Second
 	// lowestPort excludes the node's own listeners in the instance's network.
@@ -74,6 +75,7 @@ type portSearch struct {
 	// ignore $PORT. doubtful means that $PORT is one of several exposed ports, and may be a database's.
 	scans, guesses, doubtful bool
 
+	began   time.Time
 	scanned time.Time
 	open    []netip.AddrPort             // at that time, the likeliest first
 	due     map[netip.AddrPort]time.Time // when to ask a listener whether it speaks HTTP
@@ -84,7 +86,7 @@ func newPortSearch(setup *covey.Setup, image *container.Config, port string, web
 	number, _ := strconv.ParseUint(port, 10, 16) // choosePort has checked it
 	s := &portSearch{
 		port: uint16(number), image: image != nil, scans: web.OwnNetwork || image != nil, patience: max(web.StartTimeout/2, guessDelay),
-		scanned: time.Now(), due: map[netip.AddrPort]time.Time{},
+		began: time.Now(), scanned: time.Now(), due: map[netip.AddrPort]time.Time{},
 	}
 	s.guesses = s.scans && setup.Env.Get(envPort) == "" && !strings.Contains(setup.Handler, "$PORT")
 	if image != nil {
@@ -96,7 +98,7 @@ func newPortSearch(setup *covey.Setup, image *container.Config, port string, web
 
 // wanted returns the address at which $PORT accepts connections.
 func (s *portSearch) wanted() (at netip.AddrPort, first error) {
-	if s.scans && time.Since(s.scanned) >= scanInterval {
+	if s.scans && time.Since(s.scanned) >= min(max(scanInterval, time.Since(s.began)/5), maxScanInterval) {
 		s.scan()
 	}
 	addresses := []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()}
