@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -176,10 +177,11 @@ func needTool(name, because string) error {
 	return nil
 }
 
-// ancestors yields dir and the directories above it, up to the root of its repository.
+// ancestors yields dir and the directories above it. Like the tools, it does not stop at a repository's
+// root, because a member of a workspace may be a submodule.
 func ancestors(dir string) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		for at := dir; yield(at) && at != filepath.Dir(at) && !exists(filepath.Join(at, ".git")); {
+		for at := dir; yield(at) && at != filepath.Dir(at); {
 			at = filepath.Dir(at)
 		}
 	}
@@ -188,7 +190,29 @@ func ancestors(dir string) iter.Seq[string] {
 // isMember reports whether a workspace's patterns select dir.
 func isMember(root, dir string, patterns []string) bool {
 	name, _ := filepath.Rel(root, dir) // both are absolute
-	return archive.Selects(patterns, filepath.ToSlash(name))
+	return archive.Selects(expandGlobs(patterns), filepath.ToSlash(name))
+}
+
+// expandGlobs replaces {a,b}, @(a|b) and !(a|b) with plain patterns.
+func expandGlobs(patterns []string) (plain []string) {
+	group := regexp.MustCompile(`^(.*?)(?:\{([^{}()]*)\}|([@+*?!])\(([^{}()]*)\))(.*)$`)
+	for _, pattern := range patterns {
+		m := group.FindStringSubmatch(pattern)
+		if m == nil {
+			plain = append(plain, pattern)
+			continue
+		}
+		before, after := m[1], m[5]
+		var choices []string
+		if m[3] == "!" {
+			choices, before = []string{before + "*" + after}, strings.TrimPrefix("!"+before, "!!")
+		}
+		for choice := range strings.SplitSeq(strings.ReplaceAll(m[2], ",", "|")+m[4], "|") {
+			choices = append(choices, before+choice+after)
+		}
+		plain = append(plain, expandGlobs(choices)...)
+	}
+	return plain
 }
 
 // readText returns a text file's content, or "" if it does not exist.

@@ -127,10 +127,10 @@ func isolate(t *testing.T, path string) {
 func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 	testenv.Program(t, "/usr/bin/npm")
 	for name, c := range map[string]struct{ tool, sibling, settings string }{
-		"npm":    {"npm", "*", `"allowScripts": {"trusted": true}`},
-		"pnpm":   {"pnpm", "workspace:*", `"pnpm": {"onlyBuiltDependencies": ["trusted"]}`},
-		"yarn-1": {"yarn", "*", `"dependenciesMeta": {"trusted": {"built": true}}`},
-		"yarn-4": {"yarn", "workspace:*", `"dependenciesMeta": {"trusted": {"built": true}}`},
+		"npm":    {"npm", "*", `"allowScripts": {"trusted": true, "indirect": true}`},
+		"pnpm":   {"pnpm", "workspace:*", `"pnpm": {"onlyBuiltDependencies": ["trusted", "indirect"]}`},
+		"yarn-1": {"yarn", "*", `"dependenciesMeta": {"trusted": {"built": true}, "indirect": {"built": true}}`},
+		"yarn-4": {"yarn", "workspace:*", `"dependenciesMeta": {"trusted": {"built": true}, "indirect": {"built": true}}`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, bin := newRegistry(t), "/usr/bin"
@@ -146,14 +146,18 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 				{"dep", "1.0.0"},
 				{"dep", "2.0.0"},
 				{"tester", "1.0.0"},
-				{"shared", "1.0.0"},
 				{"unrelated", "1.0.0"},
 				{"billing", "1.0.0"},
 				{"trusted", "1.0.0", `echo "; module.exports += ' built${COVEY_TOKEN:-}'" >> index.js`},
-				{"stranger", "1.0.0", "touch ran"},
 			} {
 				r.publishNPM(p[0], p[1], p[2])
 			}
+			// The stranger also brings its own package under the trusted name.
+			elsewhere, forged := newRegistry(t), t.TempDir()+"/forged"
+			elsewhere.publishNPM("trusted", "2.0.0", "touch "+forged)
+			r.publishNPM("stranger", "1.0.0", "touch ran", "trusted", elsewhere.url+"/trusted/-/trusted-2.0.0.tgz")
+			r.publishNPM("indirect", "1.0.0", "touch built")
+			r.publishNPM("shared", "1.0.0", "", "indirect", "^1.0.0")
 			files := map[string]string{
 				"package.json": `{"private": true, "workspaces": ["api", "billing", "other"], "dependencies": {"shared": "1"}, ` + c.settings + `}`,
 				"api/package.json": `{"name": "api", "version": "1.0.0", "devDependencies": {"tester": "1"}, "scripts": {"postinstall": "node patch.js"},
@@ -174,7 +178,7 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 				files["pnpm-workspace.yaml"] = "packages: [api, billing, other]"
 			}
 			root := tree(t, files)
-			sh(t, root, c.tool+" install")
+			sh(t, root, c.tool+" install; rm -f "+forged)
 			r.publishNPM("dep", "1.1.0", "")
 			r.publishNPM("dep", "2.1.0", "")
 			code, said := makeFor(t, root+"/api")
@@ -185,6 +189,9 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			if extra := sh(t, deployed, "find . -name tester -o -name unrelated -o -name ran -o -name other -o -name private -o -name .npmrc"); extra != "" || !strings.Contains(said, "skipped the install scripts of stranger;") {
 				t.Errorf("also deployed: %s\n%s", extra, said)
 			}
+			if exists(forged) || !strings.Contains(said, "calls itself trusted") || sh(t, deployed, "find . -name built") == "" {
+				t.Errorf("want the script of indirect to run, and not that of the forged package:\n%s", said)
+			}
 			if !strings.Contains(said, "billing/keys/id_rsa looks like a secret") || strings.Count(said, "looks like a secret") != 1 {
 				t.Errorf("want a warning about the key of billing only:\n%s", said)
 			}
@@ -194,23 +201,6 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 				t.Errorf("a stale lock file: %v", err)
 			}
 		})
-	}
-}
-
-func TestIntegrationDependencyCannotBorrowAnAllowedName(t *testing.T) {
-	testenv.Program(t, "/usr/bin/npm")
-	r, elsewhere, ran := newRegistry(t), newRegistry(t), t.TempDir()
-	isolate(t, "/usr/bin")
-	t.Setenv("npm_config_registry", r.url)
-	t.Setenv("NPM_CONFIG_REGISTRY", r.url)
-	r.publishNPM("trusted", "1.0.0", "touch "+ran+"/real")
-	elsewhere.publishNPM("trusted", "2.0.0", "touch "+ran+"/forged")
-	r.publishNPM("stranger", "1.0.0", "", "trusted", elsewhere.url+"/trusted/-/trusted-2.0.0.tgz")
-	_, said := makeFor(t, tree(t, map[string]string{
-		"package.json": `{"dependencies": {"trusted": "1", "stranger": "1"}, "allowScripts": {"trusted": true}}`, "index.js": "exports.handler = () => {}",
-	}))
-	if got := sh(t, ran, "ls"); got != "real" || !strings.Contains(said, "because stranger brings it") {
-		t.Errorf("the scripts of %q ran:\n%s", got, said)
 	}
 }
 
@@ -419,11 +409,14 @@ func TestALockFileNeedsItsTool(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	const npm, python = `{"dependencies": {"a": "1"}}`, "[project]\ndependencies = ['a']"
 	for want, files := range map[string]map[string]string{
-		"needs pnpm":   {"index.js": "", "package.json": npm, "pnpm-lock.yaml": ""},
-		"uses bun":     {"index.js": "", "package.json": npm, "bun.lock": ""},
-		"has both":     {"index.js": "", "package.json": npm, "yarn.lock": "", "package-lock.json": ""},
-		"needs poetry": {"main.py": "", "pyproject.toml": python, "poetry.lock": ""},
-		"`uv lock`":    {"main.py": "", "pyproject.toml": python + "\n[tool.uv.sources]\na = {workspace = true}"},
+		"needs pnpm":          {"index.js": "", "package.json": npm, "pnpm-lock.yaml": ""},
+		"uses bun":            {"index.js": "", "package.json": npm, "bun.lock": ""},
+		"has both":            {"index.js": "", "package.json": npm, "yarn.lock": "", "package-lock.json": ""},
+		"needs poetry":        {"main.py": "", "pyproject.toml": python, "poetry.lock": ""},
+		"needs uv":            {"main.py": "", "pyproject.toml": python, "uv.lock": "", "requirements.txt": "a>=1"},
+		"neither uv nor pip":  {"main.py": "", "pyproject.toml": python, "poetry.lock": "", "requirements.txt": "a==1 ; python_version >= '3'"},
+		"pipenv requirements": {"main.py": "", "Pipfile.lock": ""},
+		"`uv lock`":           {"main.py": "", "pyproject.toml": python + "\n[tool.uv.sources]\na = {workspace = true}"},
 	} {
 		s, _ := loadOne(tree(t, files))
 		if _, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard}); !strings.Contains(fmt.Sprint(err), want) {

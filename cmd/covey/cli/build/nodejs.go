@@ -1,6 +1,7 @@
 package build
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -55,6 +56,8 @@ type nodeProject struct {
 	dir, root string
 	// workspace means that root has members.
 	workspace bool
+	// members holds the workspace's patterns.
+	members []string
 	// tool is npm, pnpm or yarn. lock is its lock file, or "".
 	tool, lock string
 	// local lists the packages that file: and link: dependencies name.
@@ -68,10 +71,26 @@ type nodeProject struct {
 	sums     []string
 }
 
-// readNodeProject returns nil if the project needs no package at run time.
+// needsInstall reports whether the package in dir has install scripts, or can load packages at run time.
+func needsInstall(dir string, file packageJSON) bool {
+	loads := func(f packageJSON) bool {
+		f.Peer = nil
+		return slices.ContainsFunc(f.names(false), func(name string) bool { return name != "covey" }) // the runtime provides the SDK
+	}
+	if loads(file) || len(file.installScripts(false)) > 0 {
+		return true
+	}
+	dir, _ = filepath.Abs(dir) // it was just read
+	p, err := findNodeProject(dir)
+	if err == nil {
+		file, err = readPackageJSON(p.root)
+	}
+	return err == nil && loads(file)
+}
+
+// readNodeProject returns nil if there is nothing to install.
 func readNodeProject(_ context.Context, dir string) (installer, error) {
-	file, err := readPackageJSON(dir)
-	if delete(file.Dependencies, "covey"); err != nil || len(file.Dependencies)+len(file.Optional) == 0 { // the runtime provides the SDK
+	if file, err := readPackageJSON(dir); err != nil || !needsInstall(dir, file) {
 		return nil, err
 	}
 	p, err := findNodeProject(dir)
@@ -98,7 +117,7 @@ func findNodeProject(dir string) (*nodeProject, error) {
 		}
 		members := slices.Concat(own.Packages, texts(file, "workspaces"), texts(file, "workspaces.packages"))
 		if isMember(at, dir, members) || at == dir && (text != "" || len(members) > 0) {
-			p.root, p.workspace, pnpm = at, true, own
+			p.root, p.workspace, p.members, pnpm = at, true, members, own
 			break
 		}
 	}
@@ -218,10 +237,17 @@ func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out s
 	if err != nil {
 		return err
 	}
+	if err := p.checkLocalPackages(&clone); err != nil {
+		return err
+	}
 	if p.scripted {
 		if err := walkProject(clone.dir, []string{"node_modules", ".*", "*lock*"}, func(f archive.File) error {
 			if _, err := os.Lstat(filepath.Join(p.dir, f.Name)); err != nil {
 				return inputf("the project's install scripts write %s, which your folder lacks; run `%s install` first", f.Name, p.tool)
+			}
+			own, _ := os.ReadFile(filepath.Join(p.dir, f.Name)) // it may be a link to a directory
+			if written, _ := os.ReadFile(filepath.Join(clone.dir, f.Name)); !bytes.Equal(own, written) && f.Name != "package.json" {
+				notes += fmt.Sprintf("warning: the project's install scripts change %s, but the one in your folder is deployed; if it is stale, run `%s install`\n", f.Name, p.tool)
 			}
 			return nil
 		}); err != nil {
@@ -274,7 +300,6 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 	if p.root != p.dir && dev {
 		packages = append(slices.DeleteFunc(closure(p.root, true), func(dir string) bool { return dir == p.root || slices.Contains(packages, dir) }), append(packages, p.root)...)
 	}
-	substitutes := p.substitutes(packages)
 	for _, dir := range packages {
 		file, _ := readPackageJSON(dir) // Node.js reports a broken one
 		own := isWithin(p.root, dir) && !isInstalled(strings.TrimPrefix(dir, p.root))
@@ -298,8 +323,8 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 		case !own && !p.allows(dir, file):
 			skipped = append(skipped, file.Name)
 			continue
-		case !own && substitutes[dir] != "":
-			notes += fmt.Sprintf("warning: skipped the install script of a package that calls itself %s, because %s brings it from outside the registry\n", file.Name, substitutes[dir])
+		case !own && p.borrowsName(dir, file.Name):
+			notes += fmt.Sprintf("warning: skipped the install script of a package that calls itself %s, because a dependency brings one from outside the registry\n", file.Name)
 			continue
 		case !own && !alike:
 			notes += fmt.Sprintf("warning: skipped the install script of %s, because this machine's platform or Node.js differs from the nodes'\n", file.Name)
@@ -324,31 +349,6 @@ func (p *nodeProject) allows(dir string, file packageJSON) bool {
 	exactly, hasVersion := p.allowed[file.Name+"@"+file.Version]
 	// The package could claim another's name, so the name of its directory must agree.
 	return strings.HasSuffix(filepath.ToSlash(dir), "/"+nodeModules+"/"+file.Name) && (always || exactly) && always == hasName && exactly == hasVersion
-}
-
-// substitutes maps the directories of packages whose source a dependency has chosen to that dependency's
-// name. A package from a URL, a repository, an alias or a bundle can take any name, also an allowed one.
-func (p *nodeProject) substitutes(packages []string) map[string]string {
-	found, elsewhere := map[string]string{}, regexp.MustCompile(`(?i)[:/]|^\.|\.(tgz|tar|gz)$`)
-	for _, dir := range packages {
-		if !isInstalled(strings.TrimPrefix(dir, p.root)) {
-			continue
-		}
-		file, _ := readPackageJSON(dir) // it keeps the fields that it could read
-		for _, name := range file.names(false) {
-			if slices.ContainsFunc([]string{file.Dependencies[name], file.Optional[name], file.Peer[name]}, elsewhere.MatchString) {
-				found[findPackage(dir, name)] = filepath.Base(dir)
-			}
-		}
-		if gjson.Get(file.text, "bundle*Dependencies").Exists() || exists(filepath.Join(dir, "npm-shrinkwrap.json")) {
-			for _, inner := range packages {
-				if inner != dir && isWithin(dir, inner) {
-					found[inner] = filepath.Base(dir)
-				}
-			}
-		}
-	}
-	return found
 }
 
 // runLocked runs the tool, and fails if it chose a package that the lock file lacks. Yarn 1 does
@@ -401,6 +401,10 @@ func (p *nodeProject) command(platform wire.Platform, dev bool) ([]string, error
 		args = append([]string{"npm", map[bool]string{true: "install", false: "ci"}[p.lock == ""], "--prefix", p.root, "--ignore-scripts", "--no-audit", "--no-fund"}, target...)
 		add(true, map[bool]string{true: "--include=dev", false: "--omit=dev"}[dev])
 		add(member != ".", "--workspace", member, "--include-workspace-root")
+		top, _ := readPackageJSON(p.root)       // it was read before
+		for _, name := range top.names(false) { // npm would leave out those that are members, and ignores the others
+			add(member != ".", "--workspace="+name)
+		}
 		add(member == "." && p.lock == "", "--install-links")
 	case p.tool == "pnpm":
 		args = []string{"pnpm", "install", "--ignore-scripts", "--package-import-method=copy", fmt.Sprint("--prod=", !dev), fmt.Sprint("--frozen-lockfile=", p.lock != "")}

@@ -51,7 +51,7 @@ func (s *Source) npmProject(t *target) string {
 			return ""
 		}
 	}
-	if file, err := readPackageJSON(dir); err == nil && len(file.Dependencies)+len(file.Optional)+len(file.Dev) == 0 {
+	if file, err := readPackageJSON(dir); err == nil && len(file.Dependencies)+len(file.Optional)+len(file.Dev) == 0 && !needsInstall(dir, file) {
 		return ""
 	}
 	return dir
@@ -62,7 +62,7 @@ func (s *Source) dependencies(t *target, runtime string, output io.Writer) (all 
 	if dir := s.npmProject(t); dir != "" && runtime != manifest.Python && runtime != manifest.Wasm {
 		all = append(all, dependencies{manifest.NodeJS, dir, "node_modules/"})
 	}
-	dir := s.project(t, "requirements.txt", "pyproject.toml")
+	dir := s.project(t, "requirements.txt", "pyproject.toml", "Pipfile.lock", "pylock.toml")
 	if dir == "" || runtime == manifest.NodeJS || runtime == manifest.Wasm {
 		return all
 	}

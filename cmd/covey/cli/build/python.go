@@ -34,18 +34,35 @@ type pythonProject struct {
 	locked bool
 	// otherInputs covers local packages and settings.
 	otherInputs []string
+	// note says which file was chosen, if there are two.
+	note string
 }
 
-// readPythonProject reads requirements.txt, or else pyproject.toml and its lock file. It returns
-// nil if neither lists a dependency.
+// readPythonProject reads requirements.txt, or else pyproject.toml and its lock file. A lock file also
+// overrides requirements that are not all pinned. It returns nil if neither lists a dependency.
 func readPythonProject(ctx context.Context, dir string) (installer, error) {
 	p := &pythonProject{dir: dir}
 	var err error
 	if path := filepath.Join(dir, "requirements.txt"); exists(path) {
 		err = p.readRequirements(path, &p.requirements, 0)
 	}
-	if err == nil && len(p.requirements) == 0 {
+	unpinned := slices.ContainsFunc(p.requirements, regexp.MustCompile(`^\w[^=@/;]*([<>~!]=.*|;.*)?$`).MatchString)
+	switch locks := pythonLocks(pythonRoot(dir)); {
+	case err != nil:
+	case len(p.requirements) > 0 && len(locks) > 0 && !unpinned:
+		p.note = fmt.Sprintf("note: the packages are those of requirements.txt; delete it to use %s", locks[0])
+	case len(p.requirements) > 0 && len(locks) > 0:
+		locked := &pythonProject{dir: dir, note: fmt.Sprintf("note: the packages are those of %s, because requirements.txt does not pin them all", locks[0])}
+		if err = locked.readPyproject(ctx); len(locked.requirements) > 0 {
+			p = locked
+		}
+	case len(p.requirements) == 0:
 		err = p.readPyproject(ctx)
+		for _, other := range [][2]string{{"Pipfile.lock", "pipenv requirements"}, {"pylock.toml", "pip freeze"}} {
+			if err == nil && !p.locked && exists(filepath.Join(dir, other[0])) {
+				err = inputf("%s has %s, which Covey does not read; run `%s > requirements.txt`", dir, other[0], other[1])
+			}
+		}
 	}
 	if err != nil || len(p.requirements) == 0 {
 		return nil, err
@@ -54,7 +71,7 @@ func readPythonProject(ctx context.Context, dir string) (installer, error) {
 }
 
 func (p *pythonProject) inputs() []string {
-	return slices.Concat(p.requirements, []string{"-c"}, p.constraints, p.otherInputs, p.indexSettings())
+	return slices.Concat(p.requirements, []string{"-c" + p.note}, p.constraints, p.otherInputs, p.indexSettings())
 }
 
 // indexSettings returns what can make pip or uv take a package of the same name from elsewhere.
@@ -157,26 +174,34 @@ func readPyproject(dir string) (file pyproject, err error) {
 	return file, nil
 }
 
+// pythonRoot returns the uv workspace of which dir is a member, or else dir.
+func pythonRoot(dir string) string {
+	for at := range ancestors(dir) {
+		above, _ := readPyproject(at) // a broken one above is no workspace
+		if w := above.Tool.UV.Workspace; isMember(at, dir, w.Members) && !isMember(at, dir, w.Exclude) {
+			return at
+		}
+	}
+	return dir
+}
+
+func pythonLocks(root string) []string {
+	return slices.DeleteFunc([]string{"uv.lock", "poetry.lock", "pdm.lock"}, func(name string) bool { return !exists(filepath.Join(root, name)) })
+}
+
 // readPyproject has the project's own tool export its lock file. Without one, it reads the dependencies.
 func (p *pythonProject) readPyproject(ctx context.Context) error {
-	own, root := p.dir, p.dir
+	own, root := p.dir, pythonRoot(p.dir)
 	file, err := readPyproject(own)
 	if delete(file.Tool.Poetry.Dependencies, "python"); err != nil || len(file.Project.Dependencies)+len(file.Tool.Poetry.Dependencies) == 0 {
 		return err
-	}
-	for at := range ancestors(own) {
-		above, _ := readPyproject(at) // a broken one above is no workspace
-		if w := above.Tool.UV.Workspace; isMember(at, own, w.Members) && !isMember(at, own, w.Exclude) {
-			root = at
-			break
-		}
 	}
 	exports := map[string][][]string{
 		"uv.lock":     {{"uv", "export", "--locked", "--no-default-groups", "--no-emit-project", "--no-editable", "--no-header", "--emit-index-url", "--emit-find-links"}},
 		"poetry.lock": {{"poetry", "export", "--with-credentials"}},
 		"pdm.lock":    {{"pdm", "lock", "--check"}, {"pdm", "export", "--prod", "--expandvars"}},
 	}
-	locks := slices.DeleteFunc([]string{"uv.lock", "poetry.lock", "pdm.lock"}, func(name string) bool { return !exists(filepath.Join(root, name)) })
+	locks := pythonLocks(root)
 	switch {
 	case len(locks) > 1:
 		return inputf("%s has both %s and %s; delete the one that you do not use", root, locks[0], locks[1])
@@ -214,7 +239,7 @@ func (p *pythonProject) install(ctx context.Context, platform wire.Platform, out
 	}
 	defer os.RemoveAll(work) // the files may contain an index's password
 	requirements, constraints := filepath.Join(work, "requirements.txt"), filepath.Join(work, "constraints.txt")
-	if err := errors.Join(os.Mkdir(out, 0o755),
+	if err := errors.Join(os.Mkdir(out, 0o755), os.WriteFile(filepath.Join(filepath.Dir(out), notesFile), []byte(p.note), 0o600),
 		os.WriteFile(requirements, []byte(strings.Join(p.requirements, "\n")), 0o600),
 		os.WriteFile(constraints, []byte(strings.Join(p.constraints, "\n")), 0o600)); err != nil {
 		return err
