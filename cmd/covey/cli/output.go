@@ -36,6 +36,20 @@ func (p *printer) say(format string, args ...any) {
 	fmt.Fprintf(p.env.Stderr, format+"\n", args...)
 }
 
+// sayIfSlow says what the command is waiting for, unless done is called within a few seconds.
+func (p *printer) sayIfSlow(text string) (done func()) {
+	said := make(chan struct{})
+	timer := time.AfterFunc(5*time.Second, func() {
+		defer close(said)
+		p.say("%s", text)
+	})
+	return func() {
+		if !timer.Stop() {
+			<-said
+		}
+	}
+}
+
 // printTable writes t, or value if the user asked for JSON.
 func (p *printer) printTable(t *table, value any) error {
 	if p.json() {

@@ -179,7 +179,7 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 			}
 		}
 		if made.Static {
-			r.serveFiles(src.Manifest)
+			r.serveFiles(src.Manifest, made.SinglePage)
 		}
 	}
 	r.mu.Lock()
@@ -188,17 +188,18 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 	return nil
 }
 
-// serveFiles gives a static site its route, unless the file has triggers for it. Only domains make it public.
-func (r *release) serveFiles(m *manifest.Manifest) {
+// serveFiles gives a static site its route. Only domains make it public.
+func (r *release) serveFiles(m *manifest.Manifest, singlePage bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	t := wire.TriggerSpec{Function: m.Name, Route: "GET /" + m.Name + "/{path*}", StaticDir: "."}
+	t := wire.TriggerSpec{Function: m.Name, Route: "GET /" + m.Name + "/{path*}", StaticDir: build.SiteDir}
 	if len(m.Domains) > 0 {
 		t.Route, t.Auth, t.Domains = "GET /{path*}", "public", m.Domains
 	}
-	if len(m.Triggers) == 0 {
-		r.spec.Triggers[manifest.DefaultRoute(m.Name)] = t
+	if singlePage {
+		t.StaticFallback = "index.html"
 	}
+	r.spec.Triggers[manifest.DefaultRoute(m.Name)] = t
 }
 
 func hashFile(path string) (wire.Layer, error) {
@@ -255,7 +256,9 @@ func (r *release) stage(ctx context.Context) error {
 		}
 		// With --keep-live, a new function must be callable, and has nothing live to keep.
 		in := wire.DeployRequest{FunctionSpec: spec, KeepLive: r.keepLive, Staged: !r.keepLive, NoCheck: r.noCheck, FailOn: r.failOn}
+		done := sess.sayIfSlow("waiting for the cluster to check the new version")
 		version, err := r.c.Deploy(ctx, r.app, name, in)
+		done()
 		for tried := map[string]bool{}; r.createMissing(ctx, err, tried); {
 			version, err = r.c.Deploy(ctx, r.app, name, in)
 		}

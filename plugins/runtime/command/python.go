@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -35,6 +36,16 @@ func usePackages(setup *covey.Setup) error {
 	dir, err := os.MkdirTemp("", ".python-")
 	if err != nil {
 		return err
+	}
+	// Outside a folder named site-packages, Streamlit believes that it is being developed, and serves no pages.
+	if exists(filepath.Join(setup.Code, "vendor/streamlit")) {
+		for name, value := range map[string]string{"STREAMLIT_GLOBAL_DEVELOPMENT_MODE": "false", "STREAMLIT_SERVER_HEADLESS": "true"} {
+			set(name, cmp.Or(setup.Env.Get(name), value))
+		}
+	}
+	// A shell should find Python under the name that a virtual environment gives it.
+	if python := lookPath(setup.Code, "python", setup.Env.Get("PATH")); filepath.Base(python) == "python3" && os.Symlink(python, dir+"/python") == nil {
+		set("PATH", setup.Env.Get("PATH")+":"+dir)
 	}
 	path := []string{setup.Env.Get("PYTHONPATH"), setup.Code, filepath.Join(setup.Code, "vendor"), dir}
 	for _, root := range []string{filepath.Join(setup.Code, "opt"), setup.Env.Get(frame.EnvProvidedDir)} {

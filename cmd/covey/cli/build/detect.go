@@ -2,6 +2,7 @@ package build
 
 import (
 	"bytes"
+	"context"
 	"debug/buildinfo"
 	"fmt"
 	"go/parser"
@@ -10,6 +11,7 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -26,20 +28,30 @@ const (
 // choice is a candidate runtime and the file that suggests it.
 type choice struct{ runtime, evidence string }
 
-// detectRuntime completes code from the files, and from a command if it has one.
-func (t *target) detectRuntime(code *Code, output io.Writer) (err error) {
-	code.Runtime, err = t.detect()
-	switch command := strings.Contains(code.Handler, " "); {
-	case command && (err != nil || code.Runtime == manifest.Python || code.Runtime == manifest.NodeJS):
-		code.Runtime = manifest.HTTP
+// detectRuntime chooses the runtime from the files, and from the command if there is one.
+func (t *target) detectRuntime(ctx context.Context, m *manifest.Manifest, output io.Writer) (string, error) {
+	runtime, err := t.detect()
+	takesModule := runtime == manifest.Python || runtime == manifest.NodeJS || runtime == manifest.Lambda && t.kind != zipped && !t.has(bootstrap) && !t.hasGo()
+	serves := runtime == manifest.Exec && (len(m.Domains) > 0 || strings.Contains(m.Handler, "$PORT"))
+	switch {
+	case hasCommand(m) && (err != nil || takesModule || serves):
 		sayf(output, "runtime http, because it has a command; for a program that does not serve HTTP, set runtime: exec")
-	case err != nil && code.Handler == "" && t.has("index.html"):
-		code.Runtime, code.Handler, code.Static = manifest.Exec, "true", true // the function only holds the files
-		sayf(output, "serving the files as they are, because there is an index.html and no program")
+	case runtime == manifest.Go && t.kind == directory && t.isGoServer(ctx):
+		sayf(output, "runtime http, because the Go program uses net/http and not Covey's SDK")
 	default:
-		return err
+		return runtime, err
 	}
-	return nil
+	return manifest.HTTP, nil
+}
+
+// isGoServer reports whether a main package can speak HTTP, but cannot talk to the node itself.
+func (t *target) isGoServer(ctx context.Context) bool {
+	isFunction := regexp.MustCompile(regexp.QuoteMeta(coveyModule+"/plugins/sdk") + "|" + regexp.QuoteMeta(goPluginModule)).Match
+	if main, _ := fs.ReadFile(t.files, t.goMain()); isFunction(main) { // saves running Go
+		return false
+	}
+	packages, _ := tool(ctx, t.path, "go", "list", "-e", "-deps", "-buildvcs=false").Output() // the build reports an error
+	return bytes.Contains(packages, []byte("\nnet/http\n")) && !isFunction(packages)
 }
 
 // detect infers the runtime from the files. It fails if several runtimes match.

@@ -439,14 +439,36 @@ func TestWebAppsAreRecognized(t *testing.T) {
 		"http gunicorn -b :$PORT app":                {"Procfile": "release: migrate\nweb: gunicorn -b :$PORT app\n", "app.py": ""},
 		"http python3 app.py":                        {"covey.yaml": "command: python3 app.py", "app.py": ""},
 		"http java -Dserver.port=$PORT -jar app.jar": {"covey.yaml": "code: app.jar", "app.jar": jar.String()},
-		"lambda ":   {"covey.yaml": "code: resize", "resize": amd64 + "AWS_LAMBDA_RUNTIME_API"},
-		"exec true": {"index.html": "<h1>"},
+		"lambda ":                             {"covey.yaml": "code: resize", "resize": amd64 + "AWS_LAMBDA_RUNTIME_API"},
+		"exec true":                           {"index.html": "<script src=./index.js>", "index.js": ""},
+		"http node server.js":                 {"package.json": "{}", "server.js": ""},
+		"http node dist/main":                 {"package.json": `{"scripts": {"start": "nest start", "start:prod": "node dist/main"}}`},
+		"http node app.js":                    {"package.json": `{"scripts": {"start": "nodemon app.js"}}`},
+		"http sh -c 'migrate && node a $PWD'": {"package.json": `{"scripts": {"prestart": "migrate", "start": "npm run build && yarn serve", "serve": "node a $PWD"}}`},
+		"http npm run start":                  {"package.json": `{"scripts": {"start": "npm start $npm_package_version"}}`},
+		"http dotnet shop.dll":                {"shop.dll": "", "shop.runtimeconfig.json": `"Microsoft.AspNetCore.App"`},
+		"http ruby app.rb":                    {"covey.yaml": "command: ruby app.rb", "app.rb": ""},
+		"http rackup":                         {"covey.yaml": "name: f\ncommand: rackup\ndomains: [example.com]", "app.rb": ""},
 	} {
 		code, said := makeFor(t, tree(t, files))
-		if got := code.Runtime + " " + code.Handler; got != want || (said == "") != (code.Runtime == "nodejs") || code.Static != (want == "exec true") {
+		if got := code.Runtime + " " + code.Handler; got != want || said == "" || code.Static != (want == "exec true") {
 			t.Errorf("got %q, want %q: %s", got, want, said)
 		} else if strings.HasSuffix(want, ".jar") && !exists(filepath.Join(unzip(t, code.Artifacts[0]), "app.jar")) {
 			t.Error("the jar was unpacked")
+		}
+	}
+}
+
+func TestServerCodeIsNeverTakenForASite(t *testing.T) {
+	t.Parallel()
+	for _, names := range []string{"index.js", "admin/db.php", "app.py package.json", "pom.xml"} {
+		files := map[string]string{"index.html": "<h1>"}
+		for name := range strings.FieldsSeq(names) {
+			files[name] = "{}"
+		}
+		s, _ := loadOne(tree(t, files))
+		if code, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard}); err == nil && code.Static {
+			t.Errorf("%s would be public", names)
 		}
 	}
 }

@@ -35,18 +35,20 @@ func isInstalled(path string) bool {
 
 // copyProject copies a file, or a directory as far as a tool may read it.
 func copyProject(from, to string, exclude ...string) error {
-	copyFile := func(f archive.File) error {
-		path := filepath.Join(to, f.Name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil || f.Link != "" {
-			return cmp.Or(err, os.Symlink(f.Link, path))
-		}
-		content, err := os.ReadFile(filepath.Join(from, f.Name))
-		return cmp.Or(err, os.WriteFile(path, content, map[bool]fs.FileMode{true: 0o755, false: 0o644}[f.Exec]))
-	}
 	if !exists(from + "/.") {
-		return copyFile(archive.File{})
+		return copyFile(from, to, archive.File{})
 	}
-	return walkProject(from, exclude, copyFile)
+	return walkProject(from, exclude, func(f archive.File) error { return copyFile(from, to, f) })
+}
+
+// copyFile copies a file or a link from one directory to another.
+func copyFile(from, to string, f archive.File) error {
+	path := filepath.Join(to, f.Name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil || f.Link != "" {
+		return cmp.Or(err, os.Symlink(f.Link, path))
+	}
+	content, err := os.ReadFile(filepath.Join(from, f.Name))
+	return cmp.Or(err, os.WriteFile(path, content, map[bool]fs.FileMode{true: 0o755, false: 0o644}[f.Exec]))
 }
 
 // closure returns the real directories of the packages that the one in dir can load by name, each

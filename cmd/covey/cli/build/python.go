@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -71,7 +72,7 @@ func readPythonProject(ctx context.Context, dir string) (installer, error) {
 }
 
 func (p *pythonProject) inputs() []string {
-	return slices.Concat(p.requirements, []string{"-c" + p.note}, p.constraints, p.otherInputs, p.indexSettings())
+	return slices.Concat(p.requirements, []string{p.note, "-c"}, p.constraints, p.otherInputs, p.indexSettings())
 }
 
 // indexSettings returns what can make pip or uv take a package of the same name from elsewhere.
@@ -233,6 +234,23 @@ func (p *pythonProject) readPyproject(ctx context.Context) error {
 }
 
 func (p *pythonProject) install(ctx context.Context, platform wire.Platform, out string, output io.Writer) error {
+	if err := p.installWheels(ctx, platform, out, output); err != nil {
+		return err
+	}
+	// The tools write this machine's interpreter into the packages' commands, for a long path by way of a shell.
+	shebang := regexp.MustCompile(`^#!(/\S*/python[\d.]*|/bin/sh\n'''exec' .*\n' ''')\n`)
+	commands, _ := fs.Glob(os.DirFS(out), "bin/*") // the pattern is valid
+	for _, name := range commands {
+		if text, _ := os.ReadFile(filepath.Join(out, name)); shebang.Match(text) { // it may be a directory
+			if err := os.WriteFile(filepath.Join(out, name), shebang.ReplaceAll(text, []byte("#!/usr/bin/env python3\n")), 0o755); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (p *pythonProject) installWheels(ctx context.Context, platform wire.Platform, out string, output io.Writer) error {
 	work, err := os.MkdirTemp("", "covey-")
 	if err != nil {
 		return err

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -15,10 +14,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidwall/gjson"
-
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
-	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // recognize looks for a project that says how it is built and started, builds it, and returns a copy
@@ -33,7 +29,7 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 	if at, err = filepath.Abs(at); err != nil {
 		return nil, err
 	}
-	web, because := m.Runtime == manifest.HTTP || m.Runtime == "" && (m.Handler == "" || strings.Contains(m.Handler, " ")), ""
+	web, because := m.Runtime == manifest.HTTP || m.Runtime == "" && (m.Handler == "" || hasCommand(&m)), ""
 	switch {
 	case exists(filepath.Join(at, "Cargo.toml")) && m.Build == "" && !m.NoInstall && (m.Handler == "" || m.Runtime == manifest.Lambda):
 		if at, err = cargoBuild(ctx, at, opts); err == nil && !s.asBootstrap(at, opts) {
@@ -43,6 +39,8 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 		m.Runtime, m.Handler, because = manifest.HTTP, cmp.Or(m.Handler, "java -Dserver.port=$PORT -jar "+filepath.Base(at)), "the jar has a Main-Class"
 	case !exists(at + "/."):
 		s.asBootstrap(at, opts)
+	case web && aspNetAssembly(at) != "":
+		m.Runtime, m.Handler, because = manifest.HTTP, cmp.Or(m.Handler, "dotnet "+aspNetAssembly(at)), "it is an ASP.NET Core app"
 	case web:
 		because, err = s.recognizeWeb(ctx, at, opts)
 	}
@@ -108,80 +106,19 @@ func isExecutableJar(path string) bool {
 	return err != nil && regexp.MustCompile(`(?m)^Main-Class:`).Match(text)
 }
 
-// recognizeWeb reads a Procfile or a start script, and returns why it takes dir for a web app, or "".
-func (s *Source) recognizeWeb(ctx context.Context, dir string, opts Options) (because string, err error) {
-	m := s.Manifest
-	file, err := readPackageJSON(dir)
-	procfile, other := readText(dir, "Procfile")
-	if err := cmp.Or(err, other); err != nil {
-		return "", err
-	}
-	command, next := file.Scripts["start"], file.Dependencies["next"] != ""
-	if line := regexp.MustCompile(`(?m)^web:\s*(.*\S)`).FindStringSubmatch(procfile); line != nil {
-		command, because = line[1], "the Procfile has a web process"
-	} else if command != "" && (m.Runtime != "" || next || !exportsHandler(dir)) {
-		because = "package.json has a start script"
-	} else {
-		return "", nil
-	}
-	if regexp.MustCompile(`^(npm|pnpm|yarn)( run)? start$`).MatchString(command) && file.Scripts["start"] != "" { // the nodes may lack the tool
-		command = file.Scripts["start"]
-	}
-	if m.Runtime = manifest.HTTP; m.Handler != "" {
-		return "", s.runBuildScript(ctx, dir, file, opts, next)
-	} else if m.Handler = command; regexp.MustCompile(`^\w+=|[;&|<>*]|\$[^P]`).MatchString(command) {
-		m.Handler = "sh -c '" + strings.ReplaceAll(command, "'", `'\''`) + "'"
-	}
-	if err := s.runBuildScript(ctx, dir, file, opts, true); err != nil || !next {
-		return because, err
-	}
-	m.Exclude = append(slices.Clone(m.Exclude), "/.next/dev", "/.next/trace*", "/.next/diagnostics")
-	built, _ := readText(dir, ".next/required-server-files.json")
-	if gjson.Get(built, "config.output").Str != "standalone" {
-		return "it is a Next.js app", nil
-	}
-	// Next.js leaves the static files to whoever deploys its standalone server.
-	app := filepath.ToSlash(gjson.Get(built, "relativeAppDir").Str)
-	s.Path, m.Code, m.NoInstall, m.Handler = filepath.Join(dir, ".next", "standalone"), "", true, "node "+strings.TrimPrefix(app+"/server.js", "/")
-	for _, name := range []string{"public", ".next/static"} {
-		if to := filepath.Join(s.Path, app, name); exists(filepath.Join(dir, name)) {
-			err = errors.Join(err, os.RemoveAll(to), copyProject(filepath.Join(dir, name), to))
+// aspNetAssembly returns the main file of a published ASP.NET Core app that is not made for Lambda, or "".
+func aspNetAssembly(dir string) string {
+	const suffix = ".runtimeconfig.json"
+	found, _ := fs.Glob(os.DirFS(dir), "*"+suffix) // the pattern is valid
+	for _, name := range found {
+		if text, _ := readText(dir, name); strings.Contains(text, "Microsoft.AspNetCore.App") && !exists(filepath.Join(dir, "Amazon.Lambda.Core.dll")) {
+			return strings.TrimSuffix(name, suffix) + ".dll"
 		}
 	}
-	return "Next.js has built a standalone server", err
+	return ""
 }
 
-// exportsHandler reports whether a package has a function in one of the usual files.
-func exportsHandler(dir string) bool {
-	export := regexp.MustCompile(`exports(\.|\s*=\s*\{[^}]*)handler\b|export\s+((async\s+)?function|const|let|\{[^}]*)\s*\bhandler\b|export\s+default\s*\{`)
-	for _, name := range usualModules {
-		for _, ext := range slices.Concat(nodeExtensions, typeScriptExtensions) {
-			if text, _ := readText(dir, name+ext); export.MatchString(text) { // packaging reports an unreadable file
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// runBuildScript runs a web app's build script in its own directory, if it is wanted and no build command replaces it.
-func (s *Source) runBuildScript(ctx context.Context, dir string, file packageJSON, opts Options, wanted bool) error {
-	if !wanted || file.Scripts["build"] == "" || s.Manifest.Build != "" || s.Manifest.NoInstall {
-		return nil
-	}
-	dir, _ = filepath.EvalSymlinks(dir) // it was just read
-	p, err := findNodeProject(dir)
-	if err == nil {
-		err = needTool(p.tool, "the build script")
-	}
-	if err == nil && !p.isCurrent() && len(file.names(true)) > 0 {
-		var notes string
-		notes, err = p.installHere(ctx, wire.Platform{OS: runtime.GOOS, Arch: runtime.GOARCH}, true, opts.Output)
-		sayf(opts.Output, "%sinstalled the packages for the build", notes)
-	}
-	if err != nil {
-		return err
-	}
-	sayf(opts.Output, "running `%s run build`", p.tool)
-	return runTool(ctx, dir, opts.Output, p.tool, "run", "build")
+// hasCommand reports whether a manifest names a program to run, rather than a handler in a module.
+func hasCommand(m *manifest.Manifest) bool {
+	return strings.Contains(m.Handler, " ") || len(m.Domains) > 0 && regexp.MustCompile(`^(\./)?[a-z][\w/-]*(\.sh)?$`).MatchString(m.Handler)
 }

@@ -41,6 +41,8 @@ type Source struct {
 
 	// borrowed means that Path is a built file, and Manifest is that of the working directory.
 	borrowed bool
+	// builtSite means that Path is the static site that a build script has written.
+	builtSite bool
 }
 
 // Load reads the app or the function at path, which need not have a manifest. The sources are
@@ -131,8 +133,8 @@ type Options struct {
 type Code struct {
 	Runtime, Handler string
 	Artifacts        []Artifact
-	// Static means that the files are a site to serve as they are.
-	Static bool
+	// Static means that SiteDir is a site that needs a route. With SinglePage, its index.html handles all other paths.
+	Static, SinglePage bool
 }
 
 // Artifact is code for one platform.
@@ -171,8 +173,10 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler}
-	if code.Runtime == "" {
-		if err := t.detectRuntime(code, opts.Output); err != nil {
+	if code.Runtime+code.Handler == "" && (s.builtSite || t.isSite()) {
+		return s.site(ctx, t, opts)
+	} else if code.Runtime == "" {
+		if code.Runtime, err = t.detectRuntime(ctx, s.Manifest, opts.Output); err != nil {
 			return nil, err
 		}
 	}
