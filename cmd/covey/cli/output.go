@@ -36,8 +36,11 @@ func (p *printer) say(format string, args ...any) {
 	fmt.Fprintf(p.env.Stderr, format+"\n", args...)
 }
 
-// sayIfSlow says what the command is waiting for, unless done is called within a few seconds.
+// sayIfSlow tells a terminal what the command is waiting for, unless done is called within a few seconds.
 func (p *printer) sayIfSlow(text string) (done func()) {
+	if !terminal(p.env.Stderr) {
+		return func() {}
+	}
 	said := make(chan struct{})
 	timer := time.AfterFunc(5*time.Second, func() {
 		defer close(said)
