@@ -17,7 +17,7 @@ import (
 // Check waits its turn for about memoryWait.
 func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duration) error {
 	var packages []string
-	// Unpack before memory is reserved. The start reports any error.
+	// Keep unpacking out of the start timeout. The start reports any error.
 	if spec.Image {
 		_ = e.Prepare(ctx, &spec)
 		if ctx.Err() != nil {

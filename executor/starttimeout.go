@@ -8,8 +8,6 @@ import (
 )
 
 const (
-	// fetchTimeout bounds the part of a start that precedes its process: fetching and unpacking the code.
-	fetchTimeout = 5 * time.Minute
 	// busyFactor stretches the start timeout of a busy instance, but not beyond maxBusyStart.
 	busyFactor, maxBusyStart = 4, 5 * time.Minute
 	// startSamples is how often an instance is sampled within its start timeout.
@@ -30,15 +28,15 @@ func LongestStart(timeout time.Duration) time.Duration {
 // Only idle time counts towards the timeout. Killing an instance that is slow because the node is
 // busy would waste its work, and its replacement would be no faster.
 func (in *instance) awaitStartTimeout(ctx context.Context) error {
+	timeout := in.p.startTimeout(in.spec)
 	var proc process
 	select {
 	case proc = <-in.spawned:
-	case <-time.After(fetchTimeout):
-		return fmt.Errorf("the node did not fetch and unpack the code within %v", fetchTimeout)
+	case <-time.After(timeout): // unpacking goes on, while the calls try another node
+		return fmt.Errorf("not ready within %v (--start-timeout): the node is still fetching or unpacking the code", timeout)
 	case <-ctx.Done():
 		return nil
 	}
-	timeout := in.p.startTimeout(in.spec)
 	step, longest := max(timeout/startSamples, time.Millisecond), LongestStart(timeout)
 	samples, began := time.Tick(step), time.Now()
 	var idle time.Duration
