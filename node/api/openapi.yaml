@@ -3589,7 +3589,7 @@ components:
           items: {type: string}
           type: array
         start_timeout_ms:
-          description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+          description: Time for an instance to start, and up to four times that while it is busy (default 10s, or 30s for http and lambda).
           minimum: 0
           type: integer
         stop_timeout_ms:
@@ -4162,7 +4162,7 @@ components:
           description: '`staged` is like `keep_live`, but a new function does not appear until a release names the version.'
           type: boolean
         start_timeout_ms:
-          description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+          description: Time for an instance to start, and up to four times that while it is busy (default 10s, or 30s for http and lambda).
           minimum: 0
           type: integer
         stop_timeout_ms:
@@ -4453,7 +4453,7 @@ components:
           items: {type: string}
           type: array
         start_timeout_ms:
-          description: Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+          description: Time for an instance to start, and up to four times that while it is busy (default 10s, or 30s for http and lambda).
           minimum: 0
           type: integer
         stop_timeout_ms:

@@ -39,7 +39,7 @@ type FunctionSpec struct {
 	DurableTimeoutMS uint64 `json:"durable_timeout_ms,omitempty"`
 	// How long an execution and its name are kept after its end: up to 90d (default 14d).
 	DurableRetentionMS uint64 `json:"durable_retention_ms,omitempty"`
-	// Maximum time for an instance to start (default 10s, or 30s for http and lambda).
+	// Time for an instance to start, and up to four times that while it is busy (default 10s, or 30s for http and lambda).
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
 	// Time that an instance gets to exit before it is killed: up to 5m (default 10s).
 	StopTimeoutMS uint64 `json:"stop_timeout_ms,omitempty"`
