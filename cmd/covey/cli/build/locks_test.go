@@ -461,7 +461,7 @@ func TestWebAppsAreRecognized(t *testing.T) {
 
 func TestServerCodeIsNeverTakenForASite(t *testing.T) {
 	t.Parallel()
-	for _, names := range []string{"index.js", "admin/db.php", "app.py package.json", "pom.xml"} {
+	for _, names := range []string{"index.js", "admin/db.php", "backend/app.py", "server.js", "api/package.json", "app.py package.json", "pom.xml"} {
 		files := map[string]string{"index.html": "<h1>"}
 		for name := range strings.FieldsSeq(names) {
 			files[name] = "{}"

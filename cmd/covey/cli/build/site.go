@@ -18,8 +18,8 @@ const SiteDir = "public"
 // isSite reports whether a folder has an index.html, and no code that may be meant for a server. A wrong yes
 // would publish that code.
 func (t *target) isSite() bool {
-	if t.kind != directory || !t.has("index.html") || t.isUnbuilt() || t.hasGo() ||
-		len(t.matching(func(f archive.File) bool { return path.Ext(f.Name) == ".php" || topLevel(f, ".ru") })) > 0 {
+	backend := regexp.MustCompile(`\.(php|py|rb|ru|go|rs|java|cs)$|(^|/)(server\.[mc]?[jt]s|package\.json)$`)
+	if t.kind != directory || !t.has("index.html") || t.isUnbuilt() || len(t.matching(func(f archive.File) bool { return backend.MatchString(f.Name) })) > 0 {
 		return false
 	}
 	page, _ := fs.ReadFile(t.files, "index.html") // packaging reports the error
