@@ -26,6 +26,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/rpcerr"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // delimited returns a stream of one record.
@@ -41,7 +42,7 @@ func delimited(t *testing.T, m proto.Message) *bytes.Buffer {
 // A read must never use the result of a round that started before it.
 func TestReadsShareTheNextRoundOnly(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var asked atomic.Int64
 		b := newReadBatch(func(context.Context) (state.Index, error) {
 			n := asked.Add(1)
@@ -72,7 +73,7 @@ func TestReadsShareTheNextRoundOnly(t *testing.T) {
 
 func TestCanceledReadStartsNextRound(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		b := newReadBatch(func(ctx context.Context) (state.Index, error) {
 			time.Sleep(time.Second)
 			return 1, ctx.Err()

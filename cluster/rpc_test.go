@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // A refused connection must fail immediately every time, so that the caller can try
 // another node.
 func TestReadyDoesNotWaitForANodeThatRefuses(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		refused := errors.New("connection refused")
 		c := newConnections(func(context.Context, state.NodeID) (net.Conn, error) { return nil, refused })
 		defer c.Close()

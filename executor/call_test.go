@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 type handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error)
@@ -360,7 +361,7 @@ func (l brokenLauncher) launch(ctx context.Context, in *instance) (*launched, er
 
 func TestProcessWithoutItsConnectionIsKilled(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		l := &fakeLauncher{handler: echo}
 		e, err := newExecutor(testConfig(t), l, brokenLauncher{l})
 		if err != nil {

@@ -4,10 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestOutputBelongsToItsOwnCall(t *testing.T) {
@@ -58,7 +59,7 @@ func TestOutputBelongsToItsOwnCall(t *testing.T) {
 
 func TestOutputHasARateLimitPerFunction(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		s := testStore(t, nil)
 		const instances, lines = 200, 1000
 		for range instances {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestLimitsHoldUnderABurst(t *testing.T) {
@@ -123,7 +124,7 @@ func TestStepsAddUpToTheTimeSpent(t *testing.T) {
 
 func TestExecutorRefusesCallsUnlessRunning(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		e, err := newExecutor(testConfig(t), &fakeLauncher{}, &fakeLauncher{handler: echo})
 		if err != nil {
 			t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // fakeLauncher starts in-memory instances and can inject failures.
@@ -352,7 +353,7 @@ func (r *rig) stop(t testing.TB) {
 func onFakes(t *testing.T, change func(*Config, *fakeLauncher), test func(t *testing.T, r *rig)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		r := newRig(t, change)
 		test(t, r)
 		r.stop(t)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestQueueIsServedInOrder(t *testing.T) {
@@ -303,7 +304,7 @@ func TestAccountsBalance(t *testing.T) {
 		limit := rapid.IntRange(0, 4).Draw(rt, "max")
 		queue := rapid.IntRange(0, 5).Draw(rt, "queue")
 		problems := make(chan string, 1000)
-		synctest.Test(t, func(t *testing.T) {
+		testenv.FakeTime(t, func(t *testing.T) {
 			r := newRig(t, func(_ *Config, l *fakeLauncher) {
 				l.initTime = 2 * time.Millisecond
 				l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {

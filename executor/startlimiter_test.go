@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/startlimit"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestStartLimiterIsFairAcrossFunctions(t *testing.T) {
@@ -57,7 +58,7 @@ func TestStartLimitFollowsCPUPressure(t *testing.T) {
 		pressure, known = p, ok
 	}
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		cfg, l := testConfig(t), &fakeLauncher{handler: newBarrier().handle}
 		cfg.Starts = 4
 		var starting, most int
@@ -116,7 +117,7 @@ func TestStartLimitFollowsCPUPressure(t *testing.T) {
 
 func TestCancelledStartReleasesItsSlot(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		g := startLimiter{limit: startlimit.NewLimit(1)}
 		key := func(i int) Key { return Key{App: "a", Function: fmt.Sprint(i), Version: 1} }
 		if err := g.enter(t.Context(), key(0)); err != nil {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // repair restarts a node and has it repair until the test ends. The test must be in a bubble.
@@ -62,7 +64,7 @@ func (c *cluster) wantOn(when string, d Digest, nodes ...string) {
 
 func TestRepairReplacesOwnersThatStayUnreachableOrAreRemoved(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c", "d", "e")
 		d := mustPut(t, c.stores["a"], content(1, 300))
 		c.reference(d)
@@ -84,7 +86,7 @@ func TestRepairReplacesOwnersThatStayUnreachableOrAreRemoved(t *testing.T) {
 
 func TestRepairTakesTheFewestCopiesFirstAndPassesOverFullDisks(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c", "d")
 		var single []Digest
 		for i := range 20 {
@@ -117,7 +119,7 @@ func TestRepairTakesTheFewestCopiesFirstAndPassesOverFullDisks(t *testing.T) {
 
 func TestRepairReportsWhyItFails(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b")
 		d := mustPut(t, c.stores["a"], content(1, 50))
 		c.reference(d)
@@ -138,7 +140,7 @@ func TestRepairReportsWhyItFails(t *testing.T) {
 
 func TestBlobIsLostOnlyWhenEveryMemberSaysSo(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c", "d")
 		d := mustPut(t, c.stores["a"], content(1, 300))
 		c.reference(d, mustPut(t, c.stores["d"], content(2, 300)))
@@ -229,7 +231,7 @@ func TestLargeCensusLastsUntilANodeChanges(t *testing.T) {
 
 func TestLeavingNodesDoNotCountOnEachOther(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c", "d", "e")
 		d := mustPut(t, c.stores["a"], content(1, 300))
 		c.reference(d)
@@ -288,7 +290,7 @@ func TestRemoteStoreCountsAsEnoughCopies(t *testing.T) {
 
 func TestAnotherNodeStandsInForOneThatCannotStore(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c", "d", "e")
 		d := mustPut(t, c.stores["a"], content(1, 300))
 		c.reference(d)
@@ -324,7 +326,7 @@ func TestFullNodesDoNotHoldUpOneThatLeaves(t *testing.T) {
 
 func TestCachedBlobThatTheRemoteStoreLostIsUploadedAgain(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c, b := newCluster(t, "a"), newBucket()
 		s := b.use(c, "a")
 		d := mustPut(t, s, content(1, 500))

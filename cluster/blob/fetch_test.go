@@ -7,7 +7,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestAbsentBlobIsFetchedOnceForAll(t *testing.T) {
@@ -110,7 +111,7 @@ func (hung) Get(ctx context.Context, _ string, _ Digest, _ int64, _ []byte) (int
 
 func TestHungNodeTimesOut(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b")
 		s := c.open("a", func(cfg *Config) { cfg.Transport = hung{&wire{c}} })
 		if _, err := s.Open(t.Context(), Sum([]byte("x"))); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrNotFound) {

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/test/testenv"
@@ -53,7 +52,7 @@ func TestExtraReplicasArePruned(t *testing.T) {
 
 func TestLowDiskCollectsPromptlyButSparesWritesInProgress(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b")
 		for _, node := range c.order {
 			s := c.open(node, func(cfg *Config) { cfg.FS, cfg.Watermark = newFaultFS(), 3<<38 })

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestPutWritesToThreeOwners(t *testing.T) {
@@ -36,7 +37,7 @@ func TestPutWritesToThreeOwners(t *testing.T) {
 func TestPutWaitsForAsManyReplicasAsRaftDoes(t *testing.T) {
 	t.Parallel()
 	for voters, waits := range map[int]bool{3: false, 5: true} {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.FakeTime(t, func(t *testing.T) {
 			c, thaw := newCluster(t, "a", "b", "c"), make(chan struct{})
 			s := c.open("a", func(cfg *Config) { cfg.Voters = func() int { return voters } })
 			c.onPut = func(node string, _ *Chunk) error {
@@ -228,7 +229,7 @@ func TestReceiverRejectsInvalidChunks(t *testing.T) {
 
 func TestReceivesAreBoundedAndExpire(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a")
 		s := c.stores["a"]
 		chunk := func(i int) Chunk { return Chunk{Digest: Sum([]byte{byte(i)}), Size: 2, Data: []byte{1}} }

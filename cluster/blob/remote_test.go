@@ -12,8 +12,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // bucket is a Remote in memory.
@@ -109,7 +110,7 @@ func pass(d time.Duration) { time.Sleep(d) }
 
 func TestCacheEvictsTheLeastRecentlyUsed(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		code, hot, huge := content(100, 1000), content(101, 1000), content(102, 3*cacheMax)
 		s := newBucket().use(newCluster(t, "a"), "a", Sum(code))
 		mustPut(t, s, code)
@@ -208,7 +209,7 @@ func TestDamagedRemoteCopyIsNeverServed(t *testing.T) {
 
 func TestRemoteCollectionDeletesOnlyLastingGarbage(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c, b := newCluster(t, "a"), newBucket()
 		s := b.use(c, "a")
 		live, dead, leased := mustPut(t, s, content(1, 9)), mustPut(t, s, content(2, 9)), mustPut(t, s, content(3, 9))
@@ -242,7 +243,7 @@ func TestRemoteCollectionDeletesOnlyLastingGarbage(t *testing.T) {
 
 func TestRemoteCollectionCannotHitAConcurrentPut(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c, b, data := newCluster(t, "a", "b"), newBucket(), content(1, 9)
 		collector, writer := b.use(c, "a"), b.use(c, "b")
 		d := mustPut(t, writer, data)
@@ -263,7 +264,7 @@ func TestRemoteCollectionCannotHitAConcurrentPut(t *testing.T) {
 
 func TestRemoteCollectionForgetsGarbageAfterAGap(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		s := newBucket().use(newCluster(t, "a"), "a")
 		mustPut(t, s, content(1, 9))
 		mustCollect(t, s, 0)
@@ -276,7 +277,7 @@ func TestRemoteCollectionForgetsGarbageAfterAGap(t *testing.T) {
 
 func TestCachedGarbageThatIsReferencedAgainIsUploadedAgain(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c, b, data := newCluster(t, "a", "b"), newBucket(), content(1, 9)
 		collector, cache := b.use(c, "a"), b.use(c, "b")
 		d := mustPut(t, cache, data)

@@ -8,11 +8,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestUnreferencedBlobsAreCollected(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a")
 		s := c.stores["a"]
 		named, unnamed, wanted := mustPut(t, s, content(1, 100)), mustPut(t, s, content(2, 100)), mustPut(t, s, content(3, 100))
@@ -64,7 +66,7 @@ func TestScrubQuarantinesDamage(t *testing.T) {
 
 func TestScrubKeepsItsRate(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a")
 		s := c.open("a", func(cfg *Config) { cfg.ScrubRate = 1000 })
 		mustPut(t, s, content(1, 10_000))
@@ -85,7 +87,7 @@ func TestScrubKeepsItsRate(t *testing.T) {
 
 func TestRunPerformsMaintenance(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
@@ -122,7 +124,7 @@ func TestRunPerformsMaintenance(t *testing.T) {
 
 func TestRequestedBlobEscapesCollection(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		s := newCluster(t, "a").stores["a"]
 		d := mustPut(t, s, content(1, 100))
 		if _, err := s.Collect(t.Context()); err != nil {

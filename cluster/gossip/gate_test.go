@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func keyOf(name string) streamKey {
@@ -17,7 +19,7 @@ func keyOf(name string) streamKey {
 
 func TestGateAdmitsOnlyMembers(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		accepted := make(chan net.Conn)
 		g := newGate(keyOf("right"), accepted)
 		defer g.close()

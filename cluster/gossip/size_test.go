@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/gossip/gossiptest"
@@ -42,7 +41,7 @@ func span(full time.Duration) time.Duration {
 // inSwarm runs f in virtual time with a converged swarm.
 func inSwarm(t *testing.T, seed uint64, f func(t *testing.T, s *swarm)) {
 	n := swarmSize(t)
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		s := newSwarm(t, n, gossiptest.NewNetwork(seed, 500*time.Microsecond), DefaultTimings())
 		// memberlist's remaining goroutines exit when their timeouts expire.
 		defer time.Sleep(5 * time.Minute)

@@ -54,7 +54,7 @@ func entry(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 1, Data: []byt
 
 func TestWatchExitsWhenDiskStaysFull(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		w := newWatched(t, func(c *DiskConfig) { c.Reserve = 0 })
 		w.free.Store(0)
 		w.store.setFull(true)
@@ -76,7 +76,7 @@ func TestWatchExitsWhenDiskStaysFull(t *testing.T) {
 
 func TestFreeingSpacePreventsExit(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		w := newWatched(t, func(c *DiskConfig) { c.Reserve = 0 })
 		w.free.Store(0)
 		w.store.setFull(true)
@@ -96,7 +96,7 @@ func TestFreeingSpacePreventsExit(t *testing.T) {
 // A term that cannot be stored would make Raft panic, so the write waits.
 func TestTermWaitsForRoom(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		w := newWatched(t, func(c *DiskConfig) { c.Reserve = 0 })
 		w.store.setFull(true)
 		done := make(chan error, 1)

@@ -7,13 +7,15 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func ready(context.Context) error { return nil }
 
 func TestFlappingLeadershipNeverBlocksRaft(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		l := newLeadership()
 		defer l.close()
 		var running, most, runs atomic.Int32
@@ -55,7 +57,7 @@ func TestFlappingLeadershipNeverBlocksRaft(t *testing.T) {
 
 func TestLeaderWorkEndsWithLeadership(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		l := newLeadership()
 		defer l.close()
 		var ends, early atomic.Int32
@@ -84,7 +86,7 @@ func TestLeaderWorkEndsWithLeadership(t *testing.T) {
 // Raft sends "leader" twice in a row if its channel was full.
 func TestRepeatedLeaderNotificationRestartsWork(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		l := newLeadership()
 		defer l.close()
 		var runs atomic.Int32
@@ -106,7 +108,7 @@ func TestRepeatedLeaderNotificationRestartsWork(t *testing.T) {
 
 func TestLeaderWorkWaitsUntilReady(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		l := newLeadership()
 		defer l.close()
 		var runs atomic.Int32

@@ -249,7 +249,7 @@ func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 // Strangers in every stage have a deadline, and delay no member.
 func TestMuxBoundsStrangers(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		ca, port := newAuthority(t), newPipeListener()
 		server := newTestMux(t, ca, "s", func(c *MuxConfig) {
 			_ = c.Listener.Close()

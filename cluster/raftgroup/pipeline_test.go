@@ -3,10 +3,11 @@ package raftgroup
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // stuckPipeline blocks in AppendEntries until it is closed, like Raft's pipeline when
@@ -34,7 +35,7 @@ func (p *stuckPipeline) Close() error {
 func TestStuckPipelineIsFreed(t *testing.T) {
 	t.Parallel()
 	for _, closing := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.FakeTime(t, func(t *testing.T) {
 			all := newPipelines(time.Minute, time.Second)
 			p, err := all.add(&stuckPipeline{closed: make(chan struct{})})
 			if err != nil {
@@ -133,7 +134,7 @@ func TestPipelineSuppressesDuplicates(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			testenv.FakeTime(t, func(t *testing.T) {
 				inner := &countingPipeline{err: tc.err}
 				p, err := newPipelines(time.Minute, time.Second).add(inner)
 				if err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -126,7 +125,7 @@ func TestTransportConfirmsOnlyCurrentLeader(t *testing.T) {
 
 func TestDialIntoPartitionIsBounded(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		m := &Mux{routes: newRoutes(), cfg: MuxConfig{
 			HandshakeTimeout: time.Hour,
 			Dial:             func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() },

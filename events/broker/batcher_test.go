@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestBatchesGrowWhileOthersAreInFlight blocks all flushes until every item has been
@@ -28,7 +29,7 @@ func TestBatchesGrowWhileOthersAreInFlight(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			testenv.FakeTime(t, func(t *testing.T) {
 				batches, arrive := make(chan []int, 10), make(chan struct{})
 				g := &batcher[int]{flush: func(batch []int) {
 					batches <- batch
@@ -62,7 +63,7 @@ func TestBatchesGrowWhileOthersAreInFlight(t *testing.T) {
 
 func TestBatcherBacklogIsBounded(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		arrive := make(chan struct{})
 		g := &batcher[int]{flush: func([]int) { <-arrive }}
 		add := func(when string, want error, size int) {

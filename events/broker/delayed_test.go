@@ -4,7 +4,6 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -14,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // delayed appends one message for each delay, given in milliseconds.
@@ -49,7 +49,7 @@ func awaitDelivered(t *testing.T, broker eventstest.Broker, queue string, want i
 
 func TestMessagesDueOneMillisecondApartAreAllDelivered(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		broker := eventstest.New(t, nil)
 		const queue = "queue/app/late"
 		delayed(t, broker, queue, 500, 501)
@@ -62,7 +62,7 @@ func TestMessagesDueOneMillisecondApartAreAllDelivered(t *testing.T) {
 func TestDeadlinesFollowRunningTime(t *testing.T) {
 	t.Parallel()
 	for _, jump := range []time.Duration{240 * time.Hour, -240 * time.Hour} {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.FakeTime(t, func(t *testing.T) {
 			const queue, stream, table = "queue/app/q", "stream/app/s", "table/app/t"
 			var wall clock.Skewed
 			var b *broker.SingleNode
@@ -114,7 +114,7 @@ func TestDeadlinesFollowRunningTime(t *testing.T) {
 
 func TestReadingSinceATimeSurvivesClockJumps(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var wall clock.Skewed
 		b, err := broker.OpenWithClock(filepath.Join(t.TempDir(), "events.db"), func(string) events.Policy { return events.Policy{Retention: time.Hour} }, zerolog.Nop(), &wall)
 		if err != nil {

@@ -62,7 +62,7 @@ func TestCutOffNodeStopsBeforeAnExclusiveMessageIsRedelivered(t *testing.T) {
 
 func TestExclusiveLeaseLastsAndOccupiesASlot(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var slots atomic.Int32
 		slots.Store(1)
 		broker := eventstest.New(t, func(string) events.Policy {

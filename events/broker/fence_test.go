@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -15,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // term is a leader whose predecessor has left two messages with one key.
@@ -35,7 +35,7 @@ func (l *term) readBarrier(context.Context) error {
 // inTerm runs a test in fake time. A nil report means that a node is unreachable.
 func inTerm(t *testing.T, key string, policy events.Policy, report *eventspb.HoldingResponse, test func(*term)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		m, err := store.Open(filepath.Join(t.TempDir(), "events"))
 		if err != nil {
 			t.Fatal(err)
@@ -154,7 +154,7 @@ func TestDeposedLeaderGrantsNoExclusiveLease(t *testing.T) {
 
 func TestHoldCountsFromTheGrantAndNotFromItsArrival(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		held, sent := newLocalLeases(), time.Now()
 		time.Sleep(15 * time.Second)
 		task := held.accept(&eventspb.LeaseResponse{WaitedMs: 5000, Batches: []*eventspb.Batch{

@@ -8,11 +8,12 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestAbandonedRequestGetsNoMessages(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		const queue, slow = "queue/app/a", "queue/app/slow"
 		busy := make(chan struct{})
 		broker := eventstest.New(t, func(name string) events.Policy {

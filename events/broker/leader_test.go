@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -14,11 +13,12 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestNewLeaderShowsARunningJobAsRunning(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		const queue = "async/app/job"
 		m, err := store.Open(filepath.Join(t.TempDir(), "events"))
 		if err != nil {

@@ -7,11 +7,12 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestReleaseDoesNotRevokeTheNextDelivery(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		b := eventstest.New(t, func(string) events.Policy { return events.Policy{Serve: true} })
 		if _, err := b.Append(t.Context(), &eventspb.Append{Queue: "queue/a/q", Message: events.Encode(&eventspb.Message{Id: "m"})}); err != nil {
 			t.Fatal(err)

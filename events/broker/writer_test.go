@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // slowLog is a proposer that records the dedup keys in each batch.
@@ -38,7 +39,7 @@ func (p *slowLog) readBarrier(context.Context) error { return nil }
 
 func TestCallIsNeverSplitAcrossBatches(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		p := &slowLog{}
 		w := newWriter(p)
 		large := []*eventspb.Append{{Message: bytes.Repeat([]byte("x"), batchBytes*2/5)}}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -257,7 +256,7 @@ func (k killable) Kill(error) { close(k.ended) }
 
 func TestAProcessThatIgnoresAStopIsKilledOnceItsEventsHaveEnded(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		p, l, began := killable{ended: make(chan struct{})}, new(loan), time.Now()
 		l.busy.Add(1)
 		time.AfterFunc(time.Hour+time.Second, func() { l.served.Add(1); l.busy.Add(-1) })

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 	"unicode/utf8"
 
@@ -24,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/events/connector/connectorpb"
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // pair is two nodes that share a state and an event store. It has the connection shop/bus, which
@@ -116,7 +116,7 @@ func (p *pair) expect(want string) {
 
 func inPair(t *testing.T, test func(t *testing.T, p *pair, a, b *pairNode)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		p := newPair(t)
 		test(t, p, p.nodes[0], p.nodes[1])
 	})

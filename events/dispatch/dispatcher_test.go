@@ -24,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 const asyncF, testSlots = "async/default/f", 500
@@ -103,7 +104,7 @@ func (b *fixture) invoked() int {
 func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		b := &fixture{fakeBroker: newFakeBroker(), rule: &Rule{App: "default", Function: "f", Retry: DefaultRetry(), ResultRetention: time.Hour}, blobs: map[string][]byte{}}
 		b.rules = map[string]*Rule{asyncF: b.rule}
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {

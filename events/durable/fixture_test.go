@@ -28,6 +28,7 @@ import (
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // fixture has two engines on a real broker, in fake time. One leases the work, and the other serves
@@ -68,7 +69,7 @@ func (b *flakyBroker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.
 
 func simulate(t *testing.T, test func(*fixture)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		f := &fixture{T: t, cluster: control{statetest.New(t)}, calls: make(chan *invocation)}
 		f.cluster.Node("n1")
 		f.deploy("order")

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
@@ -23,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // input holds settings as they are written on the command line.
@@ -96,7 +96,7 @@ func TestServerThatHangsOrFloodsEndsTheAttempt(t *testing.T) {
 	t.Parallel()
 	for _, in := range []input{{"url": "http://host/hunter2"}, mailInput("smtp://u:hunter2@host")} {
 		for _, flood := range []int{0, 4 * maxReplies} {
-			synctest.Test(t, func(t *testing.T) {
+			testenv.FakeTime(t, func(t *testing.T) {
 				ours, theirs := net.Pipe()
 				defer theirs.Close()
 				s := sender(t, in)
@@ -221,7 +221,7 @@ func FuzzReplies(f *testing.F) {
 	f.Add(false, "HTTP/1.1 200 OK\r\nContent-Length: 9000000000000000000\r\nContent-Encoding: gzip\r\n\r\n", "x")
 	f.Add(false, "HTTP/1.1 101 Switching\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n", "x")
 	f.Fuzz(func(t *testing.T, isMail bool, start, rest string) {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.FakeTime(t, func(t *testing.T) {
 			ours, theirs := net.Pipe()
 			s := sender(t, map[bool]input{true: mailInput("smtp://host"), false: {"url": "http://host"}}[isMail])
 			s.Dial = func(context.Context, *clusterpb.Connection, string) (net.Conn, error) { return ours, nil }

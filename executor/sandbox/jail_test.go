@@ -37,7 +37,7 @@ func TestJailRefillIsDelayedAfterStart(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			testenv.FakeTime(t, func(t *testing.T) {
 				b := restingJails(tc.ready)
 				began := time.Now()
 				if !b.awaitRefill() {
@@ -53,7 +53,7 @@ func TestJailRefillIsDelayedAfterStart(t *testing.T) {
 
 func TestBurstSkipsJailRefillDelay(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		b := restingJails(jailsReady / 2)
 		began := time.Now()
 		done := make(chan bool)
@@ -68,7 +68,7 @@ func TestBurstSkipsJailRefillDelay(t *testing.T) {
 
 func TestStopInterruptsJailRefillDelay(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		b := restingJails(jailsReady - 1)
 		done := make(chan bool)
 		go func() { done <- b.awaitRefill() }()

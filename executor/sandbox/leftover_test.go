@@ -13,7 +13,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -198,7 +197,7 @@ func TestRestartWaitsForASlowCleanupButNotForARunningDaemon(t *testing.T) {
 	t.Parallel()
 	const unusedPID = 1 << 30
 	for pid, want := range map[int]error{unusedPID: nil, os.Getpid(): syscall.EWOULDBLOCK} {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.FakeTime(t, func(t *testing.T) {
 			dir := t.TempDir()
 			if err := os.WriteFile(filepath.Join(dir, lockFile), []byte(strconv.Itoa(pid)), 0o600); err != nil {
 				t.Fatal(err)

@@ -3,13 +3,14 @@ package backoff
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestDelayGrowsToItsCapAndEndsWithTheContext(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		p := New(100*time.Millisecond, time.Second)
 		for i := range 10 {
 			start := time.Now()

@@ -2,13 +2,14 @@ package clock
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestSkewedClockIsWrongByItsOffset(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var c Skewed
 		if got := c.Now(); !got.Equal(time.Now()) {
 			t.Fatalf("unskewed clock reads %v, want %v", got, time.Now())

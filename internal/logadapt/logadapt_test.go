@@ -5,12 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/go-hclog"
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // events decodes the log output.
@@ -130,7 +131,7 @@ func FuzzParseLine(f *testing.F) {
 
 func TestHCLogRateLimitsRepeats(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := NewHCLog(zerolog.New(&out), "raft")
 		for range 100 {

@@ -225,14 +225,17 @@ func TestTestsDoNotSleep(t *testing.T) {
 	// A sleep that waits for something to happen is too short on a busy machine. A select may
 	// still time out, and a sleep with another purpose can state it in a comment.
 	sleep := regexp.MustCompile(`\btime\.Sleep\(|(^|[{;])\s*<-time\.(After|Tick|NewTimer)\(`)
-	fakeTime := regexp.MustCompile(`"testing/synctest"|testenv\.Simulate\(`)
+	fakeTime := regexp.MustCompile(`"testing/synctest"|\b(Simulate|FakeTime)\(`)
 	for _, s := range sources(t) {
+		if s.test() && strings.Contains(s.text, "synctest."+"Test(") {
+			t.Errorf("%s can crash the race detector: use testenv.FakeTime", s.path)
+		}
 		if !s.test() || fakeTime.MatchString(s.text) {
 			continue
 		}
 		for i, line := range strings.Split(s.text, "\n") {
 			if sleep.MatchString(line) && !strings.Contains(line, "// sleeps ") {
-				t.Errorf(`%s:%d sleeps: poll for the condition, use testing/synctest, or give the reason in "// sleeps …"`, s.path, i+1)
+				t.Errorf(`%s:%d sleeps: poll for the condition, use testenv.FakeTime, or give the reason in "// sleeps …"`, s.path, i+1)
 			}
 		}
 	}

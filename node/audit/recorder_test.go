@@ -5,16 +5,16 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestAFloodCausesFewWritesAndIsCountedInFull(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		writes, batches := 0, map[string][]*clusterpb.AuditRecord{}
 		c := &Recorder{Now: time.Now, Propose: func(_ context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
 			if _, err := state.Encode(cmd); err != nil {

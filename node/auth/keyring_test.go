@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // counting is a source that derives keys from the ID and counts its calls.
@@ -50,7 +51,7 @@ func TestKeyringAsksOnce(t *testing.T) {
 
 func TestKeyringAsksOnceForAllWhoWait(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var asked atomic.Int64
 		answer := make(chan struct{})
 		ring := auth.NewKeyring(func(ctx context.Context, _ *state.Token, _ string) (sigv4.Key, error) {
@@ -93,7 +94,7 @@ func TestKeyringAsksOnceForAllWhoWait(t *testing.T) {
 
 func TestKeyringDoesNotWaitForEver(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		hang := true
 		ring := auth.NewKeyring(func(ctx context.Context, _ *state.Token, _ string) (sigv4.Key, error) {
 			if hang {

@@ -3,15 +3,15 @@ package auth
 import (
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestWatchEndsOnlyRequestsThatLostTheirCredential(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var revoked atomic.Bool
 		var ended atomic.Int32
 		ctx, w := NewWatch(t.Context(), func(state.TokenID) bool { return !revoked.Load() }, func() { ended.Add(1) })

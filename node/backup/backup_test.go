@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // archive writes a backup of an empty state. Reading the blob with the content "half" fails with failure.
@@ -148,7 +149,7 @@ func TestNextBackup(t *testing.T) {
 
 func TestGuardAbandonsWorkThatHangs(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		g, mount := &guard{stall: time.Minute}, make(chan struct{})
 		hang := func(context.Context, func()) error { <-mount; return nil }
 		for _, want := range []string{"no progress for 1m", "has not returned yet"} {

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -22,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 const self state.NodeID = "node-a"
@@ -526,7 +526,7 @@ func BenchmarkInvokeLocal(b *testing.B) {
 
 func TestFloodOfRefusalsIsDelayed(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		w := newFixture(t, &clusterpb.VersionConfig{Rate: &clusterpb.Rate{PerSecond: 1}})
 		w.load = capacity.Load{Instances: 1, Free: 1}
 		began, calls := time.Now(), 0
@@ -563,7 +563,7 @@ func TestReplayIsNotRepeatedEvenIfIdempotent(t *testing.T) {
 
 func TestRateLimitsTheStartsOfExecutionsAndNotTheirReplays(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		w := newFixture(t, &clusterpb.VersionConfig{Durable: true, Rate: &clusterpb.Rate{PerSecond: 1, Burst: 1}})
 		w.load = capacity.Load{Instances: 1, Free: 1}
 		w.path.cfg.Durable = func(context.Context, *state.Version, *plugins.Call) (*plugins.Result, error) {

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/bucket/buckettest"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // fixture is a broker with fixed sizes and a small disk, on which no blob is referenced.
@@ -46,7 +46,7 @@ const testQuota = 64 << 20
 
 func run(t *testing.T, test func(*testing.T, *fixture, *Quotas)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		f, cfg := &fixture{sizes: map[string]uint64{}}, blob.DefaultConfig()
 		cfg.Dir, cfg.Self, cfg.FS, cfg.Watermark, cfg.Transport = t.TempDir(), "a", f, 1<<30, struct{ blob.Transport }{}
 		cfg.Owners = func(blob.Digest) []string { return []string{"a"} }

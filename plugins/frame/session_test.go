@@ -388,7 +388,7 @@ func TestContextEndsLazily(t *testing.T) {
 
 func TestDeadlineEndsTheWait(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		a, b := net.Pipe()
 		ended := make(chan error, 2)
 		run(t, b, SessionConfig{Handler: func(in *Incoming) {
@@ -429,7 +429,7 @@ func TestDeadlineEndsTheWait(t *testing.T) {
 // A handler goroutine is reused unless the handler calls runtime.Goexit.
 func TestHandlersShareGoroutines(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		a, b := net.Pipe()
 		server := run(t, b, SessionConfig{Handler: func(in *Incoming) {
 			if n := in.s.idle.Load(); n != 0 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // fakeCluster is a single-replica control plane.
@@ -138,7 +139,7 @@ func expect(t *testing.T, c *fakeCluster, want string) {
 
 func TestLoopPlansAfterADeployAndThenIsQuiet(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1")
 		defer lead(t, c)()
 		c.change(t, func() error { return c.scenario.deploy("f", "", 0, 5, 2) })
@@ -156,7 +157,7 @@ func TestLoopPlansAfterADeployAndThenIsQuiet(t *testing.T) {
 // the earliest.
 func TestLoopMovesSharesOfUnreachableNodes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1", "n2")
 		if err := c.scenario.deploy("f", "", 4, 8, 0); err != nil {
 			t.Fatal(err)
@@ -189,7 +190,7 @@ func TestLoopMovesSharesOfUnreachableNodes(t *testing.T) {
 
 func TestLoopTriesAgainAfterFailedProposals(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1")
 		if err := c.scenario.deploy("f", "", 0, 5, 2); err != nil {
 			t.Fatal(err)
@@ -210,7 +211,7 @@ func TestLoopTriesAgainAfterFailedProposals(t *testing.T) {
 
 func TestLoopPlansAgainWhenTheStateMovedMeanwhile(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1", "n2")
 		if err := c.scenario.deploy("f", "", 0, 5, 2); err != nil {
 			t.Fatal(err)
@@ -233,7 +234,7 @@ func TestLoopPlansAgainWhenTheStateMovedMeanwhile(t *testing.T) {
 
 func TestLoopEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1")
 		l, err := New(Config{Cluster: c, Self: "n1", Contacts: c.contact, Logger: zerolog.Nop()})
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // worker models a well-behaved node. It starts no calls beyond its known share or after
@@ -150,7 +151,7 @@ func TestReservationIsFullyAssigned(t *testing.T) {
 
 func TestLoopReassignsShareAfterTimeout(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1", "n2")
 		c.change(t, func() error { return c.scenario.deployWith("till", "", 0, 1, 0, 4) })
 		stop := lead(t, c)

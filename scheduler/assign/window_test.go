@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestWindowsOpenAndCloseByTheClockOfTheirZone(t *testing.T) {
@@ -67,7 +68,7 @@ func (s *scenario) deployWindow(name string, count, from, to uint32) error {
 
 func TestLoopFollowsTheWindows(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1")
 		// The synctest clock starts at midnight UTC on January 1, 2000.
 		c.change(t, func() error { return c.scenario.deployWindow("f", 3, 2, 5) })

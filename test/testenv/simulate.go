@@ -1,19 +1,54 @@
 package testenv
 
 import (
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// Simulate runs a test of Raft or gossip in the fake time of testing/synctest, where a busy
+// FakeTime is [synctest.Test], made safe for the race detector.
+//
+// Go runs all timers of a bubble in one context of the detector, which crashes if two threads fire
+// timers at once (golang/go#78156). So with the detector, the process uses one processor until its
+// last bubble ends. Races are still found, because the detector does not need them to happen.
+func FakeTime(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	if raceDetector {
+		bubbles.add(1)
+		defer bubbles.add(-1)
+	}
+	synctest.Test(t, test)
+}
+
+var bubbles bubbleCount
+
+// bubbleCount holds GOMAXPROCS at one while it is positive.
+type bubbleCount struct {
+	mu       sync.Mutex
+	n, procs int
+}
+
+func (b *bubbleCount) add(delta int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.n == 0 {
+		b.procs = runtime.GOMAXPROCS(1)
+	}
+	if b.n += delta; b.n == 0 {
+		runtime.GOMAXPROCS(b.procs)
+	}
+}
+
+// Simulate runs a test of Raft or gossip in [FakeTime], where a busy
 // machine cannot cause an election. The harnesses then put their nodes on a network in memory.
 //
 // Time advances only while all goroutines wait, and waiting for a mutex does not count.
 // A test therefore hangs if it spins, or if a contended mutex is held during a wait.
 func Simulate(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	FakeTime(t, func(t *testing.T) {
 		// Time stops when the test ends, but libraries leave goroutines that wait for a timer.
 		t.Cleanup(func() { time.Sleep(Timeout) })
 		test(t)

@@ -16,6 +16,9 @@ import (
 // nodesPerCPU is how many nodes may run at once for each processor. Nodes mostly wait for timers.
 const nodesPerCPU = 12
 
+// processors is read before FakeTime can lower it.
+var processors = runtime.GOMAXPROCS(0)
+
 // nodeSlots is shared by all test processes of one checkout.
 var nodeSlots = sync.OnceValue(func() *slots {
 	root, _ := os.Getwd() // without it, all checkouts share the slots
@@ -24,7 +27,7 @@ var nodeSlots = sync.OnceValue(func() *slots {
 			break
 		}
 	}
-	return &slots{name: fmt.Sprintf("%x", crc32.ChecksumIEEE([]byte(root))), size: nodesPerCPU * runtime.GOMAXPROCS(0)}
+	return &slots{name: fmt.Sprintf("%x", crc32.ChecksumIEEE([]byte(root))), size: nodesPerCPU * processors}
 })
 
 // Nodes declares that the test runs n nodes in all, and waits until the machine has room for them.

@@ -3,7 +3,6 @@ package testenv
 import (
 	"crypto/rand"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -12,7 +11,7 @@ func TestOnlyTheFirstRequestWaitsForSlots(t *testing.T) {
 	name := rand.Text()
 	// Each value stands for another process.
 	ours, theirs := &slots{name: name, size: 4}, &slots{name: name, size: 4}
-	synctest.Test(t, func(t *testing.T) {
+	FakeTime(t, func(t *testing.T) {
 		start, slot := time.Now(), theirs.lock("0")
 		theirs.take(t, 1)
 		time.AfterFunc(time.Second, func() { _ = slot.Close() })
@@ -27,7 +26,7 @@ func TestOnlyTheFirstRequestWaitsForSlots(t *testing.T) {
 			t.Errorf("growing clusters waited %v", more)
 		}
 	})
-	synctest.Test(t, func(t *testing.T) {
+	FakeTime(t, func(t *testing.T) {
 		start := time.Now()
 		if ours.take(t, 100); time.Since(start) > 0 {
 			t.Error("the slots were not released")

@@ -13,10 +13,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/signer"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 const (
@@ -31,7 +32,7 @@ func wire(t *testing.T, options string, serve func(w io.Writer, r *http.Request)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	t.Setenv("AWS_REGION", "")
 	t.Setenv("AWS_DEFAULT_REGION", "")
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		at, err := Parse("s3://bucket/p?endpoint=http://store" + options)
 		if err != nil {
 			t.Fatal(err)

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestEscaperShowsControlCharactersAsText(t *testing.T) {
@@ -21,7 +23,7 @@ func TestEscaperShowsControlCharactersAsText(t *testing.T) {
 
 func TestStalledLogReaderDoesNotBlockTheNode(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		log := &lossyLog{w: w}
 		for range 2 * logBacklog {

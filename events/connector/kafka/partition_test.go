@@ -3,7 +3,6 @@ package kafka
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -12,11 +11,12 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestABatchWhoseResultsAreNotStoredUsesUpItsAttempts(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var attempts []uint32
 		p := &partition{batch: 1, consumer: &consumer{feed: new(connector.Feed), kafka: new(kgo.Client), calls: semaphore.NewWeighted(allCalls), problems: problems{report: func(string, error) {}, until: map[string]time.Time{}}, sink: connector.Sink{
 			Policy: func() connector.Policy { return connector.Policy{Nodes: 1} },

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -16,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // fixture is a real broker plus a control state with the function "f". It runs in fake
@@ -46,7 +46,7 @@ func (w *fixture) Inspect(ctx context.Context, prefix string) (*eventspb.Inspect
 func withFixture(t *testing.T, test func(t *testing.T, w *fixture)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		w := &fixture{t: t, store: statetest.New(t), broker: eventstest.New(t, nil)}
 		w.store.Deploy("default", "f", nil)
 		test(t, w)

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -128,7 +127,7 @@ func (c *frozenConn) Close() error {
 func TestPeerThatVanishedBreaksTheLink(t *testing.T) {
 	t.Parallel()
 	// Use fake time, because on a busy machine a real ping could time out.
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		n := newNetwork()
 		n.pipes = true
 		var frozen atomic.Bool

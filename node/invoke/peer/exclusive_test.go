@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // partition holds back what a node sends, including the end of its connections, as TCP does
@@ -88,7 +89,7 @@ func TestExclusiveCallHasStoppedWhenItReturns(t *testing.T) {
 		{name: "it arrives after the cut", cancel: never},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testenv.FakeTime(t, func(t *testing.T) {
 				n, p := newNetwork(), &partition{healed: make(chan struct{})}
 				n.pipes, n.wrap = true, p.wrap
 				t.Cleanup(p.pumps.Wait)

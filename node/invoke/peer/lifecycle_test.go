@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestConfigReportsEveryProblem(t *testing.T) {
@@ -87,7 +88,7 @@ func TestRunReportsALostListener(t *testing.T) {
 
 func TestIdleConnectionsAreClosedQuietly(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		n := newNetwork()
 		n.pipes = true
 		n.start(t, "b", echo)

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -184,7 +183,7 @@ func TestDeadlineTravelsAsRemainingTime(t *testing.T) {
 
 func TestNobodyWaitsLongerThanTheDeadline(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		n := newNetwork()
 		n.pipes = true
 		cancelled := make(chan error, 1)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func sample(fn string) plugins.Usage {
@@ -106,7 +107,7 @@ func openJournal(t *testing.T, dir string, boot uint64, l *ledger) (*Journal, *M
 func TestClosedHoursAreCommittedOnceTheClusterTakesThem(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		l := &ledger{fail: errors.New("no leader")}
 		j, m := openJournal(t, dir, 1, l)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -137,7 +138,7 @@ func TestClosedHoursAreCommittedOnceTheClusterTakesThem(t *testing.T) {
 func TestCrashLosesAtMostTenSeconds(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		l := &ledger{}
 		j, m := openJournal(t, dir, 1, l)
 		ctx, cancel := context.WithCancel(t.Context())

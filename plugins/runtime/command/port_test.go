@@ -11,11 +11,11 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestOnlyAPublicPortThatSpeaksHTTPIsGuessed(t *testing.T) {
@@ -93,7 +93,7 @@ func TestHealthcheckOfAnImageDecidesUnlessItIsOverridden(t *testing.T) {
 
 func TestOnlyConsecutiveFailuresMakeAServerUnhealthy(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		marker, err := os.Create(t.TempDir() + "/marker")
 		if err != nil {
 			t.Fatal(err)
