@@ -22,6 +22,7 @@ import (
 
 // fakeLauncher starts in-memory instances and can inject failures.
 type fakeLauncher struct {
+	startPeriod time.Duration // of the image
 	// launched, if set, is called for the nth start, counting from 1. It may block.
 	onLaunch func(ctx context.Context, n int, f *fakeInstance) error
 
@@ -77,6 +78,7 @@ func (l *fakeLauncher) launch(ctx context.Context, in *instance) (*launched, err
 		f.exit(sandbox.State{})
 		return nil, ctx.Err()
 	}
+	in.startPeriod = l.startPeriod
 	in.spawned <- fakeProcess{f}
 	if l.onLaunch != nil {
 		if err := l.onLaunch(ctx, f.n, f); err != nil {

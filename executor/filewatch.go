@@ -44,7 +44,7 @@ func (w *fileWatch) look() {
 		w.early.Reset(time.Second << w.looks)
 	}
 	if w.warning == nil && due && in.database != nil {
-		if path := in.database(in.began.Add(in.fetch), in.spec.Image || in.spec.Runtime == plugins.RuntimeHTTP); path != "" {
+		if path := in.database(in.began.Add(in.fetch), in.spec.Image || in.spec.Runtime == plugins.RuntimeHTTP, in.volumes...); path != "" {
 			const remedy = "keep data in a table, a bucket or PostgreSQL"
 			err := fmt.Errorf("%s/%s writes the database file %.200q, which other instances do not see and which is lost when the instance stops", p.key.App, p.key.Function, path)
 			w.warning = errdefs.WithRemedy(err, remedy)

@@ -71,7 +71,7 @@ type launched struct {
 	fetch, spawn time.Duration
 	// hung is [plugins.Client.Hung], and database [sandbox.Process.WrittenDatabase]. Both may be nil.
 	hung     func(ctx context.Context, deadline time.Time) bool
-	database func(since time.Time, workDir bool) string
+	database func(since time.Time, workDir bool, volumes ...string) string
 	// close releases the remaining resources after process and plane have stopped, and
 	// waits for their output to be logged. It may be nil.
 	close func()
@@ -121,9 +121,12 @@ type instance struct {
 
 	*launched              // set by the supervisor once the process is running
 	spawned   chan process // the launcher sends the process before it waits for the handshake
-	log       *instanceLog
-	attached  Attachment // supervisor only
-	secrets   Secrets    // set by the supervisor before the instance is ready
+	// The launcher takes these from the image, before it sends the process.
+	startPeriod time.Duration
+	volumes     []string
+	log         *instanceLog
+	attached    Attachment // supervisor only
+	secrets     Secrets    // set by the supervisor before the instance is ready
 
 	// ctx is cancelled when a stop is requested or the instance exits.
 	ctx    context.Context

@@ -213,6 +213,9 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	if err != nil {
 		return nil, err
 	}
+	if h.Image != nil {
+		in.volumes = h.Image.Volumes
+	}
 	if h.Image != nil && len(mounts) > 0 {
 		uid, gid := container.Owner(h.Image.User, h.Process.Open)
 		err = h.Process.GiveSecrets(mounts, uid, gid)
@@ -244,6 +247,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	if spec.Runtime == plugins.RuntimeHTTP {
 		web := container.Server{Health: spec.Health, Host: spec.HealthHost, StartTimeout: in.p.startTimeout(spec), OwnNetwork: h.Process.Network() != nil}
 		if h.Image != nil {
+			in.startPeriod = h.Image.HealthcheckStartPeriod
 			web.Check, web.CheckTimeout = h.Image.Healthcheck, h.Image.HealthcheckTimeout
 			web.CheckInterval, web.CheckRetries = h.Image.HealthcheckInterval, h.Image.HealthcheckRetries
 		}

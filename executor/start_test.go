@@ -78,19 +78,21 @@ func TestCompilingMayTakeLongerThanAStart(t *testing.T) {
 func TestStartTimeoutCountsOnlyIdleTime(t *testing.T) {
 	const s = time.Second
 	for _, c := range []struct {
-		name                    string
-		fetch, busy, idle, took time.Duration
-		reason                  string
+		name                            string
+		fetch, busy, idle, period, took time.Duration
+		reason                          string
 	}{
 		{name: "large code", fetch: 9 * s, idle: 9 * s, took: 18 * s},
 		{name: "busy node", busy: 30 * s, idle: 9 * s, took: 39 * s},
 		{name: "hangs after its imports", busy: 15 * s, idle: time.Hour, took: 25 * s, reason: "not ready within 10s (--start-timeout)"},
+		{name: "start period", idle: 25 * s, period: 20 * s, took: 25 * s},
+		{name: "endless start period", idle: time.Hour, period: time.Hour, took: 40 * s, reason: "not ready within 40s (--start-timeout)"},
 		{name: "spins", busy: time.Hour, took: 40 * s, reason: "still busy after 40s"},
 		{name: "fetch hangs", fetch: time.Hour, took: 10 * s, reason: "unpacking the code"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onFakes(t, func(_ *Config, l *fakeLauncher) {
-				l.fetches, l.initTime = c.fetch, c.busy+c.idle
+				l.startPeriod, l.fetches, l.initTime = c.period, c.fetch, c.busy+c.idle
 				l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error {
 					f.set(func() { f.computing = true })
 					time.AfterFunc(c.busy, func() { f.set(func() { f.computing = false }) })

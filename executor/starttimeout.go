@@ -38,6 +38,7 @@ func (in *instance) awaitStartTimeout(ctx context.Context) error {
 		return nil
 	}
 	step, longest := max(timeout/startSamples, time.Millisecond), LongestStart(timeout)
+	timeout += max(0, min(in.startPeriod, longest-timeout))
 	samples, began := time.Tick(step), time.Now()
 	var idle time.Duration
 	for idle < timeout && time.Since(began) < longest {

@@ -32,6 +32,7 @@ type Image struct {
 	// Healthcheck is the command of HEALTHCHECK, or nil.
 	Healthcheck                             []string
 	HealthcheckTimeout, HealthcheckInterval time.Duration
+	HealthcheckStartPeriod                  time.Duration
 	HealthcheckRetries                      int
 
 	release func()
@@ -64,13 +65,14 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 		Config struct {
 			Entrypoint, Cmd, Env []string
 			WorkingDir, User     string
+			Shell                []string
 			Volumes              map[string]struct{}
 			StopSignal           string
 			ExposedPorts         map[string]struct{}
 			Healthcheck          struct {
-				Test              []string
-				Timeout, Interval time.Duration
-				Retries           int
+				Test                           []string
+				Timeout, Interval, StartPeriod time.Duration
+				Retries                        int
 			}
 		}
 		RootFS struct {
@@ -82,7 +84,7 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 	}
 	c := file.Config
 	volumes := slices.Sorted(maps.Keys(c.Volumes))
-	settings := strings.Join(slices.Concat(c.Entrypoint, c.Cmd, c.Env, volumes, c.Healthcheck.Test, []string{c.WorkingDir, c.User, c.StopSignal}), " ")
+	settings := strings.Join(slices.Concat(c.Entrypoint, c.Cmd, c.Env, volumes, c.Shell, c.Healthcheck.Test, []string{c.WorkingDir, c.User, c.StopSignal}), " ")
 	if len(settings) > maxSettingBytes {
 		return img, nil, fmt.Errorf("%w: its ENV, ENTRYPOINT and CMD are larger than %d KiB in all", ErrInvalid, maxSettingBytes>>10)
 	}
@@ -93,8 +95,12 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 	img.Volumes, img.StopSignal = volumes, c.StopSignal
 	if test := c.Healthcheck.Test; len(test) > 1 && strings.HasPrefix(test[0], "CMD") {
 		img.HealthcheckInterval, img.HealthcheckRetries = c.Healthcheck.Interval, c.Healthcheck.Retries
+		img.HealthcheckStartPeriod = c.Healthcheck.StartPeriod
+		if len(c.Shell) == 0 {
+			c.Shell = []string{"/bin/sh", "-c"}
+		}
 		if img.Healthcheck, img.HealthcheckTimeout = test[1:], c.Healthcheck.Timeout; test[0] == "CMD-SHELL" {
-			img.Healthcheck = append([]string{"/bin/sh", "-c"}, test[1:]...)
+			img.Healthcheck = slices.Concat(c.Shell, test[1:])
 		}
 	}
 	for exposed := range c.ExposedPorts {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -47,7 +46,7 @@ func (p *Pool) start(ctx context.Context, rt *Runtime, spec sandbox.Spec) (*prew
 
 func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec sandbox.Spec) (_ *prewarmed, err error) {
 	b := &prewarmed{memory: spec.Memory}
-	var theirs [5]*os.File
+	var theirs [7]*os.File
 	defer func() {
 		for _, f := range theirs {
 			if f != nil {
@@ -74,12 +73,15 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 		spec.Args = slices.Insert(slices.Clone(rt.Args), 1, rt.HeapFlag(spec.Memory))
 	}
 	if rt.Name == ForImage(plugins.RuntimeHTTP) {
-		ends, err := socketPair()
-		if err != nil {
-			return nil, fmt.Errorf("connect the runtime to process 1: %w", err)
+		for i, end := range []**os.File{&spec.Init, &spec.Spawner} {
+			ends, err := initproc.SocketPair()
+			if err != nil {
+				return nil, fmt.Errorf("connect the runtime to process 1: %w", err)
+			}
+			copy(theirs[3+2*i:], ends[:])
+			spec.Files, *end = append(spec.Files, ends[0]), ends[1]
 		}
-		theirs[3], theirs[4] = ends[0], ends[1]
-		spec.Files, spec.Init, spec.Env = append(spec.Files, ends[0]), ends[1], append(spec.Env, initproc.Variable+"=1")
+		spec.Env = append(spec.Env, initproc.Variable+"=1")
 	}
 	if !rt.inImage {
 		for _, m := range spec.Mounts {
@@ -100,19 +102,6 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 		return nil, fmt.Errorf("start runtime %s: %w", rt.Name, err)
 	}
 	return b, nil
-}
-
-// socketPair returns two connected stream sockets in blocking mode.
-func socketPair() ([2]*os.File, error) {
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
-	if err != nil {
-		return [2]*os.File{}, err
-	}
-	syscall.CloseOnExec(fds[0])
-	syscall.CloseOnExec(fds[1])
-	return [2]*os.File{os.NewFile(uintptr(fds[0]), "runtime"), os.NewFile(uintptr(fds[1]), "init")}, nil
 }
 
 // DefaultEnvironment returns the variables that a function has unless it sets them itself.

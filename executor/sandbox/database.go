@@ -25,10 +25,13 @@ var databaseName = sync.OnceValue(func() *regexp.Regexp {
 
 // WrittenDatabase returns the path of a database file that the instance has changed since a time,
 // or "". It looks at the open files and, if the instance has a root of its own, at the usual
-// places for data. workDir adds the working directories to those.
-func (p *Process) WrittenDatabase(since time.Time, workDir bool) string {
+// places for data and the volumes. workDir adds the working directories to those.
+func (p *Process) WrittenDatabase(since time.Time, workDir bool, volumes ...string) string {
 	pids, left := p.living(), maxExamined
 	dirs := []string{"tmp", "data"}
+	for _, volume := range volumes {
+		dirs = append(dirs, path.Join("/", volume)[1:])
+	}
 	for _, pid := range pids {
 		proc := fmt.Sprintf("/proc/%d/", pid)
 		if dir, _ := os.Readlink(proc + "cwd"); workDir && len(dir) > 1 {

@@ -12,29 +12,47 @@ import (
 // namespace, because the filter forbids that. So pid 2 forks a child into a nested one while it
 // still has privileges. That child waits until the image has become the root, mounts a /proc of
 // its own, and confines itself like pid 2. Only then does it read what to execute.
+//
+// A health check must run in the same namespaces, which the runtime cannot enter either. So a second
+// child, the spawner, enters them, confines itself, and then forks on request. Entering a PID namespace
+// affects only later children, so the image's processes can neither see nor signal the spawner.
 
-// forkInit adds the fork, and returns a function that adds the child's steps.
-func (p *plan) forkInit() (child func()) {
+// forkInit adds both forks, and returns a function that adds the children's steps.
+func (p *plan) forkInit() (children func()) {
 	s := p.script
 	s.sys("fork the image's process 1", unix.SYS_CLONE, unix.CLONE_NEWPID|uintptr(unix.SIGCHLD), 0, 0, 0, 0)
-	fork := len(s.steps) - 1
+	s.sys("fork the spawner", unix.SYS_CLONE, uintptr(unix.SIGCHLD), 0, 0, 0, 0)
+	forks := len(s.steps) - 2
 	return func() {
-		s.steps[fork].target = s.next()
-		p.awaitProgram()
+		exit := s.next()
+		s.sys("exit", unix.SYS_EXIT_GROUP, 0)
+		s.steps[forks].target = s.next()
+		p.prepareInit(exit)
+		s.steps[forks+1].target = s.next()
+		p.spawn(exit)
 	}
 }
 
-// awaitProgram adds the steps of the nested process 1. Its socket replaces the daemon's, so
-// it reports failures to the runtime.
-func (p *plan) awaitProgram() {
+// keepSocket replaces the daemon's socket with the runtime's, so that failures are reported there.
+// It closes the other descriptors, and starts a session.
+func (p *plan) keepSocket(descriptor int) {
 	s, socket := p.script, uintptr(p.report)
-	s.sys("keep the runtime's socket", unix.SYS_DUP3, uintptr(p.add(p.spec.Init)), socket, unix.O_CLOEXEC)
+	s.sys("keep the runtime's socket", unix.SYS_DUP3, uintptr(descriptor), socket, unix.O_CLOEXEC)
 	s.sys("close the first descriptors", unix.SYS_CLOSE_RANGE, 3, socket-1, 0)
 	s.sys("close the last descriptors", unix.SYS_CLOSE_RANGE, socket+1, 1<<32-1, 0)
 	s.sys("start the program's session", unix.SYS_SETSID)
-	s.sys("wait for the runtime", unix.SYS_READ, socket, s.words(0), 1)
-	wait := len(s.steps) - 1
+}
 
+// awaitRuntime waits for one byte, and jumps to exit if the runtime has closed its socket.
+func (p *plan) awaitRuntime(exit label) {
+	p.script.sys("wait for the runtime", unix.SYS_READ, uintptr(p.report), p.script.words(0), 1).target = exit
+}
+
+// prepareInit adds the steps of the nested process 1.
+func (p *plan) prepareInit(exit label) {
+	s := p.script
+	p.keepSocket(p.add(p.spec.Init))
+	p.awaitRuntime(exit)
 	const users = 3 // the lowest free descriptor
 	s.sys("copy mounts", unix.SYS_UNSHARE, unix.CLONE_NEWNS)
 	if p.mode.uids {
@@ -45,12 +63,59 @@ func (p *plan) awaitProgram() {
 	s.mountProc("/proc", p.layout.proc)
 	if p.mode.uids {
 		s.sys("join user namespace", unix.SYS_SETNS, users, unix.CLONE_NEWUSER)
+	}
+	p.confineInImage()
+	p.execRequest()
+}
+
+// spawn adds the steps of the spawner.
+func (p *plan) spawn(exit label) {
+	s, socket := p.script, uintptr(p.report)
+	const first, second = 3, 4 // the lowest free descriptors, because the runtime's files lie below the socket
+	p.keepSocket(p.add(p.spec.Spawner))
+	s.sys("open process 1", unix.SYS_PIDFD_OPEN, initproc.Pid, 0)
+	p.awaitRuntime(exit)
+	namespaces := uintptr(unix.CLONE_NEWPID | unix.CLONE_NEWNS)
+	if p.mode.uids {
+		namespaces |= unix.CLONE_NEWUSER // fails unless process 1 has left the daemon's
+	}
+	s.sys("join process 1", unix.SYS_SETNS, first, namespaces)
+	p.confineInImage()
+
+	reply, space := s.put(make([]byte, initproc.ReportSize)), unix.CmsgSpace(2*4)
+	iov := s.words(uint64(reply), initproc.ReportSize)
+	message := s.words(0, 0, uint64(iov), 1, uint64(s.put(make([]byte, space))), uint64(space), 0) // struct msghdr
+	again := s.next()
+	s.sys("close the last request", unix.SYS_CLOSE_RANGE, first, second, 0)
+	s.sys("wait for a request", unix.SYS_RECVMSG, socket, message, 0).target = exit
+	s.sys("fork for the runtime", unix.SYS_CLONE, unix.CLONE_PARENT|unix.CLONE_PARENT_SETTID|uintptr(unix.SIGCHLD), 0, reply, 0, 0).optional = true
+	fork := len(s.steps) - 1
+	sent := s.sys("report the pid", unix.SYS_WRITE, socket, reply, initproc.ReportSize)
+	sent.want, sent.target = initproc.ReportSize, again
+	s.sys("exit", unix.SYS_EXIT_GROUP, 0)
+
+	s.steps[fork].target = s.next()
+	s.sys("set stdout", unix.SYS_DUP3, second, 1, 0)
+	s.sys("set stderr", unix.SYS_DUP3, second, 2, 0)
+	p.keepSocket(first)
+	p.awaitRuntime(exit)
+	p.execRequest()
+}
+
+// confineInImage gives a process in the image's namespaces the restrictions of pid 2.
+func (p *plan) confineInImage() {
+	s := p.script
+	if p.mode.uids {
 		s.identity(0)
 	}
 	s.dropCapabilities(imageCapabilities)
 	s.noNewPrivs()
 	s.filter(p.filter)
+}
 
+// execRequest adds the steps that read an [initproc.Program] and execute it.
+func (p *plan) execRequest() {
+	s, socket := p.script, uintptr(p.report)
 	calls := []uintptr{unix.SYS_SETGROUPS, unix.SYS_SETGID, unix.SYS_SETUID, unix.SYS_CHDIR, unix.SYS_EXECVE}
 	first := s.next() + label(len(calls)) + 1
 	for i := range calls {
@@ -61,6 +126,4 @@ func (p *plan) awaitProgram() {
 	for _, call := range calls {
 		s.sys("start the program", call)
 	}
-	s.steps[wait].target = s.next() // the runtime has closed its socket
-	s.sys("exit", unix.SYS_EXIT_GROUP, 0)
 }

@@ -4,6 +4,7 @@ package sandbox
 
 import (
 	"errors"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -88,35 +89,55 @@ func testPreparedMount(t *testing.T, s *Sandbox) {
 
 // testNestedInit plays the part of the runtime from outside.
 func testNestedInit(t *testing.T, s *Sandbox) {
-	start := func(program initproc.Program) (string, error) {
-		pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-		if err != nil {
+	start := func() (c *child, conn *net.UnixConn, spawner *os.File) {
+		first, err1 := initproc.SocketPair()
+		second, err2 := initproc.SocketPair()
+		conn, err3 := initproc.Conn(first[0])
+		if err := errors.Join(err1, err2, err3); err != nil {
 			t.Fatal(err)
 		}
-		ours, theirs := os.NewFile(uintptr(pair[0]), "runtime"), os.NewFile(uintptr(pair[1]), "init")
-		conn, err := net.FileConn(ours)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-		c := startChild(t, s, "sleep", func(spec *Spec) {
-			spec.Code, spec.Path, spec.Args, spec.Init = nil, "/bin/sleep", []string{"sleep", "1000"}, theirs
+		t.Cleanup(func() { _, _ = conn.Close(), second[0].Close() })
+		c = startChild(t, s, "sleep", func(spec *Spec) {
+			spec.Code, spec.Path, spec.Args, spec.Init, spec.Spawner = nil, "/bin/sleep", []string{"sleep", "1000"}, first[1], second[1]
+			spec.Files = []*os.File{os.Stdin} // a runtime has files, so the spawner finds descriptor 4 free
 		})
-		_, _ = ours.Close(), theirs.Close()
-		if err := program.Start(conn.(*net.UnixConn)); err != nil {
-			return "", err
-		}
-		return c.line(t), nil
+		_, _ = first[1].Close(), second[1].Close()
+		return c, conn, second[0]
 	}
-	const script = `echo $$ $(cat /proc/1/comm) $PWD $A $(cat /proc/keys /proc/cmdline) /proc/1/fd/[4-9] /proc/1/fd/?? $(cat /proc/1/status)`
-	got, err := start(initproc.Program{Path: "/bin/sh", Dir: "/data", Args: []string{"sh", "-c", script}, Env: []string{"A=12345678"}})
-	for _, want := range []string{"1 sh /data 12345678 /proc/1/fd/[4-9] /proc/1/fd/?? Name:", "Uid: 0 0 0 0", "NoNewPrivs: 1 Seccomp: 2", "CapEff: 00000000000005fb CapBnd: 00000000000005fb"} {
-		if err != nil || !strings.Contains(got, want) {
-			t.Errorf("no %q in %q: %v", want, got, err)
+	const script = `echo $(cat /proc/1/comm) $PWD $A $(cat /proc/keys /proc/cmdline) /proc/self/fd/[4-9] /proc/self/fd/?? $(cat /proc/$$/status); [ $$ != 1 ] || sleep 1000; exit`
+	program, missing := &initproc.Program{Path: "/bin/sh", Dir: "/data", Args: []string{"sh", "-c", script}, Env: []string{"A=12345678"}}, &initproc.Program{Path: "/missing", Dir: "/"}
+	check := func(got string, more ...string) {
+		t.Helper()
+		for _, want := range append(more, "sh /data 12345678 /proc/self/fd/[4-9] /proc/self/fd/?? Name:", "Uid: 0 0 0 0", "NoNewPrivs: 1 Seccomp: 2", "CapEff: 00000000000005fb CapBnd: 00000000000005fb") {
+			if !strings.Contains(got, want) {
+				t.Errorf("no %q in %q", want, got)
+			}
 		}
 	}
-	if _, err := start(initproc.Program{Path: "/missing", Dir: "/"}); !errors.Is(err, unix.ENOENT) {
-		t.Errorf("a missing program: %v", err)
+	c, conn, socket := start()
+	if err := program.Start(conn); err != nil {
+		t.Fatal(err)
+	}
+	check(c.line(t), " Pid: 1 ")
+
+	spawner, err := initproc.NewSpawner(socket)
+	r, w, other := os.Pipe()
+	if err := errors.Join(err, other); err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer spawner.Close()
+	if _, err := spawner.Start(missing, w, testenv.Timeout); !errors.Is(err, unix.ENOENT) {
+		t.Errorf("a missing program beside process 1: %v", err)
+	}
+	if _, err := spawner.Start(program, w, testenv.Timeout); errors.Join(err, w.Close()) != nil {
+		t.Fatal(err)
+	}
+	got, _ := io.ReadAll(r)
+	check(string(got), " PPid: 0 ")
+
+	if _, conn, _ = start(); !errors.Is(missing.Start(conn), unix.ENOENT) {
+		t.Error("a missing program is not reported")
 	}
 }
 

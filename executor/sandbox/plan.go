@@ -264,7 +264,7 @@ func (p *plan) confineAndExec() error {
 	s.sys("set umask", unix.SYS_UMASK, 0o022)
 	s.defaultSignals()
 	if p.spec.Init != nil {
-		defer p.forkInit()() // the child's steps come after the exec
+		defer p.forkInit()() // the children's steps come after the exec
 	}
 	switch {
 	case p.spec.container():

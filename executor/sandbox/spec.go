@@ -82,8 +82,9 @@ type Spec struct {
 	// It requires CanMount.
 	AwaitsImage bool
 	// Init, if set, gives an image's first process a child that waits on this socket to become
-	// process 1 of a nested PID namespace. See package initproc.
-	Init *os.File
+	// process 1 of a nested PID namespace. Spawner must be set too, and leads to a child that starts
+	// further processes there. See package initproc.
+	Init, Spawner *os.File
 
 	// Args includes argv[0]. The default is just the instance name.
 	Args []string

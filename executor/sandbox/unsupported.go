@@ -139,7 +139,7 @@ func (*Process) Usage() Usage { return Usage{} }
 func (*Process) Waiting() bool { return false }
 
 // WrittenDatabase returns "".
-func (*Process) WrittenDatabase(time.Time, bool) string { return "" }
+func (*Process) WrittenDatabase(time.Time, bool, ...string) string { return "" }
 
 // Descriptors returns 0.
 func (*Process) Descriptors() int { return 0 }

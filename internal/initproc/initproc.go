@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"syscall"
@@ -15,14 +16,16 @@ import (
 const (
 	// Variable is set in the environment of a runtime that has such a process.
 	Variable = "COVEY_INIT"
-	// Descriptor is the runtime's end of a stream socket to the process.
-	Descriptor = 4
+	// Descriptor is the runtime's end of a stream socket to the process, and SpawnerDescriptor of one to the [Spawner].
+	Descriptor, SpawnerDescriptor = 4, 5
 	// Pid is the process's id as the runtime sees it.
 	Pid = 3
 
 	// A request has one byte that wakes the process, then ArgsSize bytes each for setgroups, setgid,
 	// setuid, chdir and execve, then up to DataSize bytes that the process stores at DataAddress.
 	ArgsSize, DataSize, DataAddress = 3 * 8, 2 << 20, 0x10200000
+	// ReportSize is the size of a reply: the failed step and its result, or a new pid and zero.
+	ReportSize = 16
 )
 
 // Program describes what the process becomes.
@@ -33,22 +36,16 @@ type Program struct {
 	Groups    []int
 }
 
-// Conn is the runtime's end of the socket.
-type Conn interface {
-	io.ReadWriter
-	CloseWrite() error
-}
-
 // Start sends the request, and waits until the process has executed the program. If a system
 // call fails there, the process exits and Start returns the call's [syscall.Errno].
-func (p *Program) Start(conn Conn) error {
+func (p *Program) Start(conn *net.UnixConn) error {
 	request, err := p.encode()
 	if err != nil {
 		return err
 	}
 	_, err = conn.Write(request)
 	err = errors.Join(err, conn.CloseWrite())
-	var report [16]byte // the failed step, and its result
+	var report [ReportSize]byte
 	if n, _ := io.ReadFull(conn, report[:]); n == len(report) {
 		return syscall.Errno(-int64(binary.LittleEndian.Uint64(report[8:])))
 	}

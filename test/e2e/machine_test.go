@@ -31,11 +31,11 @@ const makeProbeImage = `cp "$2" "$1/probe"; cd "$1"; umoci init --layout layout;
 	umoci unpack --image layout:probe bundle`
 
 // makeCheckedImage writes the same files to $1/checked.tar, as `docker save` would, because umoci cannot set a
-// HEALTHCHECK. This one passes only once.
+// HEALTHCHECK. This one passes only once, and only under its SHELL and beside process 1.
 const makeCheckedImage = `cd "$1"; tar cf layer.tar -C build/rootfs .
 	echo '{"os": "linux", "architecture": "'$2'", "rootfs": {"type": "layers", "diff_ids": ["sha256:'$(sha256sum <layer.tar | cut -c-64)'"]},
-		"config": {"User": "app", "Cmd": ["/bin/httpd", "-f", "-p", "8080", "-h", "/srv"],
-			"Healthcheck": {"Test": ["CMD-SHELL", "mkdir /run/checked"], "Interval": 100000000, "Retries": 2}}}' >config.json
+		"config": {"User": "app", "Shell": ["/bin/env", "PID=1", "sh", "-c"], "Cmd": ["/bin/httpd", "-f", "-p", "8080", "-h", "/srv"],
+			"Healthcheck": {"Test": ["CMD-SHELL", "grep httpd /proc/$PID/comm && kill -0 1 && mkdir /run/checked"], "Interval": 100000000, "Retries": 2}}}' >config.json
 	echo '[{"Config": "config.json", "RepoTags": ["checked:1"], "Layers": ["layer.tar"]}]' >manifest.json
 	tar cf checked.tar manifest.json config.json layer.tar`
 

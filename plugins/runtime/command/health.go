@@ -89,19 +89,37 @@ func (s *server) runHealthcheck() error {
 		return err
 	}
 	defer output.Close()
-	s.reaping.Lock()
-	check, err := s.running.start(&executable{path: path, args: s.web.Check, dir: s.program.dir}, s.apiEnv(""), []uintptr{0, output.Fd(), output.Fd()})
-	if err == nil {
-		s.checking = check.pid
-	}
-	s.reaping.Unlock()
+	timeout := cmp.Or(s.web.CheckTimeout, healthTimeout)
+	check, err := s.startCheck(path, output, timeout)
 	if err != nil {
 		return err
 	}
-	defer time.AfterFunc(cmp.Or(s.web.CheckTimeout, healthTimeout), check.kill).Stop()
-	if check.wait(); check.status.ExitStatus() == 0 {
+	timer := time.AfterFunc(timeout, check.kill)
+	check.wait()
+	if late := !timer.Stop(); check.status.ExitStatus() == 0 {
 		return nil
+	} else if late {
+		return fmt.Errorf("it takes longer than its timeout of %v", timeout)
 	}
 	text, _ := io.ReadAll(io.NewSectionReader(output, 0, 300)) // the status will do
 	return fmt.Errorf("exit status %d, output %q", check.status.ExitStatus(), text)
+}
+
+// startCheck starts the image's command where it sees the server's processes. reapOrphans gets one that fails to start.
+func (s *server) startCheck(path string, output *os.File, timeout time.Duration) (check *process, err error) {
+	s.reaping.Lock()
+	defer s.reaping.Unlock()
+	if s.spawner == nil {
+		check, err = s.running.start(&executable{path: path, args: s.web.Check, dir: s.program.dir}, s.apiEnv(""), []uintptr{0, output.Fd(), output.Fd()})
+	} else {
+		program, pid := s.init, 0
+		program.Path, program.Args = path, s.web.Check
+		if pid, err = s.spawner.Start(&program, output, timeout); err == nil {
+			check = s.running.adopt(pid)
+		}
+	}
+	if err == nil {
+		s.checking = check.pid
+	}
+	return check, err
 }

@@ -81,7 +81,7 @@ func TestHealthcheckOfAnImageDecidesUnlessItIsOverridden(t *testing.T) {
 	}{
 		{container.Server{Check: []string{"sh", "-c", "true"}}, ""},
 		{container.Server{Check: []string{"sh", "-c", "echo no database; exit 3"}}, `exit status 3, output "no database`},
-		{container.Server{Check: []string{"sleep", "600"}, CheckTimeout: time.Millisecond}, "HEALTHCHECK fails"},
+		{container.Server{Check: []string{"sleep", "600"}, CheckTimeout: time.Millisecond}, "longer than its timeout"},
 		{container.Server{Check: []string{"false"}, Health: "none"}, ""},
 	} {
 		s := &server{web: c.web, host: host{api: startAPI(), program: &executable{dir: "/"}}}

@@ -3,15 +3,10 @@ package command
 import (
 	"cmp"
 	"errors"
-	"net"
-	"os"
 	"slices"
 	"sync"
 	"syscall"
 	"time"
-
-	"github.com/covey-dev/covey/internal/initproc"
-	"github.com/covey-dev/covey/plugins/runtime/container"
 )
 
 // processSet counts the processes running this instance's calls. The zero value is
@@ -52,25 +47,12 @@ func (f *processSet) start(program *executable, env []string, files []uintptr) (
 	return &process{processSet: f, pid: pid, stop: program.stop}, nil
 }
 
-// startServer is start for a web server. If the sandbox has prepared a process 1 for the
-// image, the server takes its place.
-func (f *processSet) startServer(program *executable, env []string, image *container.Config) (*process, error) {
-	if image == nil || os.Getenv(initproc.Variable) == "" {
-		return f.start(program, env, []uintptr{0, 1, 2})
-	}
-	file := os.NewFile(initproc.Descriptor, "init")
-	defer file.Close()
-	conn, err := net.FileConn(file)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	request := initproc.Program{Path: program.path, Dir: program.dir, Args: program.args, Env: env}
-	request.UID, request.GID, request.Groups = image.IDs()
+// adopt takes charge of a child that the sandbox has forked.
+func (f *processSet) adopt(pid int) *process {
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.running++
-	f.mu.Unlock()
-	return &process{processSet: f, pid: initproc.Pid, stop: program.stop, nested: true}, request.Start(conn.(*net.UnixConn))
+	return &process{processSet: f, pid: pid}
 }
 
 func (f *processSet) leave() {

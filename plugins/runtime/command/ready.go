@@ -31,7 +31,7 @@ func (s *server) awaitReady(search *portSearch) error {
 			if other, ok := search.guess(); ok {
 				at, err = other, nil
 			} else {
-				err = fmt.Errorf("no server is on $PORT (%d): %w; %s", search.port, err, s.portAdvice(search))
+				err = fmt.Errorf("no server is on $PORT (%d): %w; %s", search.port, err, s.portAdvice(search, time.Since(began)))
 			}
 		}
 		if err == nil {
@@ -73,11 +73,14 @@ func (l *waitLog) explain(waited time.Duration, reason error) {
 }
 
 // portAdvice names a port that the program has opened instead.
-func (s *server) portAdvice(search *portSearch) string {
+func (s *server) portAdvice(search *portSearch, waited time.Duration) string {
 	for _, l := range search.open {
 		if l.Port() != search.port && !strings.Contains(s.api.address(""), fmt.Sprintf(":%d/", l.Port())) {
 			return fmt.Sprintf("it listens on %v, so if that is its HTTP port, set PORT=%d in env", l, l.Port())
 		}
+	}
+	if waited < s.web.StartTimeout/3 { // early enough for waitLog to write the change
+		return "it may still be starting"
 	}
 	return "if it has a fixed port, set PORT in env. " + workerAdvice
 }

@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/internal/initproc"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
@@ -44,6 +45,9 @@ type server struct {
 	process *process
 	web     container.Server
 	address atomic.Pointer[netip.AddrPort] // where the server listens
+
+	spawner *initproc.Spawner // nil unless the server is process 1 and has a HEALTHCHECK
+	init    initproc.Program
 
 	reaping  sync.Mutex // keeps the reaper from taking the health check's exit status
 	checking int        // guarded by reaping; the pid of the image's health check
@@ -107,7 +111,7 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	s.setup, s.env = setup, stdio.Base(os.Environ(), setup, envHealth)
 	s.api.register(ctx, anyCall)
 	// The handshake is done, so the server can write straight to the instance's log.
-	if s.process, err = s.running.startServer(s.program, s.apiEnv(""), image); err != nil {
+	if err := s.start(image); err != nil {
 		return nil, s.program.startError(err)
 	}
 	// These goroutines run until the server or this process exits.
@@ -125,6 +129,29 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	go s.exitWithServer()
 	go s.serveDials(node)
 	return nil, nil
+}
+
+// start starts the server. If the sandbox has prepared a process 1 for the image, the server takes its place.
+func (s *server) start(image *container.Config) (err error) {
+	if image == nil || os.Getenv(initproc.Variable) == "" {
+		s.process, err = s.running.start(s.program, s.apiEnv(""), []uintptr{0, 1, 2})
+		return err
+	}
+	spawner := os.NewFile(initproc.SpawnerDescriptor, "spawner")
+	defer spawner.Close()
+	conn, err := initproc.Conn(os.NewFile(initproc.Descriptor, "init"))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	s.init = initproc.Program{Path: s.program.path, Dir: s.program.dir, Args: s.program.args, Env: s.apiEnv("")}
+	s.init.UID, s.init.GID, s.init.Groups = image.IDs()
+	s.process = s.running.adopt(initproc.Pid)
+	s.process.stop, s.process.nested = s.program.stop, true
+	if err = s.init.Start(conn); err == nil && s.web.Health == "" && s.hasHealthCheck() {
+		s.spawner, err = initproc.NewSpawner(spawner)
+	}
+	return err
 }
 
 // needsShell reports whether a command starts with exec or an assignment, or has an
@@ -155,11 +182,11 @@ func (s *server) reapOrphans() {
 	signal.Notify(died, syscall.SIGCHLD)
 	defer signal.Stop(died)
 	for {
+		s.reaping.Lock()
+		reapOrphans(s.process.pid, s.checking)
+		s.reaping.Unlock()
 		select {
 		case <-died:
-			s.reaping.Lock()
-			reapOrphans(s.process.pid, s.checking)
-			s.reaping.Unlock()
 		case <-s.dead:
 			return
 		}
