@@ -16,6 +16,8 @@ func TestIntegrationRecognizedProjectsAnswer(t *testing.T) {
 	testenv.Program(t, "npm")
 	testenv.Program(t, "/usr/bin/node")
 	n := newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "http,exec"} }).nodes[0]
+	const goServer = `package main; import ("net/http"; "os")
+			func main() { http.ListenAndServe(":"+os.Getenv("PORT"), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("quail")) })) }`
 	const server = "require('http').createServer((q, s) => s.end('quail')).listen(process.env.PORT)"
 	for _, p := range []struct {
 		name, settings, path string
@@ -29,8 +31,13 @@ func TestIntegrationRecognizedProjectsAnswer(t *testing.T) {
 			"source.js", server, "out.js", "throw 'stale'", "package.json", `{"scripts": {"build": "cp source.js out.js"}}`,
 		}},
 		{name: "procfile", files: []string{"Procfile", "web: python setup.py && python -m http.server $PORT -d /tmp", "setup.py", "print('quail', file=open('/tmp/index.html', 'w'))"}},
-		{name: "go", files: []string{"go.mod", "module birds\ngo 1.22", "main.go", `package main; import ("net/http"; "os")
-			func main() { http.ListenAndServe(":"+os.Getenv("PORT"), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("quail")) })) }`}},
+		{name: "entry", settings: "command: uv run birds", files: []string{
+			"pyproject.toml", "[project.scripts]\nbirds = 'birds.web:main'", "index.html", "quail",
+			"src/birds/web.py", "import http.server as h, os\ndef main(): h.test(h.SimpleHTTPRequestHandler, port=os.environ['PORT'])",
+		}},
+		{name: "heroku", files: []string{"go.mod", "module birds\ngo 1.22", "Procfile", "web: bin/server -v", "cmd/server/main.go", goServer}},
+		{name: "run", settings: "command: go run .", files: []string{"go.mod", "module birds\ngo 1.22", "main.go", goServer}},
+		{name: "go", files: []string{"go.mod", "module birds\ngo 1.22", "main.go", goServer}},
 	} {
 		t.Run(p.name, func(t *testing.T) {
 			host := p.name + ".example.com"

@@ -48,6 +48,9 @@ func usePackages(setup *covey.Setup) error {
 		set("PATH", setup.Env.Get("PATH")+":"+dir)
 	}
 	path := []string{setup.Env.Get("PYTHONPATH"), setup.Code, filepath.Join(setup.Code, "vendor"), dir}
+	if exists(filepath.Join(setup.Code, "pyproject.toml")) {
+		path = append(path, filepath.Join(setup.Code, "src")) // as if the project itself were installed
+	}
 	for _, root := range []string{filepath.Join(setup.Code, "opt"), setup.Env.Get(frame.EnvProvidedDir)} {
 		if root != "" && exists(root+"/python") {
 			path = append(path, root+"/python")
@@ -64,7 +67,7 @@ func exists(path string) bool {
 
 // usesPython reports whether the code has Python modules near its root.
 func usesPython(setup *covey.Setup) bool {
-	return slices.ContainsFunc([]string{"*.py", "*/*.py", "vendor/*.dist-info", "vendor/*/*.py"}, func(pattern string) bool {
+	return slices.ContainsFunc([]string{"*.py", "*/*.py", "src/*/*.py", "vendor/*.dist-info", "vendor/*/*.py"}, func(pattern string) bool {
 		found, _ := filepath.Glob(filepath.Join(setup.Code, pattern)) // the pattern is valid
 		return len(found) > 0
 	})

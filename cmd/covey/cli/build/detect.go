@@ -34,7 +34,7 @@ func (t *target) detectRuntime(ctx context.Context, m *manifest.Manifest, output
 	takesModule := runtime == manifest.Python || runtime == manifest.NodeJS || runtime == manifest.Lambda && t.kind != zipped && !t.has(bootstrap) && !t.hasGo()
 	serves := runtime == manifest.Exec && (len(m.Domains) > 0 || strings.Contains(m.Handler, "$PORT"))
 	switch {
-	case hasCommand(m) && (err != nil || takesModule || serves):
+	case hasCommand(m) && (err != nil || takesModule || serves || runtime == manifest.Go && t.kind == directory):
 		sayf(output, "runtime http, because it has a command; for a program that does not serve HTTP, set runtime: exec")
 	case runtime == manifest.Go && t.kind == directory && t.isGoServer(ctx):
 		sayf(output, "runtime http, because the Go program uses net/http and not Covey's SDK")
@@ -70,6 +70,8 @@ func (t *target) detect() (string, error) {
 		hint := ""
 		if t.hasGo() {
 			hint = " (there are Go files: is it package main?)"
+		} else if t.has("go.mod") {
+			hint = " (for a web app, set a command such as `go run ./cmd/server`)"
 		} else if t.isUnbuilt() {
 			hint = " (build the project, and deploy its jar, zip or publish directory)"
 		}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -138,10 +139,26 @@ func copyModule(ctx context.Context, dir, to string) error {
 	return runTool(ctx, dir, io.Discard, "go", "mod", "edit", "-require="+coveyModule+"@v0.0.0", "-replace="+coveyModule+"="+sdk, to+".mod")
 }
 
-// needsGoBuild reports whether the program of a runtime that executes one is a Go package,
-// which is then packaged as "bootstrap".
-func (t *target) needsGoBuild(runtime string, m *manifest.Manifest) bool {
-	program, _, _ := strings.Cut(strings.TrimPrefix(m.Handler, "./"), " ")
-	return slices.Contains([]string{manifest.Lambda, manifest.HTTP, manifest.Exec, manifest.Plugin}, runtime) &&
-		t.kind == directory && m.Build == "" && !m.NoInstall && (program == "" || program == bootstrap) && !t.has(bootstrap) && t.goMain() != ""
+// goProgram returns the Go package that a function's command stands for, or "", and the command's
+// arguments. The program is then packaged as "bootstrap".
+func (t *target) goProgram(runtime string, m *manifest.Manifest) (pkg, args string) {
+	if !slices.Contains([]string{manifest.Lambda, manifest.HTTP, manifest.Exec, manifest.Plugin}, runtime) ||
+		t.kind != directory || m.Build != "" || m.NoInstall || t.has(bootstrap) {
+		return "", ""
+	}
+	command, run := strings.CutPrefix(m.Handler, "go run ")
+	program, args, _ := strings.Cut(command, " ")
+	module, _ := readText(t.path, "go.mod") // Go reports an unreadable one
+	name := path.Base(program)
+	installed := regexp.MustCompile(`(?m)^module (.*/)?` + regexp.QuoteMeta(name) + `(/v\d+)?\s`).MatchString(module)
+	switch {
+	case run && exists(filepath.Join(t.path, program)):
+		return program, args
+	case t.has(path.Clean(program)) || path.IsAbs(program):
+	case module != "" && program != "" && exists(filepath.Join(t.path, "cmd", name)):
+		return "cmd/" + name, args
+	case t.goMain() != "" && (program == "" || name == bootstrap || installed || program == "./"+name || program == "bin/"+name):
+		return ".", args
+	}
+	return "", ""
 }

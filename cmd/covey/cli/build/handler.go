@@ -117,7 +117,7 @@ func (t *target) lambdaHandler(given string) (string, error) {
 		{".dll", "Assembly::Namespace.Class::Method"}, {".rb", "file.method"}, {".class", "package.Class::method"}, {".jar", "package.Class::method"},
 	} {
 		if len(t.matching(func(f archive.File) bool { return path.Ext(f.Name) == language[0] })) > 0 {
-			return "", inputf("%s: cannot detect the handler: set --handler %s, as on AWS Lambda", t.path, language[1])
+			return "", inputf("%s: cannot detect the handler: set --handler %s, as on AWS Lambda; for a web app, set its command", t.path, language[1])
 		}
 	}
 	return "", inputf("%s has no bootstrap, lambda_function.py or index.js at its root: set --handler, as on AWS Lambda", t.path)

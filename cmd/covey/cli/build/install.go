@@ -41,17 +41,19 @@ type installer interface {
 // Install installs the dependencies that dir declares for a language, manifest.Python or
 // manifest.NodeJS, and returns the directory that holds them: the equivalent of
 // site-packages or node_modules. It returns "" if there are none. The directory is in the
-// user's cache and must not be modified. Progress goes to output.
-func Install(ctx context.Context, dir, language string, p wire.Platform, output io.Writer) (string, error) {
+// user's cache and must not be modified. Progress goes to output. If the function's command, which may be
+// empty, uses a development dependency, those are included.
+func Install(ctx context.Context, dir, language, command string, p wire.Platform, output io.Writer) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return "", err
 	}
-	read := readPythonProject
+	var project installer
 	if language == manifest.NodeJS {
-		read = readNodeProject
+		project, err = readNodeProject(dir, command)
+	} else {
+		project, err = readPythonProject(ctx, dir)
 	}
-	project, err := read(ctx, dir)
 	if project == nil || err != nil {
 		return "", err
 	}

@@ -127,15 +127,16 @@ func isolate(t *testing.T, path string) {
 func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 	testenv.Program(t, "/usr/bin/npm")
 	for name, c := range map[string]struct{ tool, sibling, settings string }{
-		"npm":    {"npm", "*", `"allowScripts": {"trusted": true, "indirect": true}`},
-		"pnpm":   {"pnpm", "workspace:*", `"pnpm": {"onlyBuiltDependencies": ["trusted", "indirect"]}`},
-		"yarn-1": {"yarn", "*", `"dependenciesMeta": {"trusted": {"built": true}, "indirect": {"built": true}}`},
-		"yarn-4": {"yarn", "workspace:*", `"dependenciesMeta": {"trusted": {"built": true}, "indirect": {"built": true}}`},
+		"npm":          {"npm", "*", `"allowScripts": {"trusted": true, "indirect": true}`},
+		"pnpm":         {"pnpm", "workspace:*", `"pnpm": {"onlyBuiltDependencies": ["trusted", "indirect"]}`},
+		"pnpm hoisted": {"pnpm", "workspace:*", `"pnpm": {"onlyBuiltDependencies": ["trusted", "indirect"]}`},
+		"yarn-1":       {"yarn", "*", `"dependenciesMeta": {"trusted": {"built": true}, "indirect": {"built": true}}`},
+		"yarn-4":       {"yarn", "workspace:*", `"dependenciesMeta": {"trusted": {"built": true}, "indirect": {"built": true}}`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, bin := newRegistry(t), "/usr/bin"
 			if name != "npm" {
-				bin = testenv.Dependency(t, name) + "/node_modules/.bin"
+				bin = testenv.Dependency(t, strings.Fields(name)[0]) + "/node_modules/.bin"
 			}
 			isolate(t, bin)
 			for _, variable := range []string{"npm_config_registry", "NPM_CONFIG_REGISTRY", map[bool]string{true: "YARN_NPM_REGISTRY_SERVER", false: "YARN_REGISTRY"}[name == "yarn-4"]} {
@@ -174,8 +175,8 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 				"billing/old/.npmrc":   "_authToken=x",
 				"other/package.json":   `{"name": "other", "version": "1.0.0", "dependencies": {"unrelated": "1"}}`,
 			}
-			if name == "pnpm" {
-				files["pnpm-workspace.yaml"] = "packages: [api, billing, other]"
+			if c.tool == "pnpm" {
+				files["pnpm-workspace.yaml"] = "packages: [api, billing, other]" + map[bool]string{true: "\nnodeLinker: hoisted"}[name != c.tool]
 			}
 			root := tree(t, files)
 			sh(t, root, c.tool+" install; rm -f "+forged)
@@ -239,7 +240,7 @@ func TestCachedPackagesFollowMembersAndIndexes(t *testing.T) {
 		change()
 		return inputs() != before
 	}
-	if !changes(readNodeProject, func() { save(t, root, "a/index.js", "new") }) {
+	if !changes(func(_ context.Context, dir string) (installer, error) { return readNodeProject(dir, "") }, func() { save(t, root, "a/index.js", "new") }) {
 		t.Error("a workspace's root would ship a member's old code")
 	}
 	if !changes(readPythonProject, func() { t.Setenv("PIP_INDEX_URL", "http://127.0.0.1:1/private") }) {
@@ -404,6 +405,27 @@ func TestIntegrationABuildScriptGetsTheLockedPackages(t *testing.T) {
 	}
 }
 
+func TestIntegrationACommandGetsTheDevelopmentToolsThatItUses(t *testing.T) {
+	testenv.Program(t, "/usr/bin/npm")
+	r := newRegistry(t)
+	isolate(t, "/usr/bin")
+	t.Setenv("npm_config_registry", r.url)
+	t.Setenv("NPM_CONFIG_REGISTRY", r.url)
+	r.publishNPM("loader", "1.0.0", "")
+	dir := tree(t, map[string]string{
+		"package.json": `{"scripts": {"start": "go-on app.js"}, "devDependencies": {"loader": "1", "runner": "file:tool"}}`, "app.js": "",
+		"tool/package.json": `{"name": "runner", "bin": {"go-on": "cli.js"}}`, "tool/cli.js": "",
+	})
+	sh(t, dir, "npm install --no-audit")
+	for command, want := range map[string]bool{"node app.js": false, "node loader.js": false, "node -r loader/index.js app.js": true, "npm start": true} {
+		sh(t, dir, "echo command: "+command+" >covey.yaml")
+		code, said := makeFor(t, dir)
+		if got := exists(unzip(t, code.Artifacts[0]) + "/node_modules/loader"); got != want || strings.Contains(said, "deployed too") != want {
+			t.Errorf("%s: deployed is %t\n%s", command, got, said)
+		}
+	}
+}
+
 func TestALockFileNeedsItsTool(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
@@ -447,6 +469,8 @@ func TestWebAppsAreRecognized(t *testing.T) {
 		"http sh -c 'migrate && node a $PWD'": {"package.json": `{"scripts": {"prestart": "migrate", "start": "npm run build && yarn serve", "serve": "node a $PWD"}}`},
 		"http npm run start":                  {"package.json": `{"scripts": {"start": "npm start $npm_package_version"}}`},
 		"http dotnet shop.dll":                {"shop.dll": "", "shop.runtimeconfig.json": `"Microsoft.AspNetCore.App"`},
+		"http python app.py -v":               {"Procfile": "web: uv run --frozen app.py -v", "app.py": ""},
+		"http sh -c 'migrate && serve'":       {"Procfile": "web: poetry run migrate && poetry run serve", "app.py": ""},
 		"http ruby app.rb":                    {"covey.yaml": "command: ruby app.rb", "app.rb": ""},
 		"http rackup":                         {"covey.yaml": "name: f\ncommand: rackup\ndomains: [example.com]", "app.rb": ""},
 	} {
@@ -461,10 +485,10 @@ func TestWebAppsAreRecognized(t *testing.T) {
 
 func TestServerCodeIsNeverTakenForASite(t *testing.T) {
 	t.Parallel()
-	for _, names := range []string{"index.js", "admin/db.php", "backend/app.py", "server.js", "api/package.json", "app.py package.json", "pom.xml"} {
+	for _, names := range []string{"index.js", "admin/db.php", "backend/app.py", "app.js", "server.js", "api/package.json", "app.py package.json", "pom.xml"} {
 		files := map[string]string{"index.html": "<h1>"}
 		for name := range strings.FieldsSeq(names) {
-			files[name] = "{}"
+			files[name] = map[bool]string{true: "require('node:http').createServer(f).listen(80)", false: "{}"}[name == "app.js"]
 		}
 		s, _ := loadOne(tree(t, files))
 		if code, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard}); err == nil && code.Static {

@@ -68,7 +68,9 @@ type nodeProject struct {
 	allowed map[string]bool
 	// scripted means that it has install scripts of its own, which may need any file and development dependencies.
 	scripted bool
-	sums     []string
+	// devTool is a development dependency that the command uses, or "". Such a tool may load any of the others.
+	devTool string
+	sums    []string
 }
 
 // needsInstall reports whether the package in dir has install scripts, or can load packages at run time.
@@ -89,15 +91,43 @@ func needsInstall(dir string, file packageJSON) bool {
 }
 
 // readNodeProject returns nil if there is nothing to install.
-func readNodeProject(_ context.Context, dir string) (installer, error) {
-	if file, err := readPackageJSON(dir); err != nil || !needsInstall(dir, file) {
-		return nil, err
-	}
-	p, err := findNodeProject(dir)
+func readNodeProject(dir, command string) (installer, error) {
+	file, err := readPackageJSON(dir)
 	if err != nil {
 		return nil, err
 	}
+	p, err := findNodeProject(dir)
+	if p != nil {
+		p.devTool = p.findDevTool(file.inline(command, 0))
+	}
+	if (p == nil || p.devTool == "") && !needsInstall(dir, file) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
 	return p, p.fingerprint()
+}
+
+// findDevTool returns a development dependency that a command runs or preloads, or "".
+func (p *nodeProject) findDevTool(command string) string {
+	words := regexp.MustCompile(`[\w@./-]+`).FindAllString(regexp.MustCompile(`(\./)?node_modules/(\.bin/)?`).ReplaceAllString(command, ""), -1)
+	lock, _ := readText(p.root, "package-lock.json") // npm reports a broken one
+	own, _ := readPackageJSON(p.dir)                 // both were read before
+	top, _ := readPackageJSON(p.root)
+	for _, name := range slices.Concat(slices.Sorted(maps.Keys(own.Dev)), slices.Sorted(maps.Keys(top.Dev))) {
+		bin := gjson.Get(lock, "packages."+gjson.Escape(nodeModules+"/"+name)+".bin")
+		if dir := findPackage(p.dir, name); dir != "" {
+			file, _ := readPackageJSON(dir) // its name will do
+			bin = gjson.Get(file.text, "bin")
+		}
+		programs := bin.Map()
+		if own.Dependencies[name] == "" && slices.ContainsFunc(words, func(word string) bool {
+			return strings.HasPrefix(word+"/", name+"/") || word+"-cli" == name || programs[word].Exists()
+		}) {
+			return name
+		}
+	}
+	return ""
 }
 
 // findNodeProject finds the workspace of the package in dir, and its tool.
@@ -198,7 +228,7 @@ func (p *nodeProject) fingerprint() error {
 		exclude = nil
 	}
 	sum, err := fingerprint(p.root, append(exclude, manifest.FileName)...)
-	p.sums = []string{p.tool, own, sum}
+	p.sums = []string{p.tool, p.devTool, own, sum}
 	for _, path := range p.local {
 		sum, failed := fingerprint(path)
 		p.sums, err = append(p.sums, sum), cmp.Or(err, failed)
@@ -233,7 +263,7 @@ func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out s
 	if err := cmp.Or(err, clone.dropSDK()); err != nil {
 		return err
 	}
-	notes, err := clone.installHere(ctx, platform, p.scripted, output)
+	notes, err := clone.installHere(ctx, platform, p.scripted || p.devTool != "", output)
 	if err != nil {
 		return err
 	}
@@ -254,7 +284,10 @@ func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out s
 			return err
 		}
 	}
-	if err := extract(work, clone.root, clone.dir, out); err != nil {
+	if p.devTool != "" {
+		notes += fmt.Sprintf("note: the development dependencies are deployed too, because the command uses %s\n", p.devTool)
+	}
+	if err := extract(work, clone.root, clone.dir, out, p.devTool != ""); err != nil {
 		return err
 	}
 	for _, name := range siblingSecrets(out) {
@@ -271,7 +304,7 @@ func (p *nodeProject) dropSDK() error {
 		return err
 	}
 	dependencies, _ := file["dependencies"].(map[string]any)
-	if delete(dependencies, "covey"); !p.scripted {
+	if delete(dependencies, "covey"); !p.scripted && p.devTool == "" {
 		delete(file, "devDependencies")
 	}
 	edited, _ := json.Marshal(file) // it was decoded from JSON
@@ -324,7 +357,7 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 			skipped = append(skipped, file.Name)
 			continue
 		case !own && p.borrowsName(dir, file.Name):
-			notes += fmt.Sprintf("warning: skipped the install script of a package that calls itself %s, because a dependency brings one from outside the registry\n", file.Name)
+			notes += fmt.Sprintf("warning: skipped the install script of a package that calls itself %s, because a dependency may bring one from outside the registry\n", file.Name)
 			continue
 		case !own && !alike:
 			notes += fmt.Sprintf("warning: skipped the install script of %s, because this machine's platform or Node.js differs from the nodes'\n", file.Name)

@@ -91,10 +91,10 @@ func slots(modules string) (names []string) {
 
 // extract turns out into a node_modules that has all that the package in dir needs at run time, and
 // nothing outside it. It consumes work, in which dir and its dependencies lie. A member can also load
-// the dependencies of its workspace's root.
-func extract(work, root, dir, out string) error {
-	shared := closure(root, false)
-	needed := slices.Compact(slices.Sorted(slices.Values(append(closure(dir, false), shared[:len(shared)-1]...))))
+// the dependencies of its workspace's root. With dev, it also needs development dependencies.
+func extract(work, root, dir, out string, dev bool) error {
+	shared := closure(root, dev)
+	needed := slices.Compact(slices.Sorted(slices.Values(append(closure(dir, dev), shared[:len(shared)-1]...))))
 	needed = slices.DeleteFunc(needed, func(path string) bool { return path == dir || !isWithin(work, path) })
 	if err := prune(work, needed); err != nil {
 		return err

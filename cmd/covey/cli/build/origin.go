@@ -16,10 +16,11 @@ import (
 // package has taken the place of one of the developer's own.
 func (p *nodeProject) checkLocalPackages(clone *nodeProject) error {
 	file, _ := readPackageJSON(p.dir) // it was read before
+	dev := p.devTool != ""
 	fetched := func(dir string) bool { return isInstalled(strings.TrimPrefix(dir, clone.root)) }
-	for _, name := range file.names(false) {
+	for _, name := range file.names(dev) {
 		here := findPackage(p.dir, name)
-		if here != "" && !isInstalled(here) && fetched(findPackage(clone.dir, name)) && isRange(file.Dependencies[name]+file.Optional[name]) {
+		if here != "" && !isInstalled(here) && fetched(findPackage(clone.dir, name)) && isRange(file.Dependencies[name]+file.Optional[name]+file.Dev[name]) {
 			return inputf("your %s is a link to %s, but %s installs the registry's package of that name; make it a member of a workspace or a file: dependency", name, here, p.tool)
 		}
 	}
@@ -27,9 +28,9 @@ func (p *nodeProject) checkLocalPackages(clone *nodeProject) error {
 		return nil
 	}
 	var wanted []string // by the project's own packages
-	for _, dir := range slices.DeleteFunc(slices.Concat(closure(clone.dir, false), closure(clone.root, false)), fetched) {
+	for _, dir := range slices.DeleteFunc(slices.Concat(closure(clone.dir, dev), closure(clone.root, dev)), fetched) {
 		file, _ := readPackageJSON(dir)
-		wanted = append(wanted, file.names(false)...)
+		wanted = append(wanted, file.names(dev)...)
 	}
 	return filepath.WalkDir(p.root, func(dir string, d fs.DirEntry, err error) error {
 		switch {
@@ -61,11 +62,18 @@ func (p *nodeProject) borrowsName(dir, name string) bool {
 	}
 	root, _ := filepath.EvalSymlinks(p.root) // the tool has just run in it
 	path := filepath.ToSlash(strings.TrimPrefix(dir, root+string(filepath.Separator)))
-	switch p.tool {
-	case "pnpm": // it names a directory after the package's source
-		_, stored, ok := strings.Cut(path, "/.pnpm/")
-		return ok && !regexp.MustCompile(`^`+regexp.QuoteMeta(strings.Replace(name, "/", "+", 1))+`@\d[^/]*/node_modules/`+regexp.QuoteMeta(name)+`$`).MatchString(stored)
-	case "yarn":
+	stored, isolated := strings.CutPrefix(path, nodeModules+"/.pnpm/")
+	switch {
+	case p.tool == "npm":
+	case p.tool == "pnpm" && isolated: // it names a directory after the package's source
+		return !regexp.MustCompile(`^` + regexp.QuoteMeta(strings.Replace(name, "/", "+", 1)) + `@\d[^/]*/node_modules/` + regexp.QuoteMeta(name) + `$`).MatchString(stored)
+	case strings.Count(path, nodeModules+"/") > 1 && !p.hasPlaced(path):
+		return true
+	case p.tool == "pnpm":
+		lock, _ := readText(p.root, nodeModules+"/.pnpm/lock.yaml")
+		requests := regexp.MustCompile(`(?m)^ +'?`+regexp.QuoteMeta(name)+`'?: '?([^\s(]+)`).FindAllStringSubmatch(lock, -1)
+		return lock == "" || slices.ContainsFunc(requests, func(m []string) bool { return !isRange(m[1]) })
+	default:
 		lock, _ := readText(p.root, "yarn.lock")
 		requests := regexp.MustCompile(`(?m)^"?`+regexp.QuoteMeta(name)+`@(?:npm:)?(.*?)"?:?\r?$`).FindAllStringSubmatch(strings.ReplaceAll(lock, ", ", "\n"), -1)
 		return requests == nil || slices.ContainsFunc(requests, func(m []string) bool { return !isRange(m[1]) && !strings.HasPrefix(m[1], "patch:") })
@@ -86,4 +94,11 @@ func (p *nodeProject) borrowsName(dir, name string) bool {
 		}
 	}
 	return !recorded
+}
+
+// hasPlaced reports whether pnpm or Yarn has recorded that it put a package at path. Otherwise it may be
+// among another package's files. Yarn 1 records no places.
+func (p *nodeProject) hasPlaced(path string) bool {
+	state, _ := readText(p.root, nodeModules+map[string]string{"pnpm": "/.modules.yaml", "yarn": "/.yarn-state.yml"}[p.tool])
+	return regexp.MustCompile(`(?m)^ +(- )?"?` + regexp.QuoteMeta(path) + `"?,?$`).MatchString(state)
 }

@@ -62,3 +62,18 @@ func TestIntegrationStaleOutputOfAnInstallScriptIsNamed(t *testing.T) {
 		t.Error(said)
 	}
 }
+
+func TestAPackageAmongAnothersFilesBorrowsItsName(t *testing.T) {
+	t.Parallel()
+	root := tree(t, map[string]string{
+		"yarn.lock": "sharp@^1:\n", "node_modules/.yarn-state.yml": `    - "node_modules/good/node_modules/sharp"`,
+		"node_modules/.pnpm/lock.yaml": "      sharp: 1.0.0", "node_modules/.modules.yaml": "    - node_modules/good/node_modules/sharp",
+	})
+	for _, tool := range []string{"yarn", "pnpm"} {
+		for within, want := range map[string]bool{"": false, "good/node_modules/": false, "evil/node_modules/": true, "evil/.pnpm/sharp@1/node_modules/": true} {
+			if got := (&nodeProject{dir: root, root: root, tool: tool}).borrowsName(root+"/node_modules/"+within+"sharp", "sharp"); got != want {
+				t.Errorf("%s, in %q: got %t", tool, within, got)
+			}
+		}
+	}
+}

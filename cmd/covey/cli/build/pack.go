@@ -116,8 +116,8 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 // layers get their own, unless a.Dependencies is a.Path already.
 func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p wire.Platform, output io.Writer) (native bool, err error) {
 	out, own := a.Path, slices.Clone(t.names)
-	if native = t.goBuild; native {
-		if err := compile(ctx, t.path, out+".bin", p, output); err != nil {
+	if native = t.goBuild != ""; native {
+		if err := compile(ctx, filepath.Join(t.path, t.goBuild), out+".bin", p, output); err != nil {
 			return false, err
 		}
 		if t.generated[bootstrap], err = os.ReadFile(out + ".bin"); err != nil {
@@ -129,7 +129,7 @@ func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p w
 		own, zipped = nil, zr.File
 	}
 	for _, d := range deps {
-		dir, err := Install(ctx, d.project, d.language, p, output)
+		dir, err := Install(ctx, d.project, d.language, t.command, p, output)
 		if err != nil {
 			return false, err
 		} else if dir == "" {

@@ -156,8 +156,11 @@ func (p *pythonProject) addLocal(path string) error {
 
 // pyproject is the part of pyproject.toml that affects a build.
 type pyproject struct {
-	Project struct{ Dependencies []string }
-	Tool    struct {
+	Project struct {
+		Dependencies []string
+		Scripts      map[string]string
+	}
+	Tool struct {
 		UV struct {
 			Sources   map[string]any
 			Index     []any
@@ -315,4 +318,22 @@ func findPip(ctx context.Context, version string) ([]string, error) {
 		}
 	}
 	return nil, errors.New("neither uv nor pip is installed on this machine")
+}
+
+// withoutPythonTool rewrites a command that expects the project's virtual environment. An instance has the
+// packages on its path, but neither the tool nor the project's own entry points.
+func withoutPythonTool(dir, command string, output io.Writer) string {
+	const start = `(^|&& |; |sh -c ['"]|exec )`
+	const run = `(?:uv|poetry|pdm|pipenv) run (?:--(?:frozen|locked|no-dev|no-sync)? )*`
+	plain := regexp.MustCompile(start+run+`(-m |\S+\.py\b)`).ReplaceAllString(command, "${1}python $2")
+	plain = regexp.MustCompile(start+run+`(\w)`).ReplaceAllString(plain, "$1$2")
+	file, _ := readPyproject(dir) // the installation reports a broken one
+	program, args, _ := strings.Cut(plain, " ")
+	if m := regexp.MustCompile(`^([\w.]+):([\w.]+)$`).FindStringSubmatch(file.Project.Scripts[program]); m != nil {
+		plain = strings.TrimSpace(fmt.Sprintf("python -c 'import sys, %s as m; sys.exit(m.%s())' %s", m[1], m[2], args))
+	}
+	if plain != command {
+		sayf(output, "the nodes run `%s`, because instances need no virtual environment", plain)
+	}
+	return plain
 }

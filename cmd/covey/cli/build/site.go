@@ -1,12 +1,14 @@
 package build
 
 import (
+	"bytes"
 	"context"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
@@ -19,7 +21,7 @@ const SiteDir = "public"
 // would publish that code.
 func (t *target) isSite() bool {
 	backend := regexp.MustCompile(`\.(php|py|rb|ru|go|rs|java|cs)$|(^|/)(server\.[mc]?[jt]s|package\.json)$`)
-	if t.kind != directory || !t.has("index.html") || t.isUnbuilt() || len(t.matching(func(f archive.File) bool { return backend.MatchString(f.Name) })) > 0 {
+	if t.kind != directory || !t.has("index.html") || t.isUnbuilt() || len(t.matching(func(f archive.File) bool { return backend.MatchString(f.Name) || t.isServerScript(f.Name) })) > 0 {
 		return false
 	}
 	page, _ := fs.ReadFile(t.files, "index.html") // packaging reports the error
@@ -36,6 +38,16 @@ func (t *target) isSite() bool {
 		}
 	}
 	return true
+}
+
+// isServerScript reports whether a file is JavaScript that opens a port.
+func (t *target) isServerScript(name string) bool {
+	if !slices.Contains(slices.Concat(nodeExtensions, typeScriptExtensions), path.Ext(name)) {
+		return false
+	}
+	text, _ := fs.ReadFile(t.files, name) // packaging reports the error
+	return bytes.Contains(text, []byte("Deno.serve(")) || bytes.Contains(text, []byte("Bun.serve(")) ||
+		bytes.Contains(text, []byte(".listen(")) && regexp.MustCompile(`(require\(|from\s*)['"](node:)?(http[s2]?|express|fastify|koa)['"]`).Match(text)
 }
 
 // site packages the files as they are, for a function that only holds them.

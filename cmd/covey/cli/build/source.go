@@ -180,8 +180,12 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 			return nil, err
 		}
 	}
-	if t.goBuild = t.needsGoBuild(code.Runtime, s.Manifest); t.goBuild {
-		code.Handler = cmp.Or(code.Handler, bootstrap)
+	if code.Runtime == manifest.HTTP || code.Runtime == manifest.Exec {
+		code.Handler = withoutPythonTool(t.dir, code.Handler, opts.Output)
+		t.command = code.Handler
+	}
+	if pkg, args := t.goProgram(code.Runtime, s.Manifest); pkg != "" {
+		t.goBuild, code.Handler = pkg, strings.TrimSpace(bootstrap+" "+args)
 	}
 	if code.Handler, err = t.handler(code.Runtime, code.Handler); err != nil {
 		return nil, err
@@ -197,7 +201,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	deps := s.dependencies(t, code.Runtime, opts.Output)
-	if len(opts.Platforms) > 0 && len(deps) == 0 && !t.goBuild {
+	if len(opts.Platforms) > 0 && len(deps) == 0 && t.goBuild == "" {
 		return nil, inputf("--platform applies only to Go and to installed dependencies, but this %s function has none", code.Runtime)
 	}
 	if code.Artifacts, err = t.archives(ctx, deps, opts); err != nil {

@@ -34,8 +34,10 @@ type target struct {
 	kind  kind
 	// layers holds the files of the function's layers, by their names in the package.
 	layers map[string]*zip.File
-	// goBuild is the result of needsGoBuild.
-	goBuild bool
+	// goBuild is the Go package that becomes the program, relative to path, or "".
+	goBuild string
+	// command is that of a web app or an exec function.
+	command string
 	// packErr is why the directory cannot be packaged. It is deferred because Go builds
 	// do not package it.
 	packErr error

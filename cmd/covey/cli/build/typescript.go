@@ -93,7 +93,7 @@ func importOnly(ctx context.Context, project string, opts Options) (bool, error)
 	if project == "" {
 		return false, nil
 	}
-	installed, err := Install(ctx, project, manifest.NodeJS, opts.targets("")[0], opts.Output)
+	installed, err := Install(ctx, project, manifest.NodeJS, "", opts.targets("")[0], opts.Output)
 	if err != nil {
 		return false, err
 	}
