@@ -121,6 +121,7 @@ func (c *cluster) once(nodes ...*node) *client.Client {
 	c.t.Helper()
 	cfg := client.DefaultConfig()
 	cfg.MaxAttempts = 1
+	cfg.DialTimeout = testenv.Timeout // on loopback, a dial is late only if this process got no CPU
 	return c.clientWith(cfg, nodes...)
 }
 

@@ -16,6 +16,10 @@ import (
 // nodesPerCPU is how many nodes may run at once for each processor. Nodes mostly wait for timers.
 const nodesPerCPU = 12
 
+// raceWeight is how many nodes one counts for under the race detector. Twelve such nodes saturate a
+// processor, and then their pings and heartbeats time out.
+const raceWeight = 3
+
 // processors is read before FakeTime can lower it.
 var processors = runtime.GOMAXPROCS(0)
 
@@ -36,6 +40,9 @@ var nodeSlots = sync.OnceValue(func() *slots {
 // Only a test's first call waits, so two growing clusters cannot block each other. Simulated
 // nodes need no room.
 func Nodes(t testing.TB, n int) {
+	if raceDetector {
+		n *= raceWeight
+	}
 	if !Simulated() {
 		nodeSlots().take(t, n)
 	}
