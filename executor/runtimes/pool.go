@@ -82,8 +82,11 @@ func New(cfg Config) (*Pool, error) {
 	if p.images, err = image.Open(image.Config{Dir: filepath.Join(cfg.DataDir, "layers"), Blob: cfg.Code, Logger: p.log}); err != nil {
 		return nil, err
 	}
-	p.codeCache, err = newCodeCache(filepath.Join(cfg.Sandbox.CodeDir(cfg.DataDir), "trees"), cfg.Code, p.log)
-	return p, err
+	if p.codeCache, err = newCodeCache(filepath.Join(cfg.Sandbox.CodeDir(cfg.DataDir), "trees"), cfg.Code, p.log); err != nil {
+		return nil, err
+	}
+	p.codeCache.limit = cfg.MaxCode
+	return p, nil
 }
 
 // Run prewarms the wanted runtimes and evicts layers until ctx is done, then kills the unused processes.
