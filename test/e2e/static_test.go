@@ -26,12 +26,12 @@ triggers:
 
 func TestStaticFiles(t *testing.T) {
 	t.Parallel()
-	c, dir := newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "exec"} }), t.TempDir()
+	c, dir := newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "exec", "--max-code", "1MiB"} }), t.TempDir()
 	n := c.nodes[0]
 	large := strings.Repeat("0123456789", 20_000)
 	objects := map[string]string{
 		"public/index.html": "home", "public/a b/index.html": "folder", "public/app.css": "body{}", "public/large": large,
-		"public/.hidden": "secret", "public/.well-known/security.txt": "contact", "public/bare/file": "x", "outside": "secret",
+		"public/about.html": "about", "public/404.html": "lost", "public/.hidden": "secret", "public/.well-known/security.txt": "contact", "public/bare/file": "x", "outside": "secret",
 	}
 	files := fstest.MapFS{"covey.yaml": {Data: []byte(staticManifest)}, "public/link": {Data: []byte("../outside"), Mode: fs.ModeSymlink}}
 	for name, text := range objects {
@@ -90,6 +90,8 @@ func TestStaticFiles(t *testing.T) {
 		}
 	}
 	has(expect("GET", "/spa/orders/7", 200, "home"), "Cache-Control", "max-age=3600")
+	expect("GET", "/folder/about", 200, "about")
+	has(expect("GET", "/folder/none", 404, ""), "Content-Length", "4")
 	expect("GET", "/staff/", 401, "")
 	expect("GET", "/staff/", 200, "home", "Authorization", "Bearer "+c.token)
 	expect("GET", "/anything/else", 200, "called\n")
@@ -102,4 +104,19 @@ func TestStaticFiles(t *testing.T) {
 	expect("GET", "/app.css", 200, "html{}", "If-None-Match", tag)
 	c.covey("rollback", "site", "--data-dir", n.dir)
 	expect("GET", "/app.css", 304, "", "If-None-Match", tag)
+
+	guarded := staticManifest + "  about: {route: GET /folder/about.html}\n"
+	if err := os.WriteFile(filepath.Join(dir, "covey.yaml"), []byte(guarded), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	c.covey("deploy", dir, "--data-dir", n.dir)
+	expect("GET", "/folder/about.html", 401, "")
+	expect("GET", "/folder/about", 404, "")
+
+	if err := os.WriteFile(filepath.Join(dir, "public/zeros"), make([]byte, 2<<20), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := covey("deploy", dir, "--data-dir", n.dir); err == nil || !strings.Contains(err.Error(), "--max-code") {
+		t.Errorf("files that are small only while packed: %v", err)
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"os"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -61,7 +62,12 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View,
 	}
 	files := t.GetRoute().GetFiles()
 	index := strings.TrimPrefix(strings.TrimSuffix(name, "/")+"/"+cmp.Or(files.GetIndex(), "index.html"), "/")
-	for i, candidate := range []string{name, index, files.GetFallback()} {
+	const asFile, asFolder, asPage, asFallback, asMissing = 0, 1, 2, 3, 4
+	candidates := []string{asFile: name, asFolder: index, asPage: name + ".html", asFallback: files.GetFallback(), asMissing: "404.html"}
+	for i, candidate := range candidates {
+		if (i == asPage || i == asMissing) && (files.GetBucket() != "" || routesPages(view, t.GetApp())) {
+			continue
+		}
 		f, err := s.open(r.Context(), view, t, candidate)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -69,11 +75,17 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View,
 			return err
 		}
 		defer f.Close()
-		if i == 1 && !strings.HasSuffix(r.URL.Path, "/") {
+		if i == asFolder && !strings.HasSuffix(r.URL.Path, "/") {
 			// The page's relative links need the slash. A relative target cannot name another host.
 			to := url.URL{Path: "./" + path.Base(r.URL.Path) + "/", RawQuery: r.URL.RawQuery}
 			w.Header().Set("Location", to.String())
 			w.WriteHeader(http.StatusMovedPermanently)
+			return nil
+		}
+		if i == asMissing {
+			w.Header().Set("Content-Type", "text/html; charset=utf-8")
+			w.WriteHeader(http.StatusNotFound)
+			_, _ = io.Copy(w, f) // the client may have gone
 			return nil
 		}
 		f.describe(w.Header(), t.GetRoute())
@@ -85,6 +97,12 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View,
 		return nil
 	}
 	return rest.NotFound("there is no such file")
+}
+
+// routesPages reports whether a route of the app names an HTML file. It may protect that page, which then
+// must not be served under another path.
+func routesPages(view *state.View, app string) bool {
+	return slices.ContainsFunc(view.Triggers(state.AppName(app)), func(t *clusterpb.Trigger) bool { return strings.Contains(t.GetRoute().GetPath(), ".html") })
 }
 
 // describe sets the response headers. An object's own headers override the route's.
