@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -46,8 +47,10 @@ func (p *Program) Start(conn *net.UnixConn) error {
 	_, err = conn.Write(request)
 	err = errors.Join(err, conn.CloseWrite())
 	var report [ReportSize]byte
-	if n, _ := io.ReadFull(conn, report[:]); n == len(report) {
+	if n, failed := io.ReadFull(conn, report[:]); n == len(report) {
 		return syscall.Errno(-int64(binary.LittleEndian.Uint64(report[8:])))
+	} else if errors.Is(failed, os.ErrDeadlineExceeded) {
+		return failed
 	}
 	return err
 }

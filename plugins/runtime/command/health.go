@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -84,16 +85,22 @@ func (s *server) runHealthcheck() error {
 	if err != nil {
 		return err
 	}
-	output, err := inputFile(nil)
+	said, output, err := os.Pipe()
 	if err != nil {
 		return err
 	}
-	defer output.Close()
-	timeout := cmp.Or(s.web.CheckTimeout, healthTimeout)
+	defer said.Close()
+	timeout := cmp.Or(max(s.web.CheckTimeout, 0), healthTimeout)
 	check, err := s.startCheck(path, output, timeout)
-	if err != nil {
+	if _ = output.Close(); err != nil {
 		return err
 	}
+	head := make(chan []byte, 1)
+	go func() { // until said is closed
+		text, _ := io.ReadAll(io.LimitReader(said, 300)) // the status will do
+		head <- text
+		_, _ = io.Copy(io.Discard, said)
+	}()
 	timer := time.AfterFunc(timeout, check.kill)
 	check.wait()
 	if late := !timer.Stop(); check.status.ExitStatus() == 0 {
@@ -101,8 +108,8 @@ func (s *server) runHealthcheck() error {
 	} else if late {
 		return fmt.Errorf("it takes longer than its timeout of %v", timeout)
 	}
-	text, _ := io.ReadAll(io.NewSectionReader(output, 0, 300)) // the status will do
-	return fmt.Errorf("exit status %d, output %q", check.status.ExitStatus(), text)
+	_ = said.SetReadDeadline(time.Now().Add(grace)) // a daemon that it has started may hold the pipe
+	return fmt.Errorf("exit status %d, output %q", check.status.ExitStatus(), <-head)
 }
 
 // startCheck starts the image's command where it sees the server's processes. reapOrphans gets one that fails to start.
@@ -116,6 +123,8 @@ func (s *server) startCheck(path string, output *os.File, timeout time.Duration)
 		program.Path, program.Args = path, s.web.Check
 		if pid, err = s.spawner.Start(&program, output, timeout); err == nil {
 			check = s.running.adopt(pid)
+		} else if pid != 0 {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited
 		}
 	}
 	if err == nil {

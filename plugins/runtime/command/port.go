@@ -58,7 +58,10 @@ func choosePort(setup *covey.Setup, image *container.Config) (string, error) {
 
 // setFrameworkPorts passes the port to Spring Boot and other frameworks that ignore $PORT.
 func setFrameworkPorts(setup *covey.Setup, port string) {
-	for _, name := range []string{"SERVER_PORT", "ASPNETCORE_HTTP_PORTS", "GRADIO_SERVER_PORT", "STREAMLIT_SERVER_PORT", "FLASK_RUN_PORT"} {
+	for _, name := range []string{
+		"SERVER_PORT", "ASPNETCORE_HTTP_PORTS", "GRADIO_SERVER_PORT", "STREAMLIT_SERVER_PORT", "FLASK_RUN_PORT",
+		"QUARKUS_HTTP_PORT", "MICRONAUT_SERVER_PORT", "ROCKET_PORT",
+	} {
 		if setup.Env.Get(name) == "" {
 			setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: port})
 		}

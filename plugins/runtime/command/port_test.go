@@ -81,6 +81,7 @@ func TestHealthcheckOfAnImageDecidesUnlessItIsOverridden(t *testing.T) {
 	}{
 		{container.Server{Check: []string{"sh", "-c", "true"}}, ""},
 		{container.Server{Check: []string{"sh", "-c", "echo no database; exit 3"}}, `exit status 3, output "no database`},
+		{container.Server{Check: []string{"sh", "-c", "yes | head -c 9999999 && exit 7"}}, `status 7, output "y\ny`},
 		{container.Server{Check: []string{"sleep", "600"}, CheckTimeout: time.Millisecond}, "longer than its timeout"},
 		{container.Server{Check: []string{"false"}, Health: "none"}, ""},
 	} {
@@ -111,6 +112,22 @@ func TestOnlyConsecutiveFailuresMakeAServerUnhealthy(t *testing.T) {
 		}, &log, marker)
 		if marked.String() != "000000110" || log.String() != "covey: the instance is unhealthy, because EOF\ncovey: the instance is healthy again\n" {
 			t.Errorf("before each check, the marker had %s; the log is:\n%s", &marked, &log)
+		}
+	})
+}
+
+func TestOnlyATrialWaitsForTheServerToStayUp(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		for _, c := range []struct {
+			trial, fails bool
+			lives        time.Duration
+		}{{true, true, trialTime / 2}, {true, false, 2 * trialTime}, {false, false, trialTime / 2}} {
+			s := &server{web: container.Server{Trial: c.trial, StartTimeout: time.Minute}, process: new(process), dead: make(chan struct{})}
+			time.AfterFunc(c.lives, func() { close(s.dead) })
+			if err := s.settle(); (err != nil) != c.fails {
+				t.Errorf("%+v: %v", c, err)
+			}
 		}
 	})
 }

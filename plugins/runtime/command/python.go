@@ -30,6 +30,9 @@ func usePackages(setup *covey.Setup) error {
 			set("PATH", dir+":"+setup.Env.Get("PATH"))
 		}
 	}
+	if exists(filepath.Join(setup.Code, ".svelte-kit")) { // it would assume HTTPS, and refuse forms over HTTP
+		set("PROTOCOL_HEADER", cmp.Or(setup.Env.Get("PROTOCOL_HEADER"), "x-forwarded-proto"))
+	}
 	if !usesPython(setup) {
 		return nil
 	}

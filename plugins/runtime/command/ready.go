@@ -15,6 +15,8 @@ const (
 	slowStart = 3 * time.Second
 	// healthInterval is the pause after a failed health check.
 	healthInterval = 100 * time.Millisecond
+	// trialTime is how long the server of a new version must stay up.
+	trialTime = 500 * time.Millisecond
 	// lateListen is how long after a guess the server can still claim its traffic on $PORT.
 	lateListen = 5 * time.Minute
 
@@ -41,7 +43,7 @@ func (s *server) awaitReady(search *portSearch) error {
 					fmt.Fprintf(os.Stderr, "covey: no web server is on $PORT (%d), so requests go to port %d; set PORT=%[2]d in env to start sooner\n", search.port, at.Port())
 					go s.preferPort(search)
 				}
-				return nil
+				return s.settle()
 			}
 		}
 		waiting.explain(time.Since(began), err)
@@ -54,6 +56,19 @@ func (s *server) awaitReady(search *portSearch) error {
 			return covey.Errorf("StartFailed", "the server exited with status %d before listening on $PORT%s", s.exitCode(), advice)
 		case <-time.After(backoff):
 		}
+	}
+}
+
+// settle keeps a server that opens its port and then fails from replacing a working version.
+func (s *server) settle() error {
+	if !s.web.Trial {
+		return nil
+	}
+	select {
+	case <-s.dead:
+		return covey.Errorf("StartFailed", "the server exited with status %d right after opening its port", s.exitCode())
+	case <-time.After(min(trialTime, s.web.StartTimeout/20)):
+		return nil
 	}
 }
 

@@ -24,6 +24,8 @@ type Server struct {
 	CheckRetries                int
 	// StartTimeout is how long the node waits for the instance.
 	StartTimeout time.Duration
+	// Trial means that the instance only shows whether a new version starts.
+	Trial bool
 	// OwnNetwork means that all listeners in the instance's network are its own.
 	OwnNetwork bool
 }
