@@ -41,6 +41,12 @@ var usersPrograms = []struct{ name, tool, fetch, deploy, use, want string }{
 		use:    `covey invoke hello -d '{"name": "quail"}'`, want: `{"hello":"quail"}`,
 	},
 	{
+		name: "crate", tool: "cargo",
+		fetch:  "cargo fetch",
+		deploy: "covey deploy crate/web .",
+		use:    "get crate", want: "a page beside the program",
+	},
+	{
 		name: "gradio", tool: "/usr/bin/python3",
 		fetch:  "uv pip install -q --python /usr/bin/python3 --target ../unused -r requirements.txt",
 		deploy: "covey deploy gradio/web . --min 2",

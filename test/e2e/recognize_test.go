@@ -32,8 +32,8 @@ func TestIntegrationRecognizedProjectsAnswer(t *testing.T) {
 		}},
 		{name: "procfile", files: []string{"Procfile", "web: python setup.py && python -m http.server $PORT -d /tmp", "setup.py", "print('quail', file=open('/tmp/index.html', 'w'))"}},
 		{name: "entry", settings: "command: uv run birds", files: []string{
-			"pyproject.toml", "[project.scripts]\nbirds = 'birds.web:main'", "index.html", "quail",
-			"src/birds/web.py", "import http.server as h, os\ndef main(): h.test(h.SimpleHTTPRequestHandler, port=os.environ['PORT'])",
+			"pyproject.toml", "[build-system]\nrequires = []\n[project]\nname = 'birds'\nversion = '1'\n[project.scripts]\nbirds = 'birds.web:main'", "index.html", "quail",
+			"src/birds/web.py", "import http.server as h, os, importlib.metadata as m\nm.version('birds')\ndef main(): h.test(h.SimpleHTTPRequestHandler, port=os.environ['PORT'])",
 		}},
 		{name: "heroku", files: []string{"go.mod", "module birds\ngo 1.22", "Procfile", "web: bin/server -v", "cmd/server/main.go", goServer}},
 		{name: "run", settings: "command: go run .", files: []string{"go.mod", "module birds\ngo 1.22", "main.go", goServer}},

@@ -67,7 +67,7 @@ func (t *target) detect() (string, error) {
 	}
 	switch len(choices) {
 	case 0:
-		hint := ""
+		hint := " (for a web app, set its command)"
 		if t.hasGo() {
 			hint = " (there are Go files: is it package main?)"
 		} else if t.has("go.mod") {

@@ -152,10 +152,15 @@ func (t *target) goProgram(runtime string, m *manifest.Manifest) (pkg, args stri
 	name := path.Base(program)
 	installed := regexp.MustCompile(`(?m)^module (.*/)?` + regexp.QuoteMeta(name) + `(/v\d+)?\s`).MatchString(module)
 	switch {
+	case run && path.Ext(program) == ".go":
+		if rest := regexp.MustCompile(`^(\S+\.go( |$))+`).ReplaceAllString(args, ""); rest != args || name == "*.go" {
+			return path.Dir(program), rest
+		}
+		return program, args
 	case run && exists(filepath.Join(t.path, program)):
 		return program, args
-	case t.has(path.Clean(program)) || path.IsAbs(program):
-	case module != "" && program != "" && exists(filepath.Join(t.path, "cmd", name)):
+	case t.has(path.Clean(program)) || path.IsAbs(program) || path.Ext(program) != "" && !installed:
+	case module != "" && program != "" && name != bootstrap && exists(filepath.Join(t.path, "cmd", name)):
 		return "cmd/" + name, args
 	case t.goMain() != "" && (program == "" || name == bootstrap || installed || program == "./"+name || program == "bin/"+name):
 		return ".", args

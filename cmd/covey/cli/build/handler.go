@@ -85,7 +85,7 @@ func (t *target) nodeHandler(given string) (string, error) {
 		}
 	}
 	if given == "" {
-		return "", inputf("%s: cannot detect the handler: set --handler file.export or handler in %s; for a web app, set its command", t.path, manifest.FileName)
+		return "", inputf("%s: cannot detect the handler: set --handler file.export or handler in %s; for a web app, set its command; of a workspace, deploy one member", t.path, manifest.FileName)
 	}
 	file, ok := nodeFile(given)
 	if !ok {

@@ -185,6 +185,9 @@ func ancestors(dir string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for at := dir; yield(at) && at != filepath.Dir(at); {
 			at = filepath.Dir(at)
+			if info, err := os.Stat(at); err == nil && info.Mode()&os.ModeSticky != 0 {
+				return // any user can put a project there, as in /tmp
+			}
 		}
 	}
 }

@@ -53,6 +53,7 @@ func newRegistry(t *testing.T) *registry {
 // publishNPM takes a dependency as its name and version.
 func (r *registry) publishNPM(name, version, postinstall string, dependency ...string) {
 	file := map[string]any{"name": name, "version": version}
+	file["bin"] = map[string]string{"run-" + name: "cli.js"}
 	if dependency != nil {
 		file["dependencies"] = map[string]string{dependency[0]: dependency[1]}
 	}
@@ -63,7 +64,7 @@ func (r *registry) publishNPM(name, version, postinstall string, dependency ...s
 	var content bytes.Buffer
 	zipped := gzip.NewWriter(&content)
 	w := tar.NewWriter(zipped)
-	for path, text := range map[string]string{"package.json": string(text), "index.js": fmt.Sprintf("module.exports = '%s@%s'", name, version)} {
+	for path, text := range map[string]string{"package.json": string(text), "cli.js": "#!/usr/bin/env node\nconsole.log(require('./'))", "index.js": fmt.Sprintf("module.exports = '%s@%s'", name, version)} {
 		_ = w.WriteHeader(&tar.Header{Name: "package/" + path, Size: int64(len(text)), Mode: 0o644})
 		_, _ = io.WriteString(w, text)
 	}
@@ -186,6 +187,9 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			deployed := unzip(t, code.Artifacts[0])
 			if here, there := sh(t, root+"/api", "node index.js"), sh(t, deployed, "node index.js"); here != there || here != "dep@1.0.0,ours with dep@2.0.0,trusted@1.0.0 built,patched" {
 				t.Errorf("here %s, deployed %s\n%s", here, there, said)
+			}
+			if got := sh(t, deployed, "node_modules/.bin/run-dep"); got != "dep@1.0.0" {
+				t.Errorf("a package's command prints %s", got)
 			}
 			if extra := sh(t, deployed, "find . -name tester -o -name unrelated -o -name ran -o -name other -o -name private -o -name .npmrc"); extra != "" || !strings.Contains(said, "skipped the install scripts of stranger;") {
 				t.Errorf("also deployed: %s\n%s", extra, said)
@@ -434,6 +438,7 @@ func TestALockFileNeedsItsTool(t *testing.T) {
 		"needs pnpm":          {"index.js": "", "package.json": npm, "pnpm-lock.yaml": ""},
 		"uses bun":            {"index.js": "", "package.json": npm, "bun.lock": ""},
 		"has both":            {"index.js": "", "package.json": npm, "yarn.lock": "", "package-lock.json": ""},
+		"needs pdm":           {"main.py": "", "pyproject.toml": python, "pdm.lock": "", "requirements.txt": "a==1.*"},
 		"needs poetry":        {"main.py": "", "pyproject.toml": python, "poetry.lock": ""},
 		"needs uv":            {"main.py": "", "pyproject.toml": python, "uv.lock": "", "requirements.txt": "a>=1"},
 		"neither uv nor pip":  {"main.py": "", "pyproject.toml": python, "poetry.lock": "", "requirements.txt": "a==1 ; python_version >= '3'"},
@@ -450,7 +455,7 @@ func TestALockFileNeedsItsTool(t *testing.T) {
 func TestWebAppsAreRecognized(t *testing.T) {
 	t.Parallel()
 	var jar strings.Builder
-	if err := archive.PackFile(&jar, "META-INF/MANIFEST.MF", strings.NewReader("Main-Class: App\n"), false); err != nil {
+	if err := archive.PackFile(&jar, "META-INF/MANIFEST.MF", strings.NewReader("Main-Class: App\nSpring-Boot-Version: 3\n"), false); err != nil {
 		t.Fatal(err)
 	}
 	const start = `{"scripts": {"start": "node index.js"}}`
@@ -471,8 +476,10 @@ func TestWebAppsAreRecognized(t *testing.T) {
 		"http dotnet shop.dll":                {"shop.dll": "", "shop.runtimeconfig.json": `"Microsoft.AspNetCore.App"`},
 		"http python app.py -v":               {"Procfile": "web: uv run --frozen app.py -v", "app.py": ""},
 		"http sh -c 'migrate && serve'":       {"Procfile": "web: poetry run migrate && poetry run serve", "app.py": ""},
-		"http ruby app.rb":                    {"covey.yaml": "command: ruby app.rb", "app.rb": ""},
-		"http rackup":                         {"covey.yaml": "name: f\ncommand: rackup\ndomains: [example.com]", "app.rb": ""},
+		"http sh -c '(cd db && a) && (cd web && npm start)'": {"package.json": `{"scripts": {"prestart": "cd db && a", "start": "cd web && npm start"}}`},
+		"http node a.js":   {"package.json": `{"scripts": {"start": "node a.js", "start:prod": "pm2 start a.js"}}`},
+		"http ruby app.rb": {"covey.yaml": "command: ruby app.rb", "app.rb": ""},
+		"http rackup":      {"covey.yaml": "name: f\ncommand: rackup\ndomains: [example.com]", "app.rb": ""},
 	} {
 		code, said := makeFor(t, tree(t, files))
 		if got := code.Runtime + " " + code.Handler; got != want || said == "" || code.Static != (want == "exec true") {
@@ -485,7 +492,7 @@ func TestWebAppsAreRecognized(t *testing.T) {
 
 func TestServerCodeIsNeverTakenForASite(t *testing.T) {
 	t.Parallel()
-	for _, names := range []string{"index.js", "admin/db.php", "backend/app.py", "app.js", "server.js", "api/package.json", "app.py package.json", "pom.xml"} {
+	for _, names := range []string{"index.js", "admin/db.php", "id_rsa", "data/shop.sqlite", "backend/app.py", "app.js", "server.js", "api/package.json", "app.py package.json", "pom.xml"} {
 		files := map[string]string{"index.html": "<h1>"}
 		for name := range strings.FieldsSeq(names) {
 			files[name] = map[bool]string{true: "require('node:http').createServer(f).listen(80)", false: "{}"}[name == "app.js"]

@@ -70,7 +70,9 @@ type nodeProject struct {
 	scripted bool
 	// devTool is a development dependency that the command uses, or "". Such a tool may load any of the others.
 	devTool string
-	sums    []string
+	// moves means that the installed packages will not stay where they are.
+	moves bool
+	sums  []string
 }
 
 // needsInstall reports whether the package in dir has install scripts, or can load packages at run time.
@@ -122,7 +124,7 @@ func (p *nodeProject) findDevTool(command string) string {
 		}
 		programs := bin.Map()
 		if own.Dependencies[name] == "" && slices.ContainsFunc(words, func(word string) bool {
-			return strings.HasPrefix(word+"/", name+"/") || word+"-cli" == name || programs[word].Exists()
+			return strings.HasPrefix(word+"/", name+"/") || word+"-cli" == name || "@"+word+"js/cli" == name || programs[word].Exists()
 		}) {
 			return name
 		}
@@ -259,6 +261,7 @@ func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out s
 		}
 	}
 	clone := *p
+	clone.moves = true
 	clone.dir, clone.root = mirror(p.dir), mirror(p.root)
 	if err := cmp.Or(err, clone.dropSDK()); err != nil {
 		return err
@@ -442,6 +445,7 @@ func (p *nodeProject) command(platform wire.Platform, dev bool) ([]string, error
 	case p.tool == "pnpm":
 		args = []string{"pnpm", "install", "--ignore-scripts", "--package-import-method=copy", fmt.Sprint("--prod=", !dev), fmt.Sprint("--frozen-lockfile=", p.lock != "")}
 		add(member != ".", "--filter", "{./"+filepath.ToSlash(member)+"}...", "--filter", "{.}")
+		add(p.moves, "--config.prefer-symlinked-executables=true") // its scripts would hold paths
 		add(foreign, target...)
 	case settings == "" && !strings.Contains(lock, "\n__metadata:"): // Yarn 1
 		args = []string{"yarn", "install", "--ignore-scripts", "--non-interactive", fmt.Sprint("--production=", !dev)}

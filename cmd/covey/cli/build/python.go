@@ -47,7 +47,7 @@ func readPythonProject(ctx context.Context, dir string) (installer, error) {
 	if path := filepath.Join(dir, "requirements.txt"); exists(path) {
 		err = p.readRequirements(path, &p.requirements, 0)
 	}
-	unpinned := slices.ContainsFunc(p.requirements, regexp.MustCompile(`^\w[^=@/;]*([<>~!]=.*|;.*)?$`).MatchString)
+	unpinned := slices.ContainsFunc(p.requirements, regexp.MustCompile(`^\w[^=@/;]*([<>~!]=.*|==[\d. ]*\*.*|;.*)?$`).MatchString)
 	switch locks := pythonLocks(pythonRoot(dir)); {
 	case err != nil:
 	case len(p.requirements) > 0 && len(locks) > 0 && !unpinned:
@@ -156,9 +156,11 @@ func (p *pythonProject) addLocal(path string) error {
 
 // pyproject is the part of pyproject.toml that affects a build.
 type pyproject struct {
-	Project struct {
-		Dependencies []string
-		Scripts      map[string]string
+	BuildSystem map[string]any `toml:"build-system"`
+	Project     struct {
+		Name, Version string
+		Dependencies  []string
+		Scripts       map[string]string
 	}
 	Tool struct {
 		UV struct {
@@ -336,4 +338,14 @@ func withoutPythonTool(dir, command string, output io.Writer) string {
 		sayf(output, "the nodes run `%s`, because instances need no virtual environment", plain)
 	}
 	return plain
+}
+
+// addProjectMetadata lets a Python package look up its own version, as it can where its tool has installed it.
+func (t *target) addProjectMetadata() {
+	file, _ := readPyproject(t.dir) // the installation reports a broken one
+	p := file.Project
+	dir := regexp.MustCompile(`[-_.]+`).ReplaceAllString(strings.ToLower(p.Name), "_") + "-" + p.Version + ".dist-info"
+	if file.BuildSystem != nil && t.kind == directory && regexp.MustCompile(`^\w+-\w[\w.+]*-info$`).MatchString(dir) && !t.has(dir+"/METADATA") {
+		t.generated[dir+"/METADATA"] = fmt.Appendf(nil, "Metadata-Version: 2.1\nName: %s\nVersion: %s\n", p.Name, p.Version)
+	}
 }

@@ -5,13 +5,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
-	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
@@ -31,12 +28,17 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 	}
 	web, because := m.Runtime == manifest.HTTP || m.Runtime == "" && (m.Handler == "" || hasCommand(&m)), ""
 	switch {
-	case exists(filepath.Join(at, "Cargo.toml")) && m.Build == "" && !m.NoInstall && (m.Handler == "" || m.Runtime == manifest.Lambda):
-		if at, err = cargoBuild(ctx, at, opts); err == nil && !s.asBootstrap(at, opts) {
-			s.Path, m.Code, m.Runtime, because = at, "", cmp.Or(m.Runtime, manifest.HTTP), "the crate does not use Lambda's runtime"
+	case exists(filepath.Join(at, "Cargo.toml")) && m.Build == "" && !m.NoInstall && (cargoCommand(m.Handler) != nil || m.Runtime == manifest.Lambda):
+		because, err = s.useCrate(ctx, at, opts)
+	case filepath.Ext(at) == ".jar" && web && jarAttribute(at, "Main-Class") != "":
+		java := "java -jar " // with $PORT in the command, no other port would be tried
+		if jarAttribute(at, "Spring-Boot-Version") != "" {
+			java = "java -Dserver.port=$PORT -jar "
 		}
-	case filepath.Ext(at) == ".jar" && web && isExecutableJar(at):
-		m.Runtime, m.Handler, because = manifest.HTTP, cmp.Or(m.Handler, "java -Dserver.port=$PORT -jar "+filepath.Base(at)), "the jar has a Main-Class"
+		m.Runtime, m.Handler, because = manifest.HTTP, cmp.Or(m.Handler, java+filepath.Base(at)), "the jar has a Main-Class"
+		if beside := classPath(at); beside != nil {
+			s.Path, m.Code, m.NoInstall, m.Include = filepath.Dir(at), "", true, append(beside, "/"+filepath.Base(at))
+		}
 	case !exists(at + "/."):
 		s.asBootstrap(at, opts)
 	case web && aspNetAssembly(at) != "":
@@ -67,43 +69,33 @@ func (s *Source) asBootstrap(path string, opts Options) bool {
 	return true
 }
 
-// cargoBuild builds a crate for the first of the nodes' platforms, and returns its program.
-func cargoBuild(ctx context.Context, dir string, opts Options) (string, error) {
-	if err := needTool("cargo", "Cargo.toml"); err != nil {
-		return "", err
-	}
-	args := []string{"cargo", "build", "--release", "--message-format=json-render-diagnostics"}
-	for at := range ancestors(dir) {
-		if exists(filepath.Join(at, "Cargo.lock")) {
-			args = append(args, "--locked")
-			break
-		}
-	}
-	if p := opts.targets("")[0]; p.OS != runtime.GOOS || p.Arch != runtime.GOARCH {
-		args = append(args, "--target="+machineOf(p)+"-unknown-linux-gnu")
-	}
-	cmd := tool(ctx, dir, args...)
-	cmd.Stderr = opts.Output
-	messages, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("build %s with cargo: %w", dir, err)
-	}
-	programs := slices.DeleteFunc(texts(string(messages), "..#.executable"), func(path string) bool { return path == "" })
-	if len(programs) != 1 {
-		return "", inputf("%s has %d programs; set build to cargo's command and code to the program, in %s", dir, len(programs), manifest.FileName)
-	}
-	return programs[0], nil
-}
-
-func isExecutableJar(path string) bool {
+// jarAttribute returns a value of a jar's manifest. It returns "" for a jar that is made for Lambda.
+func jarAttribute(path, name string) string {
 	jar, err := zip.OpenReader(path)
 	if err != nil {
-		return false
+		return ""
 	}
 	defer jar.Close() // read-only
+	if _, err := fs.Stat(jar, "com/amazonaws/services/lambda/runtime/Context.class"); err == nil {
+		return ""
+	}
 	text, _ := fs.ReadFile(jar, "META-INF/MANIFEST.MF")
-	_, err = fs.Stat(jar, "com/amazonaws/services/lambda/runtime/Context.class")
-	return err != nil && regexp.MustCompile(`(?m)^Main-Class:`).Match(text)
+	_, rest, _ := strings.Cut("\n"+strings.NewReplacer("\r\n ", "", "\n ", "").Replace(string(text)), "\n"+name+":")
+	value, _, _ := strings.Cut(rest, "\n")
+	return strings.TrimSpace(value)
+}
+
+// classPath returns patterns for the files beside a jar that it loads.
+func classPath(jar string) (patterns []string) {
+	if filepath.Base(jar) == "quarkus-run.jar" { // it lists only its loader
+		return []string{"/app", "/lib", "/quarkus"}
+	}
+	for name := range strings.FieldsSeq(jarAttribute(jar, "Class-Path")) {
+		if name = filepath.Clean(name); name != "." && filepath.IsLocal(name) && exists(filepath.Join(filepath.Dir(jar), name)) {
+			patterns = append(patterns, "/"+name)
+		}
+	}
+	return patterns
 }
 
 // aspNetAssembly returns the main file of a published ASP.NET Core app that is not made for Lambda, or "".

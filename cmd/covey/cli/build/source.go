@@ -41,8 +41,8 @@ type Source struct {
 
 	// borrowed means that Path is a built file, and Manifest is that of the working directory.
 	borrowed bool
-	// builtSite means that Path is the static site that a build script has written.
-	builtSite bool
+	// builtSite is the folder in which a build script has written a static site, or "".
+	builtSite string
 }
 
 // Load reads the app or the function at path, which need not have a manifest. The sources are
@@ -173,18 +173,21 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler}
-	if code.Runtime+code.Handler == "" && (s.builtSite || t.isSite()) {
+	if code.Runtime+code.Handler == "" && (s.builtSite != "" || t.isSite()) {
 		return s.site(ctx, t, opts)
 	} else if code.Runtime == "" {
 		if code.Runtime, err = t.detectRuntime(ctx, s.Manifest, opts.Output); err != nil {
 			return nil, err
 		}
 	}
-	if code.Runtime == manifest.HTTP || code.Runtime == manifest.Exec {
+	runsCommand := code.Runtime == manifest.HTTP || code.Runtime == manifest.Exec
+	if runsCommand {
 		code.Handler = withoutPythonTool(t.dir, code.Handler, opts.Output)
-		t.command = code.Handler
 	}
 	if pkg, args := t.goProgram(code.Runtime, s.Manifest); pkg != "" {
+		if code.Handler != "" {
+			sayf(opts.Output, "the command runs the Go package in %s", filepath.Join(t.path, pkg))
+		}
 		t.goBuild, code.Handler = pkg, strings.TrimSpace(bootstrap+" "+args)
 	}
 	if code.Handler, err = t.handler(code.Runtime, code.Handler); err != nil {
@@ -199,6 +202,10 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	}
 	if err := t.transpile(ctx, s, code, opts); err != nil {
 		return nil, err
+	}
+	if runsCommand {
+		t.command = code.Handler
+		t.addProjectMetadata()
 	}
 	deps := s.dependencies(t, code.Runtime, opts.Output)
 	if len(opts.Platforms) > 0 && len(deps) == 0 && t.goBuild == "" {

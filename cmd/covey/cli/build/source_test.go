@@ -114,7 +114,7 @@ func TestDetectsRuntimeHandlerAndPlatform(t *testing.T) {
 		{name: "exec, nothing to run", files: map[string]string{"a": ""}, opts: flags{Runtime: "exec"}, err: "chmod +x"},
 		{name: "unsupported architecture", files: map[string]string{"bootstrap*": native(elf.EM_SPARCV9)}, err: "EM_SPARCV9, which Covey does not support"},
 		{name: "several", files: map[string]string{"main.py": "", "index.js": "", "run*": ""}, err: "can be python (main.py) or nodejs (index.js): choose"},
-		{name: "nothing", files: map[string]string{"README": ""}, err: "no recognizable function: set"},
+		{name: "nothing", files: map[string]string{"README": ""}, err: "no recognizable function (for a web app"},
 		{name: "a library", files: map[string]string{"lib.go": "package lib"}, err: "is it package main?"},
 		{name: "empty directory", files: map[string]string{".coveyignore": ""}, opts: flags{Runtime: "exec", Handler: "/bin/cat"}, err: "there are no files to deploy"},
 		{name: "a platform", files: map[string]string{"main.py": ""}, opts: flags{Platforms: []string{"linux/arm64"}}, err: "--platform applies only to Go"},

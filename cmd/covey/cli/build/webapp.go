@@ -55,11 +55,11 @@ func (s *Source) recognizeWeb(ctx context.Context, dir string, opts Options) (be
 		command, because = "npm run "+script, "package.json has a "+script+" script"
 	case file.text != "" && exists(filepath.Join(dir, "server.js")) && !hasUsualModule(dir):
 		command, because = "node server.js", "that is npm's default start script"
-	case file.Scripts["build"] != "" && (exists(filepath.Join(dir, "index.html")) || file.usesAny("vite", "astro", "nuxt", "react-scripts", "@angular/cli", "@vue/cli-service")):
+	case file.buildScript() != "" && file.isFrontend(dir):
 		if err := s.runBuildScript(ctx, dir, file, opts); err != nil {
 			return "", err
 		}
-		return s.useBuildOutput(dir, opts), nil
+		return s.useBuildOutput(dir, file, opts), nil
 	default:
 		return "", nil
 	}
@@ -75,13 +75,31 @@ func (s *Source) recognizeWeb(ctx context.Context, dir string, opts Options) (be
 
 // startScript returns the name of the script that starts a server for production, or "".
 func (f packageJSON) startScript() string {
-	development := regexp.MustCompile(`^(vite|astro dev|nuxt dev|react-scripts start|ng serve|vue-cli-service serve)( |$)`)
+	// pm2 and forever would put the server in the background.
+	development := regexp.MustCompile(`^(npx )?(vite( (dev|serve|preview|-\S+)|$)|(astro|nuxt|vitepress) dev|(react-scripts|craco|docusaurus|pm2|forever) start|` +
+		`(ng|vue-cli-service|webpack|ember) serve|webpack-dev-server|gatsby develop|parcel( serve| \S+html|$)|(@11ty/)?eleventy.* --serve)( |$)`)
 	for _, name := range []string{"start:prod", "start"} {
 		if script := f.Scripts[name]; script != "" && !development.MatchString(script) {
 			return name
 		}
 	}
 	return ""
+}
+
+// buildScript returns the name of the script that builds for production, or "".
+func (f packageJSON) buildScript() string {
+	if f.Scripts["build"] != "" {
+		return "build"
+	} else if f.Scripts["docs:build"] != "" && slices.Equal(f.names(true), []string{"vitepress"}) {
+		return "docs:build"
+	}
+	return ""
+}
+
+// isFrontend reports whether the package in dir has pages to build.
+func (f packageJSON) isFrontend(dir string) bool {
+	return exists(filepath.Join(dir, "index.html")) || f.usesAny("vite", "vitepress", "astro", "nuxt", "react-scripts", "@angular/cli", "@vue/cli-service",
+		"@docusaurus/core", "@11ty/eleventy", "gatsby", "parcel", "webpack-dev-server", "ember-cli")
 }
 
 func (f packageJSON) usesAny(packages ...string) bool {
@@ -92,9 +110,12 @@ func (f packageJSON) usesAny(packages ...string) bool {
 // the nodes may lack the tool. It drops the build, which the deploy runs.
 func (f packageJSON) inline(command string, depth int) string {
 	var steps []string
+	elsewhere := false // another package's scripts have the same names
 	for step := range strings.SplitSeq(command, " && ") {
 		m := regexp.MustCompile(`^(?:npm|pnpm|yarn)(?: run| run-script)? (\S+)$`).FindStringSubmatch(step)
-		switch {
+		switch elsewhere = elsewhere || changesDirectory(step); {
+		case elsewhere:
+			steps = append(steps, step)
 		case step == f.Scripts["build"] || m != nil && m[1] == "build":
 		case m == nil || f.Scripts[m[1]] == "" || depth == maxScriptDepth || strings.Contains(f.Scripts[m[1]], "npm_"): // only the tool sets those variables
 			steps = append(steps, step)
@@ -106,12 +127,17 @@ func (f packageJSON) inline(command string, depth int) string {
 	for i := 0; depth > 0 && i < len(steps); i++ {
 		steps[i] = regexp.MustCompile(`^nodemon ([\w./]\S*)$`).ReplaceAllString(steps[i], "node $1") // it only watches files
 	}
+	if elsewhere && depth > 0 {
+		return "(" + strings.Join(steps, " && ") + ")"
+	}
 	return strings.Join(steps, " && ")
 }
 
+func changesDirectory(step string) bool { return regexp.MustCompile(`(^|[;(] *)cd `).MatchString(step) }
+
 // useBuildOutput looks for the server or the static site that a frontend framework has built. It returns
 // why it has chosen a command, or "".
-func (s *Source) useBuildOutput(dir string, opts Options) (because string) {
+func (s *Source) useBuildOutput(dir string, file packageJSON, opts Options) (because string) {
 	m := s.Manifest
 	for _, server := range []struct{ framework, evidence, main string }{
 		{"Nitro", ".output/nitro.json", ".output/server/index.mjs"},
@@ -120,13 +146,23 @@ func (s *Source) useBuildOutput(dir string, opts Options) (because string) {
 	} {
 		if exists(filepath.Join(dir, server.evidence)) && exists(filepath.Join(dir, server.main)) {
 			m.Runtime, m.Handler = manifest.HTTP, "node "+server.main
+			if server.framework == "Nitro" { // its output holds the packages too
+				m.Include, m.NoInstall = append(slices.Clone(m.Include), "/.output"), true
+			}
 			return server.framework + " has built a server"
 		}
 	}
-	for _, pattern := range []string{"dist", "dist/*/browser", "build", ".output/public"} {
+	if backend := backendOf(dir); backend != "" {
+		sayf(opts.Output, "this is no static site, because of %s; if that is a web server, set its command", backend)
+		return ""
+	}
+	patterns := []string{"dist", "dist/*/browser", "build", "_site", ".output/public", ".vitepress/dist", "*/.vitepress/dist"}
+	if file.usesAny("gatsby") { // for the others, that folder is a source
+		patterns = []string{"public"}
+	}
+	for _, pattern := range patterns {
 		if found, _ := fs.Glob(os.DirFS(dir), pattern+"/index.html"); len(found) == 1 && m.Runtime == "" { // the pattern is valid
-			sayf(opts.Output, "the build has written a site to %s", path.Dir(found[0]))
-			s.Path, s.builtSite, m.Code = filepath.Join(dir, path.Dir(found[0])), true, ""
+			s.useSite(path.Dir(found[0]))
 			break
 		}
 	}
@@ -138,7 +174,11 @@ func (s *Source) useNextBuild(dir string) (because string, err error) {
 	m := s.Manifest
 	m.Exclude = append(slices.Clone(m.Exclude), "/.next/dev", "/.next/trace*", "/.next/diagnostics")
 	built, _ := readText(dir, ".next/required-server-files.json")
-	if gjson.Get(built, "config.output").Str != "standalone" {
+	if output := gjson.Get(built, "config.output").Str; output == "export" && strings.HasPrefix(m.Handler, "next start") {
+		exported, _ := readText(dir, ".next/export-detail.json")
+		s.useSite(path.Base(cmp.Or(gjson.Get(exported, "outDirectory").Str, "out")))
+		return "", nil
+	} else if output != "standalone" {
 		return "it is a Next.js app", nil
 	}
 	// Next.js leaves the static files to whoever deploys its standalone server.
@@ -173,13 +213,21 @@ func exportsHandler(dir string) bool {
 	return false
 }
 
-// runBuildScript runs a web app's build script in its own directory, unless a build command replaces it.
+// runBuildScript runs the build scripts of a web app and of the members of its workspace that it uses, unless
+// a build command replaces them.
 func (s *Source) runBuildScript(ctx context.Context, dir string, file packageJSON, opts Options) error {
-	if file.Scripts["build"] == "" || s.Manifest.Build != "" || s.Manifest.NoInstall {
+	if file.text == "" || s.Manifest.Build != "" || s.Manifest.NoInstall {
 		return nil
 	}
 	dir, _ = filepath.EvalSymlinks(dir) // it was just read
 	p, err := findNodeProject(dir)
+	if file.buildScript() == "" {
+		if err != nil || !p.workspace {
+			return nil // the installation reports the error, if there is one
+		} else if top, _ := readPackageJSON(p.root); top.buildScript() == "" && !p.isCurrent() {
+			return nil
+		}
+	}
 	if err == nil {
 		err = needTool(p.tool, "the build script")
 	}
@@ -191,6 +239,12 @@ func (s *Source) runBuildScript(ctx context.Context, dir string, file packageJSO
 	if err != nil {
 		return err
 	}
-	sayf(opts.Output, "running `%s run build`", p.tool)
-	return runTool(ctx, dir, opts.Output, p.tool, "run", "build")
+	for _, at := range closure(dir, true) {
+		member := !isInstalled(at) && isWithin(p.root, at) && isMember(p.root, at, p.members)
+		if file, _ := readPackageJSON(at); file.buildScript() != "" && (at == dir || member) && err == nil { // the tool has read it
+			sayf(opts.Output, "running `%s run %s` in %s", p.tool, file.buildScript(), filepath.Base(at))
+			err = runTool(ctx, at, opts.Output, p.tool, "run", file.buildScript())
+		}
+	}
+	return err
 }

@@ -1,0 +1,100 @@
+package build
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// packaged returns the runtime, the command and the files of a project, or the error.
+func packaged(t *testing.T, dir string) string {
+	s, _ := loadOne(dir)
+	code, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard})
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprintf("%s %s: %s.", code.Runtime, code.Handler, sh(t, unzip(t, code.Artifacts[0]), "find * -type f | sort | xargs"))
+}
+
+func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
+	testenv.Program(t, "/usr/bin/npm")
+	isolate(t, "/usr/bin")
+	const server = "require('http').createServer(f).listen(80)"
+	for want, files := range map[string]map[string]string{
+		"exec true: public/index.html.": {"site/draft": "", ".coveyignore": "dist/draft"},
+		"a server's code: dist/main.js": {"site/main.js": server},
+		"a server's code: dist/id_rsa":  {"site/id_rsa": ""},
+		"nodejs index.handler":          {"index.mjs": "export default app"},
+		"set its command":               {"server/main.ts": server},
+	} {
+		files["index.html"], files["site/index.html"], files["package.json"] = "", "", `{"scripts": {"start": "docusaurus start", "build": "cp -r site dist"}}`
+		if got := packaged(t, tree(t, files)); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestIntegrationMembersAreBuiltBeforeTheAppThatUsesThem(t *testing.T) {
+	testenv.Program(t, "/usr/bin/npm")
+	isolate(t, "/usr/bin")
+	t.Setenv("npm_config_offline", "true")
+	code, said := makeFor(t, tree(t, map[string]string{
+		"package.json":     `{"workspaces": ["api", "lib", "other"]}`,
+		"api/package.json": `{"name": "api", "dependencies": {"lib": "*"}, "scripts": {"start": "node out", "build": "cp ../lib/out ."}}`,
+		"lib/package.json": `{"name": "lib", "version": "1.0.0", "scripts": {"build": "echo fresh >out"}}`, "lib/out": "stale",
+		"other/package.json": `{"name": "other", "scripts": {"build": "false"}}`,
+	})+"/api")
+	if got := sh(t, unzip(t, code.Artifacts[0]), "cat out node_modules/lib/out"); got != "fresh\nfresh" {
+		t.Errorf("got %q\n%s", got, said)
+	}
+}
+
+func TestAJarBringsItsClassPath(t *testing.T) {
+	t.Parallel()
+	var jar strings.Builder
+	if err := archive.PackFile(&jar, "META-INF/MANIFEST.MF", strings.NewReader("Main-Class: App\r\nClass-Path: . ../up.jar li\r\n b/a.jar\r\n"), false); err != nil {
+		t.Fatal(err)
+	}
+	dir := tree(t, map[string]string{"out/app.jar": jar.String(), "out/lib/a.jar": "", "out/notes": "", "up.jar": ""})
+	if got := packaged(t, dir+"/out/app.jar"); !strings.HasSuffix(got, "java -jar app.jar: app.jar lib/a.jar.") {
+		t.Error(got)
+	}
+}
+
+func TestCommandsSelectTheProgramToCompile(t *testing.T) {
+	t.Parallel()
+	s, _ := loadOne(tree(t, map[string]string{"go.mod": "module a.com/shop/v2\n", "main.go": "package main", "cmd/bootstrap/a.go": "", "cmd/api/a.go": ""}))
+	module, err := s.target(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer module.close()
+	for command, want := range map[string]string{"bootstrap": ".|", "shop -v": ".|-v", "bin/api": "cmd/api|", "go run main.go b.go -v": ".|-v", "./gone.sh up": "|", "sh -c x": "|"} {
+		s.Manifest.Handler = command
+		if pkg, args := module.goProgram(manifest.HTTP, s.Manifest); pkg+"|"+args != want {
+			t.Errorf("%s: package %q, arguments %q", command, pkg, args)
+		}
+	}
+	for command, want := range map[string]string{"": "&{[] }", "cargo run --release -p a -- -v": "&{[-p a]  -v}", "./target/debug/a": "&{[--bin a] }", "python a.py": "<nil>"} {
+		if got := fmt.Sprint(cargoCommand(command)); got != want {
+			t.Errorf("%s: got %s", command, got)
+		}
+	}
+}
+
+func TestASharedFolderIsNoWorkspace(t *testing.T) {
+	t.Parallel()
+	root := tree(t, map[string]string{"package.json": `{"workspaces": ["*"]}`, "f/package.json": "{}"})
+	if err := os.Chmod(root, os.ModeSticky|0o777); err != nil {
+		t.Fatal(err)
+	}
+	if p, err := findNodeProject(root + "/f"); err != nil || p.workspace {
+		t.Errorf("got %+v, %v", p, err)
+	}
+}

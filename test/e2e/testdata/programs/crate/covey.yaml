@@ -1,0 +1,2 @@
+domains: [crate.example.com]
+command: cargo run --release -- page.txt
