@@ -27,13 +27,15 @@ const (
 // the start timeout.
 func (s *server) awaitReady(search *portSearch) error {
 	began, waiting := time.Now(), waitLog{output: os.Stderr}
-	for backoff := minPollInterval; ; backoff = min(2*backoff, max(maxPollInterval, time.Since(began)/100)) {
+	for {
+		waited := time.Since(began)
+		backoff := max(minPollInterval, min(waited/20, maxPollInterval), waited/100)
 		at, err := search.wanted()
 		if err != nil {
 			if other, ok := search.guess(); ok {
 				at, err = other, nil
 			} else {
-				err = fmt.Errorf("no server is on $PORT (%d): %w; %s", search.port, err, s.portAdvice(search, time.Since(began)))
+				err = fmt.Errorf("no server is on $PORT (%d): %w; %s", search.port, err, s.portAdvice(search, waited))
 			}
 		}
 		if err == nil {

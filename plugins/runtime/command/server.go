@@ -32,9 +32,9 @@ const (
 	envHealth = "COVEY_HTTP_HEALTH"
 	envPort   = "PORT"
 
-	// Bounds of the readiness polling interval. It starts short because it adds to cold
-	// start latency. During a long start, it grows to a hundredth of the time so far.
-	minPollInterval, maxPollInterval = 200 * time.Microsecond, 5 * time.Millisecond
+	// Bounds of the readiness polling interval. It adds to cold start latency, so between them it
+	// is a twentieth of the time so far. During a long start, it grows to a hundredth.
+	minPollInterval, maxPollInterval = time.Millisecond, 5 * time.Millisecond
 	// relistenTimeout is how long a server may refuse connections, as during a reload.
 	relistenTimeout = 2 * time.Second
 )
@@ -157,6 +157,9 @@ func (s *server) start(image *container.Config) (err error) {
 // needsShell reports whether a command starts with exec or an assignment, or has an
 // operator outside quotes.
 func needsShell(command string) bool {
+	if !strings.ContainsAny(command, "=;&|>") && !strings.HasPrefix(command, "exec") {
+		return false // compiling the patterns would add to each cold start
+	}
 	unquoted := regexp.MustCompile(`\\.|'[^']*'|"(\\.|[^"\\])*"`).ReplaceAllString(command, "_")
 	return regexp.MustCompile(`^(exec\s|\w+=)|[;&|]\s|&&|\s\d?>`).MatchString(unquoted)
 }
@@ -179,14 +182,17 @@ func setServerEnv(setup *covey.Setup, port string) {
 // reapOrphans reaps orphaned descendants until the server exits.
 func (s *server) reapOrphans() {
 	died := make(chan os.Signal, 1)
+	if s.process.nested {
+		died <- syscall.SIGCHLD // the spawner may have exited already
+	}
 	signal.Notify(died, syscall.SIGCHLD)
 	defer signal.Stop(died)
 	for {
-		s.reaping.Lock()
-		reapOrphans(s.process.pid, s.checking)
-		s.reaping.Unlock()
 		select {
 		case <-died:
+			s.reaping.Lock()
+			reapOrphans(s.process.pid, s.checking)
+			s.reaping.Unlock()
 		case <-s.dead:
 			return
 		}
