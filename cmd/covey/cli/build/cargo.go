@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pelletier/go-toml/v2"
+
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
 )
@@ -73,7 +75,16 @@ func cargoBuild(ctx context.Context, dir string, flags []string, opts Options) (
 		return "", fmt.Errorf("build %s with cargo: %w", dir, err)
 	}
 	programs := slices.DeleteFunc(texts(string(messages), "..#.executable"), func(path string) bool { return path == "" })
-	if len(programs) != 1 {
+	text, _ := readText(dir, "Cargo.toml") // Cargo has read it
+	var file struct {
+		Package struct {
+			Default string `toml:"default-run"`
+		}
+	}
+	_ = toml.Unmarshal([]byte(text), &file)
+	if i := slices.IndexFunc(programs, func(path string) bool { return filepath.Base(path) == file.Package.Default }); i >= 0 {
+		return programs[i], nil
+	} else if len(programs) != 1 {
 		return "", inputf("%s has %d programs; choose one with `command: cargo run --bin NAME` in %s", dir, len(programs), manifest.FileName)
 	}
 	return programs[0], nil

@@ -44,10 +44,8 @@ type installer interface {
 // user's cache and must not be modified. Progress goes to output. If the function's command, which may be
 // empty, uses a development dependency, those are included.
 func Install(ctx context.Context, dir, language, command string, p wire.Platform, output io.Writer) (string, error) {
-	dir, err := filepath.Abs(dir)
-	if err != nil {
-		return "", err
-	}
+	dir = realPath(dir)
+	var err error
 	var project installer
 	if language == manifest.NodeJS {
 		project, err = readNodeProject(dir, command)
@@ -177,6 +175,17 @@ func needTool(name, because string) error {
 		return inputf("%s needs %s, which is not on the PATH; install it, or install the packages yourself and use --no-install", because, name)
 	}
 	return nil
+}
+
+// realPath returns an absolute path without links, as the tools see it. The parents of a link are not
+// its workspace. A path that cannot be resolved stays as it is, and reading it reports why.
+func realPath(path string) string {
+	here, _ := os.Getwd()
+	if !filepath.IsAbs(path) && here != "" {
+		path = here + string(filepath.Separator) + path // Join would drop a link before ".."
+	}
+	resolved, _ := filepath.EvalSymlinks(path)
+	return cmp.Or(resolved, path)
 }
 
 // ancestors yields dir and the directories above it. Like the tools, it does not stop at a repository's

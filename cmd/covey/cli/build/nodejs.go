@@ -84,7 +84,6 @@ func needsInstall(dir string, file packageJSON) bool {
 	if loads(file) || len(file.installScripts(false)) > 0 {
 		return true
 	}
-	dir, _ = filepath.Abs(dir) // it was just read
 	p, err := findNodeProject(dir)
 	if err == nil {
 		file, err = readPackageJSON(p.root)
@@ -116,6 +115,9 @@ func (p *nodeProject) findDevTool(command string) string {
 	lock, _ := readText(p.root, "package-lock.json") // npm reports a broken one
 	own, _ := readPackageJSON(p.dir)                 // both were read before
 	top, _ := readPackageJSON(p.root)
+	if own.usesAny("ts-node") && slices.Contains(words, "ts-node") {
+		return "ts-node" // wherever it is listed, it needs the packages with the types
+	}
 	for _, name := range slices.Concat(slices.Sorted(maps.Keys(own.Dev)), slices.Sorted(maps.Keys(top.Dev))) {
 		bin := gjson.Get(lock, "packages."+gjson.Escape(nodeModules+"/"+name)+".bin")
 		if dir := findPackage(p.dir, name); dir != "" {
@@ -134,6 +136,7 @@ func (p *nodeProject) findDevTool(command string) string {
 
 // findNodeProject finds the workspace of the package in dir, and its tool.
 func findNodeProject(dir string) (*nodeProject, error) {
+	dir = realPath(dir)
 	p := &nodeProject{dir: dir, root: dir, allowed: map[string]bool{}}
 	var pnpm struct {
 		Packages    []string

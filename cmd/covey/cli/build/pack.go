@@ -46,8 +46,7 @@ func (s *Source) npmProject(t *target) string {
 		return ""
 	}
 	if (s.Manifest.Build != "" || t.dir != s.Dir) && exists(filepath.Join(t.dir, nodeModules)) {
-		absolute, _ := filepath.Abs(dir) // it was just read
-		if p, err := findNodeProject(absolute); err != nil || p.root == p.dir {
+		if p, err := findNodeProject(dir); err != nil || p.root == p.dir {
 			return ""
 		}
 	}

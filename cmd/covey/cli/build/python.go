@@ -168,7 +168,10 @@ type pyproject struct {
 			Index     []any
 			Workspace struct{ Members, Exclude []string }
 		}
-		Poetry struct{ Dependencies map[string]any }
+		Poetry struct {
+			Name, Version         string
+			Dependencies, Scripts map[string]any
+		}
 	}
 }
 
@@ -331,7 +334,8 @@ func withoutPythonTool(dir, command string, output io.Writer) string {
 	plain = regexp.MustCompile(start+run+`(\w)`).ReplaceAllString(plain, "$1$2")
 	file, _ := readPyproject(dir) // the installation reports a broken one
 	program, args, _ := strings.Cut(plain, " ")
-	if m := regexp.MustCompile(`^([\w.]+):([\w.]+)$`).FindStringSubmatch(file.Project.Scripts[program]); m != nil {
+	script, _ := file.Tool.Poetry.Scripts[program].(string)
+	if m := regexp.MustCompile(`^([\w.]+):([\w.]+)$`).FindStringSubmatch(cmp.Or(file.Project.Scripts[program], script)); m != nil {
 		plain = strings.TrimSpace(fmt.Sprintf("python -c 'import sys, %s as m; sys.exit(m.%s())' %s", m[1], m[2], args))
 	}
 	if plain != command {
@@ -344,6 +348,7 @@ func withoutPythonTool(dir, command string, output io.Writer) string {
 func (t *target) addProjectMetadata() {
 	file, _ := readPyproject(t.dir) // the installation reports a broken one
 	p := file.Project
+	p.Name, p.Version = cmp.Or(p.Name, file.Tool.Poetry.Name), cmp.Or(p.Version, file.Tool.Poetry.Version)
 	dir := regexp.MustCompile(`[-_.]+`).ReplaceAllString(strings.ToLower(p.Name), "_") + "-" + p.Version + ".dist-info"
 	if file.BuildSystem != nil && t.kind == directory && regexp.MustCompile(`^\w+-\w[\w.+]*-info$`).MatchString(dir) && !t.has(dir+"/METADATA") {
 		t.generated[dir+"/METADATA"] = fmt.Appendf(nil, "Metadata-Version: 2.1\nName: %s\nVersion: %s\n", p.Name, p.Version)

@@ -23,7 +23,9 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 	if m.Code != "" {
 		at = filepath.Join(s.Dir, filepath.FromSlash(m.Code))
 	}
-	if at, err = filepath.Abs(at); err != nil {
+	if exists(at + "/.") {
+		at = realPath(at)
+	} else if at, err = filepath.Abs(at); err != nil { // a link to a file keeps its name
 		return nil, err
 	}
 	web, because := m.Runtime == manifest.HTTP || m.Runtime == "" && (m.Handler == "" || hasCommand(&m)), ""

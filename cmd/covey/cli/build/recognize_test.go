@@ -27,14 +27,42 @@ func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
 	isolate(t, "/usr/bin")
 	const server = "require('http').createServer(f).listen(80)"
 	for want, files := range map[string]map[string]string{
-		"exec true: public/index.html.": {"site/draft": "", ".coveyignore": "dist/draft"},
-		"a server's code: dist/main.js": {"site/main.js": server},
-		"a server's code: dist/id_rsa":  {"site/id_rsa": ""},
-		"nodejs index.handler":          {"index.mjs": "export default app"},
-		"set its command":               {"server/main.ts": server},
+		"exec true: public/index.html.":      {"site/draft": "", ".coveyignore": "dist/draft"},
+		": public/a public/index.html.":      {"site/a": "", "site/b": "", "c": "", "covey.yaml": "include: [a, c, index.html]"},
+		": public/b public/index.html.":      {"site/a": "", "site/b": "", "site/.coveyignore": "/a"},
+		": public/c public/index.html.":      {"site/c": "", "src/index.js": "export default new App(document.body)"},
+		"leave out all of its files":         {".coveyignore": "dist"},
+		"a server's code: dist/a.php":        {"site/a.php": ""},
+		"its command":                        {"backend/src/main.js": server},
+		"http node dist/a/server/server.mjs": {"angular.json": "", "site/a/server/server.mjs": ""},
+		"a server's code: dist/main.js":      {"site/main.js": server},
+		"a server's code: dist/id_rsa":       {"site/id_rsa": ""},
+		"nodejs index.handler":               {"index.mjs": "export default app"},
+		"set its command":                    {"server/main.ts": server},
 	} {
-		files["index.html"], files["site/index.html"], files["package.json"] = "", "", `{"scripts": {"start": "docusaurus start", "build": "cp -r site dist"}}`
+		files["index.html"], files["site/index.html"], files["package.json"] = "", "", `{"scripts": {"start": "cross-env A=1 docusaurus start", "build": "cp -r site dist"}}`
 		if got := packaged(t, tree(t, files)); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestASiteNamesTheFilesThatGitIgnores(t *testing.T) {
+	t.Parallel()
+	if _, said := makeFor(t, tree(t, map[string]string{"index.html": "", "drafts/a": "", ".gitignore": "drafts/\n"})); !strings.Contains(said, "such as drafts/a;") {
+		t.Error(said)
+	}
+}
+
+func TestIntegrationAProjectKeepsItsTypeScriptRunner(t *testing.T) {
+	testenv.Program(t, "/usr/bin/npm")
+	isolate(t, "/usr/bin")
+	t.Setenv("npm_config_offline", "true")
+	for dev, want := range map[string]string{`"tsx": "file:tool"`: "http tsx s.ts:", "": "http node --enable-source-maps s.cjs:"} {
+		if got := packaged(t, tree(t, map[string]string{
+			"package.json": `{"scripts": {"start": "tsx s.ts"}, "devDependencies": {` + dev + `}}`, "s.ts": "",
+			"tool/package.json": `{"name": "tsx", "version": "1.0.0"}`,
+		})); !strings.HasPrefix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -52,6 +80,25 @@ func TestIntegrationMembersAreBuiltBeforeTheAppThatUsesThem(t *testing.T) {
 	})+"/api")
 	if got := sh(t, unzip(t, code.Artifacts[0]), "cat out node_modules/lib/out"); got != "fresh\nfresh" {
 		t.Errorf("got %q\n%s", got, said)
+	}
+}
+
+// Outside its workspace, a member would get a stranger's package in place of its sibling.
+func TestIntegrationALinkToAMemberKeepsItsWorkspace(t *testing.T) {
+	testenv.Program(t, "/usr/bin/npm")
+	isolate(t, "/usr/bin")
+	t.Setenv("npm_config_offline", "true")
+	root := tree(t, map[string]string{
+		"w/package.json":     `{"workspaces": ["*"]}`,
+		"w/api/package.json": `{"name": "api", "dependencies": {"lib": "*"}}`, "w/api/index.js": "",
+		"w/lib/package.json": `{"name": "lib", "version": "1.0.0"}`, "w/lib/own": "",
+	})
+	sh(t, root, "ln -s w/api link")
+	t.Chdir(root + "/link")
+	for _, path := range []string{root + "/link", ".", "../api"} {
+		if got := packaged(t, path); !strings.Contains(got, "/lib/own") {
+			t.Errorf("%s: %s", path, got)
+		}
 	}
 }
 
@@ -96,5 +143,16 @@ func TestASharedFolderIsNoWorkspace(t *testing.T) {
 	}
 	if p, err := findNodeProject(root + "/f"); err != nil || p.workspace {
 		t.Errorf("got %+v, %v", p, err)
+	}
+}
+
+func TestPoetrysOwnTablesDescribeAProject(t *testing.T) {
+	t.Parallel()
+	got := packaged(t, tree(t, map[string]string{
+		"pyproject.toml": "build-system.requires = []\n[tool.poetry]\nname = 'my-shop'\nversion = '1.2'\nscripts.serve = 'shop:main'",
+		"Procfile":       "web: poetry run serve", "shop.py": "",
+	}))
+	if !strings.Contains(got, "shop as m; sys.exit(m.main())': Procfile my_shop-1.2.dist-info/METADATA") {
+		t.Error(got)
 	}
 }

@@ -2,7 +2,9 @@ package build
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -57,13 +59,16 @@ func (t *target) isServerScript(name string) bool {
 // backendOf returns a file that shows that a project has a server or a function besides its pages, or "".
 func backendOf(dir string) string {
 	t := &target{files: os.DirFS(dir)}
-	for _, pattern := range []string{"*", "src/*", "server/*", "api/*"} {
+	function := regexp.MustCompile(`export\s+default|module\.exports\s*=`)
+	browser := regexp.MustCompile(`\b(document|window)\.|\.\$?mount\(|['"]react-dom(/client)?['"]|\.(s?css|vue|svelte)['"]`)
+	other := regexp.MustCompile(`^((main|app|server|handler|lambda_function|manage|[aw]sgi)|(src/)?(api|server|backend)/.*)\.(py|go|rb|php)$`)
+	for _, pattern := range []string{"*", "src/*", "server/*", "api/*", "backend/*", "src/server/*", "server/src/*", "backend/src/*"} {
 		found, _ := fs.Glob(t.files, pattern) // the pattern is valid
 		for _, name := range found {
-			if slices.Contains([]string{"main.py", "app.py", "handler.py", "lambda_function.py", "manage.py", "main.go"}, name) || t.isServerScript(name) {
+			if other.MatchString(name) || t.isServerScript(name) {
 				return name
 			} else if slices.Contains(usualModules, strings.TrimSuffix(name, path.Ext(name))) {
-				if text, _ := readText(dir, name); regexp.MustCompile(`export\s+default|module\.exports\s*=`).MatchString(text) {
+				if text, _ := readText(dir, name); function.MatchString(text) && !browser.MatchString(text) {
 					return name
 				}
 			}
@@ -72,15 +77,46 @@ func backendOf(dir string) string {
 	return ""
 }
 
-// useSite selects the folder of a built site. The project stays the source, so that its .coveyignore applies.
+// useSite selects the folder of a built site. The project stays the source, so that its patterns apply.
 func (s *Source) useSite(folder string) {
-	s.builtSite, s.Manifest.Include, s.Manifest.Runtime, s.Manifest.Handler = folder, []string{"/" + folder}, "", ""
+	s.builtSite, s.Manifest.Runtime, s.Manifest.Handler = folder, "", ""
+	if len(s.Manifest.Include) == 0 {
+		s.Manifest.Include = []string{"/" + folder}
+	}
+}
+
+// outside returns a test for the files that packaging a folder on its own would leave out.
+func (t *target) outside(folder string, exclude ...string) (func(archive.File) bool, error) {
+	files, err := archive.List(os.DirFS(filepath.Join(t.path, folder)), archive.Options{Exclude: exclude, Anywhere: true})
+	inside := map[string]bool{}
+	for _, f := range files {
+		inside[path.Join(folder, f.Name)] = true
+	}
+	return func(f archive.File) bool { return !inside[f.Name] }, t.inputError(err)
+}
+
+// selectPublic keeps the files of a built site, or warns about those of a plain one that Git ignores.
+func (t *target) selectPublic(built string, output io.Writer) error {
+	if built == "" {
+		// Leaving them out would break a site with a generated style sheet.
+		patterns, _ := readText(t.path, ".gitignore")
+		ignored, err := t.outside("", strings.Split(patterns, "\n")...)
+		if names := t.matching(ignored); err == nil && len(names) > 0 { // Git accepts more patterns
+			sayf(output, "warning: the site publishes files that Git ignores, such as %s; list private ones in .coveyignore", strings.Join(names[:min(len(names), 10)], ", "))
+		}
+		return nil
+	}
+	private, err := t.outside(built)
+	if t.names = slices.DeleteFunc(t.names, private); err == nil && len(t.names) == 0 {
+		return cmp.Or(t.packErr, inputf("the site is in %s, but include, exclude or .coveyignore leave out all of its files", built))
+	}
+	return err
 }
 
 // checkPublic refuses to publish what looks private. Unlike a package, a site shows its files to its visitors.
 func (t *target) checkPublic() error {
 	private := append(t.secrets(), t.matching(func(f archive.File) bool {
-		return t.isServerScript(f.Name) || slices.Contains([]string{".sqlite", ".sqlite3", ".db"}, path.Ext(f.Name))
+		return t.isServerScript(f.Name) || slices.Contains([]string{".sqlite", ".sqlite3", ".db", ".php"}, path.Ext(f.Name))
 	})...)
 	if len(private) == 0 {
 		return nil
@@ -94,7 +130,7 @@ func (s *Source) site(ctx context.Context, t *target, opts Options) (_ *Code, er
 	sayf(opts.Output, "serving the files of %s as they are, because there is an index.html and no program", filepath.Join(t.path, s.builtSite))
 	code := &Code{Runtime: manifest.Exec, Handler: "true", Static: len(s.Manifest.Triggers) == 0}
 	if code.Static { // otherwise the triggers name folders as they are
-		if err := t.checkPublic(); err != nil {
+		if err := cmp.Or(t.selectPublic(s.builtSite, opts.Output), t.checkPublic()); err != nil {
 			return nil, err
 		}
 		code.SinglePage = s.builtSite != "" && len(t.matching(func(f archive.File) bool { return path.Ext(f.Name) == ".html" })) == 1

@@ -76,7 +76,7 @@ func (s *Source) recognizeWeb(ctx context.Context, dir string, opts Options) (be
 // startScript returns the name of the script that starts a server for production, or "".
 func (f packageJSON) startScript() string {
 	// pm2 and forever would put the server in the background.
-	development := regexp.MustCompile(`^(npx )?(vite( (dev|serve|preview|-\S+)|$)|(astro|nuxt|vitepress) dev|(react-scripts|craco|docusaurus|pm2|forever) start|` +
+	development := regexp.MustCompile(`^(npx |cross-env |\w+=\S* |(set|export) \S+ ?&& ?)*(vite( (dev|serve|preview|-\S+)|$)|(astro|nuxt|vitepress) dev|(react-scripts|craco|docusaurus|pm2|forever) start|` +
 		`(ng|vue-cli-service|webpack|ember) serve|webpack-dev-server|gatsby develop|parcel( serve| \S+html|$)|(@11ty/)?eleventy.* --serve)( |$)`)
 	for _, name := range []string{"start:prod", "start"} {
 		if script := f.Scripts[name]; script != "" && !development.MatchString(script) {
@@ -143,11 +143,14 @@ func (s *Source) useBuildOutput(dir string, file packageJSON, opts Options) (bec
 		{"Nitro", ".output/nitro.json", ".output/server/index.mjs"},
 		{"SvelteKit", "build/handler.js", "build/index.js"},
 		{"Astro", "dist/client", "dist/server/entry.mjs"},
+		{"Angular", "angular.json", "dist/*/server/server.mjs"},
 	} {
-		if exists(filepath.Join(dir, server.evidence)) && exists(filepath.Join(dir, server.main)) {
-			m.Runtime, m.Handler = manifest.HTTP, "node "+server.main
+		if found, _ := fs.Glob(os.DirFS(dir), server.main); len(found) == 1 && exists(filepath.Join(dir, server.evidence)) { // the pattern is valid
+			m.Runtime, m.Handler = manifest.HTTP, "node "+found[0]
 			if server.framework == "Nitro" { // its output holds the packages too
 				m.Include, m.NoInstall = append(slices.Clone(m.Include), "/.output"), true
+			} else if server.framework == "Angular" {
+				m.Exclude = append(slices.Clone(m.Exclude), "/.angular") // the build's cache
 			}
 			return server.framework + " has built a server"
 		}
@@ -219,7 +222,6 @@ func (s *Source) runBuildScript(ctx context.Context, dir string, file packageJSO
 	if file.text == "" || s.Manifest.Build != "" || s.Manifest.NoInstall {
 		return nil
 	}
-	dir, _ = filepath.EvalSymlinks(dir) // it was just read
 	p, err := findNodeProject(dir)
 	if file.buildScript() == "" {
 		if err != nil || !p.workspace {
