@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,6 +32,9 @@ const (
 
 // usualPorts are the HTTP ports of images, the likeliest first.
 func usualPorts() []int { return []int{80, 8080, 8000, 3000} }
+
+// frameworkPorts adds the defaults of Flask, Javalin, Sinatra and Rack to usualPorts.
+func frameworkPorts() []int { return append(usualPorts(), 5000, 7070, 4567, 9292) }
 
 // choosePort returns the function's $PORT, or else the port that its image most likely
 // serves HTTP on, or else an unused one.
@@ -57,11 +61,22 @@ func choosePort(setup *covey.Setup, image *container.Config) (string, error) {
 }
 
 // setFrameworkPorts passes the port to Spring Boot and other frameworks that ignore $PORT.
+// A helper that read one of the variables would take the server's place, so a command that starts several programs gets none.
 func setFrameworkPorts(setup *covey.Setup, port string) {
-	for _, name := range []string{
-		"SERVER_PORT", "ASPNETCORE_HTTP_PORTS", "GRADIO_SERVER_PORT", "STREAMLIT_SERVER_PORT", "FLASK_RUN_PORT",
+	if regexp.MustCompile(`[^&>]&[^&>]|concurrently `).MatchString(setup.Handler) {
+		return
+	}
+	names := []string{
+		"SERVER_PORT", "ASPNETCORE_HTTP_PORTS", "GRADIO_SERVER_PORT", "STREAMLIT_SERVER_PORT",
 		"QUARKUS_HTTP_PORT", "MICRONAUT_SERVER_PORT", "ROCKET_PORT",
-	} {
+	}
+	// A script often starts one of these as the private backend of another server.
+	if strings.Contains(setup.Handler, "flask ") {
+		names = append(names, "FLASK_RUN_PORT")
+	} else if strings.Contains(setup.Handler, "uvicorn ") {
+		names = append(names, "UVICORN_PORT")
+	}
+	for _, name := range names {
 		if setup.Env.Get(name) == "" {
 			setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: port})
 		}
@@ -148,7 +163,7 @@ func (s *portSearch) guess() (netip.AddrPort, bool) {
 // delay returns how long another port must be open before it is taken for the server's. An unlikely
 // one may belong to an agent, such as Java's for metrics, that listens long before the server does.
 func (s *portSearch) delay(port int) time.Duration {
-	if s.image && len(s.exposed) == 0 || s.doubtful && slices.Contains(s.exposed, port) || !s.image && slices.Contains(usualPorts(), port) {
+	if s.image && len(s.exposed) == 0 || s.doubtful && slices.Contains(s.exposed, port) || !s.image && slices.Contains(frameworkPorts(), port) {
 		return guessDelay
 	}
 	return s.patience

@@ -131,3 +131,21 @@ func TestOnlyATrialWaitsForTheServerToStayUp(t *testing.T) {
 		}
 	})
 }
+
+func TestAHelperIsNotToldToTakeThePort(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ command, variable, want string }{
+		{"uvicorn main:app", "UVICORN_PORT", "81"},
+		{"sh -c 'migrate 2>&1 && flask run'", "FLASK_RUN_PORT", "81"},
+		{"concurrently 'uvicorn main:app' 'next start'", "UVICORN_PORT", ""},
+		{"./start.sh", "SERVER_PORT", "81"},
+		{"./start.sh", "FLASK_RUN_PORT", ""},
+		{"sh -c 'uvicorn main:app & next start'", "UVICORN_PORT", ""},
+		{"sh -c 'java -jar api.jar & next start'", "SERVER_PORT", ""},
+	} {
+		setup := &covey.Setup{Handler: c.command}
+		if setFrameworkPorts(setup, "81"); setup.Env.Get(c.variable) != c.want {
+			t.Errorf("%s: got %v, want %s=%s", c.command, setup.Env, c.variable, c.want)
+		}
+	}
+}
