@@ -31,6 +31,7 @@ func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
 		": public/a public/index.html.":      {"site/a": "", "site/b": "", "c": "", "covey.yaml": "include: [a, c, index.html]"},
 		": public/b public/index.html.":      {"site/a": "", "site/b": "", "site/.coveyignore": "/a"},
 		": public/c public/index.html.":      {"site/c": "", "src/index.js": "export default new App(document.body)"},
+		": dist/index.html.":                 {"site/a": "", "site/.coveyignore": "/a", "covey.yaml": "triggers: {t: {route: 'GET /{p*}', staticDir: dist}}"},
 		"leave out all of its files":         {".coveyignore": "dist"},
 		"a server's code: dist/a.php":        {"site/a.php": ""},
 		"its command":                        {"backend/src/main.js": server},

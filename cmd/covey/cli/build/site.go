@@ -85,8 +85,8 @@ func (s *Source) useSite(folder string) {
 	}
 }
 
-// outside returns a test for the files that packaging a folder on its own would leave out.
-func (t *target) outside(folder string, exclude ...string) (func(archive.File) bool, error) {
+// ignoredBy returns a test for the files that packaging a folder on its own would leave out.
+func (t *target) ignoredBy(folder string, exclude ...string) (func(archive.File) bool, error) {
 	files, err := archive.List(os.DirFS(filepath.Join(t.path, folder)), archive.Options{Exclude: exclude, Anywhere: true})
 	inside := map[string]bool{}
 	for _, f := range files {
@@ -95,20 +95,21 @@ func (t *target) outside(folder string, exclude ...string) (func(archive.File) b
 	return func(f archive.File) bool { return !inside[f.Name] }, t.inputError(err)
 }
 
-// selectPublic keeps the files of a built site, or warns about those of a plain one that Git ignores.
-func (t *target) selectPublic(built string, output io.Writer) error {
-	if built == "" {
-		// Leaving them out would break a site with a generated style sheet.
-		patterns, _ := readText(t.path, ".gitignore")
-		ignored, err := t.outside("", strings.Split(patterns, "\n")...)
-		if names := t.matching(ignored); err == nil && len(names) > 0 { // Git accepts more patterns
-			sayf(output, "warning: the site publishes files that Git ignores, such as %s; list private ones in .coveyignore", strings.Join(names[:min(len(names), 10)], ", "))
-		}
-		return nil
+// warnAboutGitIgnored names the files that Git ignores. Leaving them out would break a site with a generated style sheet.
+func (t *target) warnAboutGitIgnored(output io.Writer) {
+	patterns, _ := readText(t.path, ".gitignore")
+	ignored, err := t.ignoredBy("", strings.Split(patterns, "\n")...)
+	if names := t.matching(ignored); err == nil && len(names) > 0 { // Git accepts more patterns
+		sayf(output, "warning: the site publishes files that Git ignores, such as %s; list private ones in .coveyignore", strings.Join(names[:min(len(names), 10)], ", "))
 	}
-	private, err := t.outside(built)
-	if t.names = slices.DeleteFunc(t.names, private); err == nil && len(t.names) == 0 {
-		return cmp.Or(t.packErr, inputf("the site is in %s, but include, exclude or .coveyignore leave out all of its files", built))
+}
+
+// selectBuilt applies a built site's own .coveyignore. With only, it also drops the files outside the site's folder.
+func (t *target) selectBuilt(folder string, only bool) error {
+	ignored, err := t.ignoredBy(folder)
+	t.names = slices.DeleteFunc(t.names, func(f archive.File) bool { return ignored(f) && (only || strings.HasPrefix(f.Name, folder+"/")) })
+	if err == nil && len(t.names) == 0 {
+		return cmp.Or(t.packErr, inputf("the site is in %s, but include, exclude or .coveyignore leave out all of its files; change those patterns", folder))
 	}
 	return err
 }
@@ -129,8 +130,15 @@ func (t *target) checkPublic() error {
 func (s *Source) site(ctx context.Context, t *target, opts Options) (_ *Code, err error) {
 	sayf(opts.Output, "serving the files of %s as they are, because there is an index.html and no program", filepath.Join(t.path, s.builtSite))
 	code := &Code{Runtime: manifest.Exec, Handler: "true", Static: len(s.Manifest.Triggers) == 0}
+	if s.builtSite == "" && code.Static {
+		t.warnAboutGitIgnored(opts.Output)
+	} else if s.builtSite != "" {
+		if err := t.selectBuilt(s.builtSite, code.Static); err != nil {
+			return nil, err
+		}
+	}
 	if code.Static { // otherwise the triggers name folders as they are
-		if err := cmp.Or(t.selectPublic(s.builtSite, opts.Output), t.checkPublic()); err != nil {
+		if err := t.checkPublic(); err != nil {
 			return nil, err
 		}
 		code.SinglePage = s.builtSite != "" && len(t.matching(func(f archive.File) bool { return path.Ext(f.Name) == ".html" })) == 1
