@@ -54,7 +54,7 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	if fresh && !f.Dormant() {
 		tx.countFunctions(key.App, 1)
 	}
-	tx.retired, _, _ = tx.retired.Delete(functionKey(key)) // the function tracks its last version number itself
+	tx.retired = tx.retired.Delete(functionKey(key)) // the function tracks its last version number itself
 	tx.pruneVersions(f)
 	tx.setFunction(f)
 	if tx.assignFirst(v); !f.Dormant() {
@@ -207,8 +207,8 @@ func (tx txn) dropFunction(f *Function) {
 		tx.dropAssignment(v.Key)
 	}
 	tx.dropReservation(key)
-	tx.functions, _, _ = tx.functions.Delete(functionKey(key))
-	tx.retired, _, _ = tx.retired.Insert(functionKey(key), &deletedFunction{key: key, last: f.LastVersion})
+	tx.functions = tx.functions.Delete(functionKey(key))
+	tx.retired = tx.retired.Insert(functionKey(key), &deletedFunction{key: key, last: f.LastVersion})
 	if !f.Dormant() {
 		tx.countFunctions(key.App, -1)
 	}
@@ -237,7 +237,7 @@ func (tx txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
 
 // setFunction stores f, which must not be shared with an earlier view.
 func (tx txn) setFunction(f *Function) {
-	tx.functions, _, _ = tx.functions.Insert(functionKey(f.Key()), f)
+	tx.functions = tx.functions.Insert(functionKey(f.Key()), f)
 }
 
 func functionKey(k FunctionKey) []byte { return appendFunctionKey(nil, k.App, k.Name) }

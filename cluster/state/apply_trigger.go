@@ -89,11 +89,11 @@ func (tx txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 func (tx txn) indexTrigger(old, t *clusterpb.Trigger) {
 	for _, key := range bindings(old) {
 		if holder, _ := tx.bound.Get(key); holder.GetName() == old.GetName() { // a release may have passed it on
-			tx.bound, _, _ = tx.bound.Delete(key)
+			tx.bound = tx.bound.Delete(key)
 		}
 	}
 	for _, key := range bindings(t) {
-		tx.bound, _, _ = tx.bound.Insert(key, t)
+		tx.bound = tx.bound.Insert(key, t)
 	}
 }
 

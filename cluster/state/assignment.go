@@ -85,12 +85,12 @@ func (tx txn) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result
 // setAssignment replaces a version's whole assignment. Shares are computed together and
 // never changed individually.
 func (tx txn) setAssignment(a *Assignment) {
-	tx.assignments, _, _ = tx.assignments.Insert(appendVersionKey(nil, a.Version), a)
+	tx.assignments = tx.assignments.Insert(appendVersionKey(nil, a.Version), a)
 }
 
 // dropAssignment deletes a version's assignment, if it has one.
 func (tx txn) dropAssignment(key VersionKey) {
-	tx.assignments, _, _ = tx.assignments.Delete(appendVersionKey(nil, key))
+	tx.assignments = tx.assignments.Delete(appendVersionKey(nil, key))
 }
 
 // checkAssignment returns the reason an assignment is invalid, or "". It sums the

@@ -176,10 +176,10 @@ func (tx txn) removeMember(id NodeID) *clusterpb.Refusal {
 		}
 		return noMember(id)
 	}
-	tx.members, _, _ = tx.members.Delete([]byte(id))
-	tx.removed, _, _ = tx.removed.Insert([]byte(id), &Tombstone{ID: id, Name: m.Name, Removed: tx.Time()})
+	tx.members = tx.members.Delete([]byte(id))
+	tx.removed = tx.removed.Insert([]byte(id), &Tombstone{ID: id, Name: m.Name, Removed: tx.Time()})
 	// A removed node cannot connect, so it sends no more usage reports.
-	tx.marks, _ = tx.marks.DeletePrefix([]byte(string(id) + "/"))
+	tx.marks = tx.marks.DeletePrefix([]byte(string(id) + "/"))
 	return nil
 }
 
@@ -255,7 +255,7 @@ func (tx txn) changeMember(id NodeID, change func(*Member)) *clusterpb.Refusal {
 }
 
 func (tx txn) setMember(m *Member) {
-	tx.members, _, _ = tx.members.Insert([]byte(m.ID), m)
+	tx.members = tx.members.Insert([]byte(m.ID), m)
 }
 
 // checkMember limits the size of a member record. Only the ID is authenticated; the

@@ -337,9 +337,9 @@ func (tx txn) reservationOf(f *Function) *Reservation {
 }
 
 func (tx txn) setReservation(r *Reservation) {
-	tx.reservations, _, _ = tx.reservations.Insert(functionKey(r.Function), r)
+	tx.reservations = tx.reservations.Insert(functionKey(r.Function), r)
 }
 
 func (tx txn) dropReservation(key FunctionKey) {
-	tx.reservations, _, _ = tx.reservations.Delete(functionKey(key))
+	tx.reservations = tx.reservations.Delete(functionKey(key))
 }

@@ -200,16 +200,16 @@ func (tx txn) load(rec *clusterpb.SnapshotRecord) error {
 		t := &Tombstone{
 			ID: NodeID(r.Removed.GetId()), Name: r.Removed.GetName(), Removed: fromMillis(r.Removed.GetRemovedUnixMs()),
 		}
-		tx.removed, _, _ = tx.removed.Insert([]byte(t.ID), t)
+		tx.removed = tx.removed.Insert([]byte(t.ID), t)
 	case *clusterpb.SnapshotRecord_App:
 		a := appFromPB(r.App)
-		tx.apps, _, _ = tx.apps.Insert([]byte(a.Name), a)
+		tx.apps = tx.apps.Insert([]byte(a.Name), a)
 	case *clusterpb.SnapshotRecord_Function:
 		return tx.loadFunction(r.Function)
 	case *clusterpb.SnapshotRecord_Retired:
 		key := FunctionKey{App: AppName(r.Retired.GetApp()), Name: FunctionName(r.Retired.GetName())}
 		last := VersionNumber(r.Retired.GetLastVersion())
-		tx.retired, _, _ = tx.retired.Insert(functionKey(key), &deletedFunction{key: key, last: last})
+		tx.retired = tx.retired.Insert(functionKey(key), &deletedFunction{key: key, last: last})
 	case *clusterpb.SnapshotRecord_Assignment:
 		tx.setAssignment(assignmentFromPB(r.Assignment))
 	case *clusterpb.SnapshotRecord_Reservation:
@@ -224,12 +224,12 @@ func (tx txn) load(rec *clusterpb.SnapshotRecord) error {
 		tx.setToken(tokenFromPB(r.Token))
 	case *clusterpb.SnapshotRecord_Usage:
 		s := spanFromPB(r.Usage)
-		tx.usage, _, _ = tx.usage.Insert(usageKey(s), s)
+		tx.usage = tx.usage.Insert(usageKey(s), s)
 	case *clusterpb.SnapshotRecord_Audit:
 		tx.setAuditRecord(r.Audit)
 	case *clusterpb.SnapshotRecord_UsageMark:
 		m := &usageMark{node: NodeID(r.UsageMark.GetNode()), boot: r.UsageMark.GetBoot(), seq: r.UsageMark.GetSeq()}
-		tx.marks, _, _ = tx.marks.Insert(markKey(m.node, m.boot), m)
+		tx.marks = tx.marks.Insert(markKey(m.node, m.boot), m)
 	case *clusterpb.SnapshotRecord_Outcome:
 		if r.Outcome.GetResult() == nil {
 			return &HaltError{Err: fmt.Errorf("%w: an outcome without a result", ErrUndecodable)}

@@ -197,7 +197,9 @@ func inUse(label string, users []string, remedy string) *clusterpb.Refusal {
 }
 
 func (t table[T]) set(tx txn, r Resource) {
-	tree, previous, _ := treeOf[T](tx.View).Insert(t.keyOf(r.(T)), r)
+	key := t.keyOf(r.(T))
+	previous, _ := treeOf[T](tx.View).Get(key)
+	tree := treeOf[T](tx.View).Insert(key, r)
 	tx.setTree(t.kind(), tree)
 	if old, _ := previous.(T); t.index != nil {
 		t.index(tx, old, r.(T))
@@ -205,7 +207,7 @@ func (t table[T]) set(tx txn, r Resource) {
 }
 
 func (t table[T]) drop(tx txn, row T) {
-	tree, _, _ := treeOf[T](tx.View).Delete(t.keyOf(row))
+	tree := treeOf[T](tx.View).Delete(t.keyOf(row))
 	tx.setTree(t.kind(), tree)
 	if t.index != nil {
 		t.index(tx, row, t.kind().(T))

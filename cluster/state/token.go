@@ -184,16 +184,16 @@ func (tx txn) expireTokens() {
 
 // setToken stores a token in both indexes.
 func (tx txn) setToken(k *Token) {
-	tx.tokens, _, _ = tx.tokens.Insert([]byte(k.ID), k)
+	tx.tokens = tx.tokens.Insert([]byte(k.ID), k)
 	if k.hashed() {
-		tx.tokenHashes, _, _ = tx.tokenHashes.Insert(k.Hash[:], k)
+		tx.tokenHashes = tx.tokenHashes.Insert(k.Hash[:], k)
 	}
 }
 
 func (tx txn) dropToken(k *Token) {
-	tx.tokens, _, _ = tx.tokens.Delete([]byte(k.ID))
+	tx.tokens = tx.tokens.Delete([]byte(k.ID))
 	if k.hashed() {
-		tx.tokenHashes, _, _ = tx.tokenHashes.Delete(k.Hash[:])
+		tx.tokenHashes = tx.tokenHashes.Delete(k.Hash[:])
 	}
 }
 

@@ -139,10 +139,10 @@ func (tx txn) markUsage(node NodeID, boot, seq uint64) bool {
 			if boot < oldest.boot {
 				return false
 			}
-			tx.marks, _, _ = tx.marks.Delete(markKey(node, oldest.boot))
+			tx.marks = tx.marks.Delete(markKey(node, oldest.boot))
 		}
 	}
-	tx.marks, _, _ = tx.marks.Insert(key, &usageMark{node: node, boot: boot, seq: seq})
+	tx.marks = tx.marks.Insert(key, &usageMark{node: node, boot: boot, seq: seq})
 	return true
 }
 
@@ -152,7 +152,7 @@ func (tx txn) addUsage(s *UsageSpan) {
 	if old, ok := tx.usage.Get(key); ok {
 		s = &UsageSpan{Start: s.Start, Length: s.Length, Usage: sumUsage(old.Usage, s.Usage)}
 	}
-	tx.usage, _, _ = tx.usage.Insert(key, s)
+	tx.usage = tx.usage.Insert(key, s)
 }
 
 // ageUsage rolls old hours up into days and drops old days. It visits only expired
@@ -163,7 +163,7 @@ func (tx txn) ageUsage() {
 		if millis(s.Start) >= hours {
 			break
 		}
-		tx.usage, _, _ = tx.usage.Delete(usageKey(s))
+		tx.usage = tx.usage.Delete(usageKey(s))
 		start := millis(s.Start) - millis(s.Start)%day.Milliseconds()
 		tx.addUsage(&UsageSpan{Start: fromMillis(start), Length: day, Usage: s.Usage})
 	}
@@ -171,7 +171,7 @@ func (tx txn) ageUsage() {
 		if millis(s.Start) >= days {
 			break
 		}
-		tx.usage, _, _ = tx.usage.Delete(usageKey(s))
+		tx.usage = tx.usage.Delete(usageKey(s))
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
+	iradix "github.com/hashicorp/go-immutable-radix"
 
 	"github.com/covey-dev/covey/internal/archive"
 )
@@ -32,7 +32,7 @@ const (
 // lists only the packages that remain in the final tree. It does not list the packages of
 // the operating system.
 func ReadImage(ctx context.Context, layers []string, open func(digest string) (io.ReadCloser, error), scratch string) (*Inventory, error) {
-	t := &tree{reader: newReader(ctx, scratch, maxImageInflated), files: iradix.New[[]Package]().Txn()}
+	t := &tree{reader: newReader(ctx, scratch, maxImageInflated), files: iradix.New().Txn()}
 	var err error
 	for i := 0; i < len(layers) && err == nil; i++ {
 		var layer io.ReadCloser
@@ -46,8 +46,8 @@ func ReadImage(ctx context.Context, layers []string, open func(digest string) (i
 	}
 	clear(t.found)
 	var packages []Package
-	t.files.Root().Walk(func(_ []byte, some []Package) bool {
-		packages = append(packages, some...)
+	t.files.Root().Walk(func(_ []byte, some any) bool {
+		packages = append(packages, some.([]Package)...)
 		return false
 	})
 	inv, err := t.inventory(err)
@@ -60,8 +60,8 @@ func ReadImage(ctx context.Context, layers []string, open func(digest string) (i
 // tree holds those files of an image that contain packages.
 type tree struct {
 	*reader
-	// files is keyed by the path and a slash, so that one prefix covers a whole directory.
-	files *iradix.Txn[[]Package]
+	// files holds a []Package under each path and a slash, so that one prefix covers a whole directory.
+	files *iradix.Txn
 	count int
 }
 
@@ -114,7 +114,8 @@ func (t *tree) packages(h *tar.Header, name string, content io.Reader, own map[s
 	case tar.TypeLink: // pnpm and uv link to their caches
 		target := path.Clean("/" + h.Linkname)
 		if packages = own[target]; packages == nil {
-			packages, _ = t.files.Get([]byte(target + "/"))
+			lower, _ := t.files.Get([]byte(target + "/"))
+			packages, _ = lower.([]Package)
 		}
 		if packages = slices.Clone(packages); len(packages) == 0 && t.parser(name, 0, 1) != nil {
 			t.skipped = cmp.Or(t.skipped, fmt.Errorf("%s is a hard link to a file that was not read", name))
