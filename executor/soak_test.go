@@ -65,7 +65,6 @@ func TestCrashesLeaveNothingBehind(t *testing.T) {
 type crashRig struct {
 	*Executor
 	runDir string // where the sandbox keeps private directories
-	cgroup string // parent cgroup of the instances
 	hosted map[string]runtimes.Runtime
 }
 
@@ -86,13 +85,8 @@ func newCrashRig(t *testing.T, have map[string]runtimes.Runtime) *crashRig {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	r := &crashRig{hosted: have, runDir: dir, cgroup: filepath.Base(dir)}
-	box := newSandbox(t, func(cfg *sandbox.Config) { cfg.RunDir, cfg.CgroupParent = r.runDir, r.cgroup })
-	t.Cleanup(func() {
-		for _, parent := range r.cgroups() {
-			_ = os.Remove(parent) // empty once the sandbox is closed
-		}
-	})
+	r := &crashRig{hosted: have, runDir: dir}
+	box := newSandbox(t, func(cfg *sandbox.Config) { cfg.RunDir = r.runDir })
 	r.Executor = newReal(t, box, func(cfg *Config) {
 		code := cfg.Code
 		cfg.Runtimes = runtimes
@@ -156,7 +150,7 @@ func (r *crashRig) settled(t *testing.T) leftovers {
 		runtime.ReadMemStats(&m)
 		next := leftovers{
 			processes: childrenOfThis(), descriptors: entries("/proc/self/fd"), goroutines: runtime.NumGoroutine(),
-			cgroups: len(r.find("i-*")), directories: len(r.privateDirs()),
+			cgroups: r.cgroups(), directories: len(r.privateDirs()),
 		}
 		last := now
 		last.heap = 0
@@ -189,20 +183,19 @@ func childrenOfThis() int {
 	return n
 }
 
-// cgroups returns the rig's cgroup directory in each hierarchy.
-func (r *crashRig) cgroups() []string {
-	v1, _ := filepath.Glob("/sys/fs/cgroup/*/" + r.cgroup)
-	v2, _ := filepath.Glob("/sys/fs/cgroup/" + r.cgroup)
-	return append(v1, v2...)
-}
-
-// find returns the cgroups of instances.
-func (r *crashRig) find(pattern string) (all []string) {
-	for _, parent := range r.cgroups() {
-		found, _ := filepath.Glob(filepath.Join(parent, "covey-*", pattern))
-		all = append(all, found...)
-	}
-	return all
+// cgroups counts the cgroups of instances. Their parent has the name of the sandbox's run directory.
+func (r *crashRig) cgroups() (n int) {
+	own, _ := filepath.Glob(filepath.Join(r.runDir, "covey-*"))
+	_ = filepath.WalkDir("/sys/fs/cgroup", func(path string, d os.DirEntry, err error) error {
+		if err != nil || !strings.HasPrefix(d.Name(), "i-") {
+			return nil // other tests remove cgroups meanwhile
+		}
+		if filepath.Base(filepath.Dir(path)) == filepath.Base(own[0]) {
+			n++
+		}
+		return filepath.SkipDir
+	})
+	return n
 }
 
 // privateDirs returns the instances' private directories.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -139,31 +138,6 @@ func TestVersion2Readings(t *testing.T) {
 	fakeV2(t, dir, map[string]string{"memory.events": "oom 1\noom_kill 1\n"})
 	if killed, belowLimit := c.oom(); !killed || belowLimit {
 		t.Errorf("a kill for its own limit: %v, %v", killed, belowLimit)
-	}
-}
-
-func TestVersion2IsPrepared(t *testing.T) {
-	t.Parallel()
-	base := t.TempDir()
-	dir := filepath.Join(base, "covey-1")
-	fakeV2(t, base, map[string]string{"cgroup.controllers": "cpu pids\n"})
-	if err := prepareV2(base, dir); err == nil || !strings.Contains(err.Error(), "no memory controller") {
-		t.Errorf("without memory: %v", err)
-	}
-	fakeV2(t, base, map[string]string{"cgroup.controllers": "cpu memory pids\n", "cgroup.subtree_control": ""})
-	fakeV2(t, dir, map[string]string{"cgroup.subtree_control": ""})
-	if err := prepareV2(base, dir); err != nil {
-		t.Fatal(err)
-	}
-	for _, d := range []string{base, dir} {
-		if got := read(t, d, "cgroup.subtree_control"); !strings.HasPrefix(got, "+") {
-			t.Errorf("%s hands down %q", d, got)
-		}
-	}
-	// A controller name must match as a whole word.
-	fakeV2(t, base, map[string]string{"cgroup.controllers": "memoryless\n"})
-	if err := prepareV2(base, dir); err == nil {
-		t.Error("memoryless passes for memory")
 	}
 }
 

@@ -4,14 +4,12 @@ package sandbox
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // cgroupTree is the parent of this daemon's instance cgroups. Each instance has a
@@ -30,8 +28,8 @@ type cgroupTree struct {
 // process limit does the same job.
 var v1Controllers = []string{"memory", "cpu", "cpuacct"}
 
-// v2Controllers are enabled for the instances under version 2.
-var v2Controllers = []string{"memory", "pids", "cpu"}
+// enableMemory is the remedy for a missing memory controller.
+const enableMemory = "boot with cgroup_enable=memory, and give the node's unit or container that controller"
 
 // cgroupMount is a mounted hierarchy and the daemon's cgroup in it.
 type cgroupMount struct {
@@ -41,55 +39,62 @@ type cgroupMount struct {
 	root        string // the mount point
 }
 
-// openCgroups creates the daemon's cgroup tree, preferring version 2. An error explains
-// why memory limits are unavailable.
-func openCgroups(parent, name string) (cgroupTree, error) {
+// openCgroups creates the daemon's cgroup tree, in the version that has the memory controller. The
+// tree is subject to the daemon's own limits. An error explains why memory limits are unavailable.
+func openCgroups(name string) (cgroupTree, error) {
 	mounts, err := cgroupMounts()
 	if err != nil {
 		return cgroupTree{}, err
 	}
-	errs := []error{errors.New("no memory controller is mounted")}
-	for _, m := range mounts {
-		base := m.dir
-		if parent != "" {
-			base = filepath.Join(m.root, parent)
-		}
-		if m.version == 2 {
-			dir := filepath.Join(base, name)
-			if err := prepareV2(base, dir); err != nil {
-				errs = append(errs, err)
-				continue
-			}
-			return cgroupTree{version: 2, dirs: map[string]string{"": dir}}, nil
+	if slices.ContainsFunc(mounts, func(m cgroupMount) bool { return slices.Contains(m.controllers, "memory") }) {
+		return openV1(mounts, name)
+	}
+	// A later mount at the usual place hides an earlier one.
+	for _, m := range slices.Backward(mounts) {
+		if m.version == 2 && m.root == cgroupDir {
+			return openV2(m, name)
 		}
 	}
+	return cgroupTree{}, errdefs.WithRemedy(errors.New("no memory controller is mounted at "+cgroupDir), enableMemory)
+}
+
+func openV1(mounts []cgroupMount, name string) (cgroupTree, error) {
 	tree := cgroupTree{version: 1, dirs: map[string]string{}}
+	var noMemory error
 	for _, m := range mounts {
-		if m.version != 1 {
-			continue
-		}
-		base := m.dir
-		if parent != "" {
-			base = filepath.Join(m.root, parent)
-		}
 		for _, controller := range m.controllers {
 			if controller == "cpuset" {
 				tree.cpuset = m.dir
 				continue
 			}
-			dir := filepath.Join(base, name)
-			if err := os.MkdirAll(dir, 0o755); err != nil {
-				errs = append(errs, err)
-				continue
+			dir := filepath.Join(m.dir, name)
+			if err := os.MkdirAll(dir, 0o755); err == nil {
+				tree.dirs[controller] = dir
+			} else if controller == "memory" {
+				noMemory = err
 			}
-			tree.dirs[controller] = dir
 		}
 	}
 	if tree.dirs["memory"] == "" {
 		tree.remove()
-		return cgroupTree{}, errors.Join(errs...)
+		return cgroupTree{}, noMemory
 	}
 	return tree, nil
+}
+
+func openV2(m cgroupMount, name string) (cgroupTree, error) {
+	base, err := claimCgroup(m)
+	if err != nil {
+		return cgroupTree{}, err
+	}
+	dir := filepath.Join(base, name)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return cgroupTree{}, err
+	}
+	if err := enableControllers(dir); err != nil {
+		return cgroupTree{}, errors.Join(err, os.Remove(dir))
+	}
+	return cgroupTree{version: 2, dirs: map[string]string{"": dir}}, nil
 }
 
 // cgroupMounts returns the relevant mounted hierarchies.
@@ -148,50 +153,4 @@ func parseCgroupMounts(mountinfo, own string) []cgroupMount {
 		mounts = append(mounts, m)
 	}
 	return mounts
-}
-
-// prepareV2 creates dir under base and enables the controllers. A cgroup that contains
-// processes cannot delegate controllers, so if the daemon is alone in base (a systemd
-// unit with Delegate=yes), it first moves to a sibling of dir.
-func prepareV2(base, dir string) error {
-	has, err := os.ReadFile(filepath.Join(base, "cgroup.controllers"))
-	if err != nil {
-		return err
-	}
-	if !slices.Contains(strings.Fields(string(has)), "memory") {
-		return fmt.Errorf("%s has no memory controller", base)
-	}
-	if err := enableV2(base); errors.Is(err, unix.EBUSY) {
-		procs, _ := os.ReadFile(filepath.Join(base, "cgroup.procs"))
-		if strings.TrimSpace(string(procs)) != strconv.Itoa(os.Getpid()) {
-			return fmt.Errorf("%s contains processes other than this daemon: %w", base, err)
-		}
-		if err := os.MkdirAll(filepath.Join(base, "covey-daemon"), 0o755); err != nil {
-			return err
-		}
-		if err := writeFile(filepath.Join(base, "covey-daemon", "cgroup.procs"), "0"); err != nil {
-			return err
-		}
-		if err := enableV2(base); err != nil {
-			return err
-		}
-	} else if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	return enableV2(dir)
-}
-
-// enableV2 enables the controllers for dir's children. Only memory is required.
-func enableV2(dir string) error {
-	var memory error
-	for _, controller := range v2Controllers {
-		err := writeFile(filepath.Join(dir, "cgroup.subtree_control"), "+"+controller)
-		if err != nil && controller == "memory" {
-			memory = err
-		}
-	}
-	return memory
 }

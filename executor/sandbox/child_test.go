@@ -26,6 +26,7 @@ func childPrograms() map[string]func() {
 		"daemon":    childDaemon,
 		"leaks":     childLeaks,
 		"starved":   shortOfDescriptors,
+		"cgroup":    childCgroup,
 		"describe":  childDescribe,
 		"exit3":     func() { os.Exit(3) },
 		"sleep":     childSleep,

@@ -24,11 +24,6 @@ type Config struct {
 	// system limits what functions write.
 	RunDir string
 
-	// CgroupParent is the parent of the instances' cgroups, relative to each
-	// hierarchy's mount point. The default is the daemon's own cgroup, so that limits
-	// on its service also apply to functions.
-	CgroupParent string
-
 	// UIDBase and UIDCount define the uids for instances when the daemon is root. The
 	// defaults are 620000 and 60000. Each running instance needs its own uid; Start
 	// returns ErrNoUID if they run out. If the range overlaps real users, functions can

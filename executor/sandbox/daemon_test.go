@@ -133,7 +133,7 @@ type leakReport struct {
 	Left                  []string
 }
 
-func measureLeaks(id, dataDir string) leakReport {
+func measureLeaks(tree cgroupTree, dataDir string) leakReport {
 	var r leakReport
 	fds, _ := os.ReadDir("/proc/self/fd")
 	r.Descriptors = len(fds)
@@ -145,8 +145,8 @@ func measureLeaks(id, dataDir string) leakReport {
 		}
 	}
 	r.Namespace, _ = os.Readlink("/proc/self/ns/mnt")
-	for _, m := range must(cgroupMounts()) {
-		found, _ := filepath.Glob(filepath.Join(m.dir, "covey-"+id))
+	for _, dir := range tree.dirs {
+		found, _ := filepath.Glob(dir)
 		r.Cgroups = append(r.Cgroups, found...)
 	}
 	r.Left, _ = filepath.Glob(filepath.Join(dataDir, "*"))
@@ -159,7 +159,7 @@ func childLeaks() {
 	cfg, modes := daemonConfig()
 	// Run once first, so that lazily opened descriptors are in the baseline.
 	must(0, must(newWith(cfg, modes)).Close())
-	before := measureLeaks("", cfg.DataDir)
+	before := measureLeaks(cgroupTree{}, cfg.DataDir)
 	s := must(newWith(cfg, modes))
 	code := must(os.Open("/proc/self/exe"))
 	var wg sync.WaitGroup
@@ -186,8 +186,7 @@ func childLeaks() {
 	wg.Wait()
 	must(0, s.Close())
 	_ = code.Close()
-	id := s.id
-	after := measureLeaks(id, cfg.DataDir)
+	after := measureLeaks(s.tree, cfg.DataDir)
 	printReport([]leakReport{before, after})
 }
 

@@ -5,6 +5,7 @@ package sandbox
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -113,6 +114,8 @@ type Description struct {
 	Features []Feature
 	// Warnings explain missing features and their consequences to an operator.
 	Warnings []string
+	// Remedy is the next step towards the full sandbox. It is empty without Warnings.
+	Remedy string
 }
 
 // Level returns the level of every instance on this machine.
@@ -165,10 +168,41 @@ func (s *Sandbox) describe(failed []error) {
 	if d.Level == LevelNone {
 		s.warn("functions can read every file that the daemon can, including its data directory")
 	}
+	switch {
+	case !s.mode.namespaces && os.Geteuid() != 0:
+		d.Remedy = userNamespaceRemedy(os.DirFS("/proc/sys"))
+	case !s.mode.namespaces:
+		d.Remedy = privilegeRemedy()
+	case d.Remedy == "" && len(d.Warnings) > 0:
+		d.Remedy = "fix the cause and restart the node"
+	}
 	s.log.Info().Stringer("sandbox", d.Level).Str("mode", s.mode.name).Msg("sandbox detected")
 	for _, warning := range d.Warnings {
 		s.log.Warn().Str("reason", warning).Msg("sandbox is weaker than it could be")
 	}
+}
+
+// privilegeRemedy is the remedy if the kernel has denied the daemon something.
+func privilegeRemedy() string {
+	if os.Geteuid() != 0 {
+		return "run covey as root"
+	}
+	return "run the container with --privileged, or remove the restrictions from the node's unit"
+}
+
+// userNamespaceRemedy names the setting that denies an ordinary user namespaces.
+func userNamespaceRemedy(sysctls fs.FS) string {
+	for _, sysctl := range []struct{ name, denies, allows string }{
+		{"user.max_user_namespaces", "0", "15000"},
+		{"kernel.unprivileged_userns_clone", "0", "1"},
+		{"kernel.apparmor_restrict_unprivileged_userns", "1", "0"},
+	} {
+		value, _ := fs.ReadFile(sysctls, strings.ReplaceAll(sysctl.name, ".", "/")) // few kernels have all three
+		if strings.TrimSpace(string(value)) == sysctl.denies {
+			return fmt.Sprintf("run covey as root, or allow user namespaces with `sudo sysctl %s=%s`", sysctl.name, sysctl.allows)
+		}
+	}
+	return "run covey as root (in a container, with --privileged), or allow user namespaces in its AppArmor or seccomp profile"
 }
 
 // detail returns the cgroup version in use.

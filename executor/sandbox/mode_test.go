@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
@@ -162,5 +163,18 @@ func TestSlotsAreNotSharedWhileInUse(t *testing.T) {
 	s.release(0)
 	if slot, err := s.take(); slot != 2 || err != nil {
 		t.Errorf("got %d, %v; the one given back first is the cleanest", slot, err)
+	}
+}
+
+func TestRemedyNamesTheSysctlThatIsSet(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct{ file, value, want string }{
+		{"user/max_user_namespaces", "0\n", "sysctl user.max_user_namespaces=15000"},
+		{"kernel/apparmor_restrict_unprivileged_userns", "1\n", "sysctl kernel.apparmor_restrict_unprivileged_userns=0"},
+		{"kernel/apparmor_restrict_unprivileged_userns", "0\n", "seccomp profile"},
+	} {
+		if got := userNamespaceRemedy(fstest.MapFS{tc.file: {Data: []byte(tc.value)}}); !strings.Contains(got, tc.want) {
+			t.Errorf("%s is %q: %s", tc.file, tc.value, got)
+		}
 	}
 }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Sandbox starts instances with the strongest isolation available. It is safe for
@@ -99,13 +101,15 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 		return nil, errors.Join(err, s.Close())
 	}
 	noCgroups := s.detect(func() (err error) {
-		s.tree, err = openCgroups(cfg.CgroupParent, "covey-"+s.id)
+		s.tree, err = openCgroups("covey-" + s.id)
 		return err
 	})
 	if isShortage(noCgroups) {
 		return nil, errors.Join(fmt.Errorf("create cgroups: %w", noCgroups), s.Close())
 	} else if noCgroups != nil {
-		s.warn("limits on memory, /tmp and $HOME are enforced by polling, not by the kernel: %v", noCgroups)
+		problem, remedy := errdefs.Explain(noCgroups, privilegeRemedy())
+		s.warn("limits on memory, /tmp and $HOME are enforced by polling, not by the kernel: %s", problem)
+		s.description.Remedy = remedy
 	}
 	s.lowersSessions = !cfg.NormalPriority && !s.tree.lowerPriority()
 	if err := s.chooseMode(modes, shim); err != nil {

@@ -152,6 +152,7 @@ func TestTheProductLinksNoTestSupport(t *testing.T) {
 var homes = map[string][]string{
 	"github.com/hashicorp/raft":              {"cluster"},
 	"github.com/hashicorp/memberlist":        {"cluster"},
+	"github.com/godbus/dbus":                 {"executor/sandbox"},
 	"github.com/hashicorp/go-plugin":         {"plugins", "executor", "test/fixtures"},
 	"github.com/spf13/cobra":                 {"cmd/covey/cli", "cmd"},
 	"github.com/knadh/koanf":                 {"cmd/covey/cli"},

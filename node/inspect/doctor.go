@@ -90,7 +90,7 @@ func (in *Inspector) diagnose(ctx context.Context, _ struct{}) ([]wire.Finding, 
 	}
 	weak := in.cfg.Sandbox.Describe().Warnings
 	r.add("sandbox", strings.Join(append([]string{"level " + in.cfg.Sandbox.Level().String()}, weak...), "; "), len(weak) > 0,
-		wire.ResultWarning, "run the node as root, outside a container, with Delegate=yes under systemd")
+		wire.ResultWarning, in.cfg.Sandbox.Describe().Remedy)
 	if problem := in.cfg.Sandbox.NetworkProblem(); problem != "" {
 		result := wire.ResultFailed
 		if in.cfg.Network == clusterpb.NetworkMode_NETWORK_MODE_UNRESTRICTED {
