@@ -34,7 +34,7 @@ func (e Endpoint) Advertised(bound net.Addr) (string, error) {
 	if wantHost != "" {
 		host = wantHost
 	} else if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() {
-		host = machineAddress()
+		return "", fmt.Errorf("advertise %s: it names no host, and Advertise is empty", bound)
 	}
 	return net.JoinHostPort(host, port), nil
 }
@@ -67,27 +67,12 @@ func (e Endpoint) splitAdvertise() (host, port string, err error) {
 	return host, port, nil
 }
 
-// machineAddress returns the local address that peers are most likely to reach. It
-// prefers a private address, then a global one, then loopback.
-func machineAddress() string {
-	found := "127.0.0.1"
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return found
+// WithPortOf completes HOST[:PORT] with the port of another address.
+func WithPortOf(address, other string) string {
+	if portOf(address) != "" {
+		return address
 	}
-	for _, a := range addrs {
-		ipnet, ok := a.(*net.IPNet)
-		if !ok || !ipnet.IP.IsGlobalUnicast() {
-			continue
-		}
-		if ipnet.IP.IsPrivate() && ipnet.IP.To4() != nil {
-			return ipnet.IP.String()
-		}
-		if found == "127.0.0.1" {
-			found = ipnet.IP.String()
-		}
-	}
-	return found
+	return net.JoinHostPort(strings.Trim(address, "[]"), portOf(other))
 }
 
 // tls returns the base TLS configuration of the peer port.

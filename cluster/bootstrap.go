@@ -70,10 +70,7 @@ func bootstrap(cfg Config, view *state.View, ring pki.Keyring) (*InitResult, err
 		return nil, err
 	}
 	defer dir.Close()
-	switch _, err := dir.identity(); {
-	case err == nil && dir.bootstrapping():
-		return nil, fmt.Errorf("%w: %w", ErrExists, ErrUnfinished)
-	case !errors.Is(err, ErrNotInitialized):
+	if _, err := dir.identity(); !errors.Is(err, ErrNotInitialized) {
 		return nil, errors.Join(ErrExists, err)
 	}
 	if err := dir.clearAttempt(); err != nil {

@@ -238,3 +238,36 @@ func TestJoinAfterAnInterruptedInit(t *testing.T) {
 		fleet.AwaitSettled()
 	})
 }
+
+func TestJoinFailsUnlessTheClusterCanDialBack(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 2)
+		voter, standby := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1].Cluster()
+		token, err := voter.CreateJoinToken(t.Context(), time.Hour, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		forwarded := strings.Replace(token, voter.PeerAddress(), standby.PeerAddress(), 1)
+		fleet.CutOneWay(fleet.Nodes()[0], fleet.Nodes()[1])
+		for name, address := range map[string]string{"closed": "127.0.0.1:1", "of another node": voter.PeerAddress(), "filtered": standby.PeerAddress()} {
+			for _, token := range []string{token, forwarded} {
+				cfg := fleet.Empty().Config()
+				cfg.Peer.Advertise = address
+				if err := cluster.Join(t.Context(), cfg, token); !errors.Is(err, cluster.ErrNoDialBack) || !strings.Contains(err.Error(), address) {
+					t.Errorf("port %s: %v, want ErrNoDialBack with the address", name, err)
+				}
+			}
+		}
+		if got := voter.View().MemberCount(); got != 2 {
+			t.Errorf("%d members after the refusals, want 2", got)
+		}
+		if err := cluster.Join(t.Context(), fleet.Empty().Config(), token); err != nil {
+			t.Errorf("the token's only use: %v", err)
+		}
+		fleet.Nodes()[0].Kill()
+		if err := cluster.Join(t.Context(), fleet.Empty().Config(), token); !errors.Is(err, cluster.ErrUnreachable) {
+			t.Errorf("join of a cluster that is down: %v, want ErrUnreachable", err)
+		}
+	})
+}

@@ -75,8 +75,7 @@ type Endpoint struct {
 	// Bind is the address to listen on, host:port; port 0 picks one.
 	Bind string
 	// Advertise is the address that peers dial. A missing or zero port means the bound
-	// port. Empty means the bound host or, for a wildcard bind, one of the machine's
-	// private addresses.
+	// port. Empty means the bound host, which must then not be a wildcard.
 	Advertise string
 }
 
@@ -97,14 +96,19 @@ func (c *Config) listenPeer() (net.Listener, error) {
 	return c.Peer.Listen()
 }
 
+// dial opens a TCP connection to a peer port.
+func (c *Config) dial(ctx context.Context, address string) (net.Conn, error) {
+	if c.Dial != nil {
+		return c.Dial(ctx, address)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
 // dialTLS connects to a peer port without this node's certificate.
 func (c *Config) dialTLS(ctx context.Context, address string, config *tls.Config) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timings.RPC)
 	defer cancel()
-	if c.Dial == nil {
-		return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
-	}
-	raw, err := c.Dial(ctx, address)
+	raw, err := c.dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}

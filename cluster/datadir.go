@@ -55,6 +55,23 @@ type identity struct {
 	Created time.Time       `json:"created"`
 }
 
+// IDIn returns the ID of the cluster that a data directory belongs to. It returns
+// ErrNotInitialized if no Init, Join or Restore has completed there. It takes no lock.
+func IDIn(path string) (state.ClusterID, error) {
+	id, err := (&dataDir{path: path}).identity()
+	return id.Cluster, err
+}
+
+// PeersIn returns the last known peer addresses of the other members. It takes no lock.
+func PeersIn(path string) (addresses []string) {
+	for _, p := range (&dataDir{path: path}).peers() {
+		if p.Peer != "" {
+			addresses = append(addresses, p.Peer)
+		}
+	}
+	return addresses
+}
+
 // openDataDir locks a data directory, creating it if necessary.
 func openDataDir(path string) (*dataDir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {

@@ -34,10 +34,6 @@ var (
 	// ErrExists means that the data directory already holds a node.
 	ErrExists = errors.New("data directory already holds a node")
 
-	// ErrUnfinished is wrapped along with ErrExists if the node never completed its first
-	// start. Open resumes it.
-	ErrUnfinished = errors.New("its first start did not finish")
-
 	// ErrCloned means that another process runs with a copy of this data directory.
 	ErrCloned = errors.New("data directory was cloned")
 
@@ -53,6 +49,10 @@ var (
 
 	// ErrBadCredential means that a join token is unknown, expired or used up.
 	ErrBadCredential = errors.New("join token was rejected")
+
+	// ErrNoDialBack means that a join was refused because of a firewall or a wrong advertised
+	// address. The token was not used.
+	ErrNoDialBack = errors.New("the cluster cannot connect to this machine")
 
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("cluster is closed")
@@ -83,6 +83,7 @@ func errorCodec() rpcerr.Codec {
 		{Reason: "REMOVED", Code: codes.PermissionDenied, Err: ErrRemoved},
 		{Reason: "NOT_HERE", Code: codes.FailedPrecondition, Err: ErrTryAnother},
 		{Reason: "BAD_CREDENTIAL", Code: codes.Unauthenticated, Err: ErrBadCredential},
+		{Reason: "NO_DIAL_BACK", Code: codes.FailedPrecondition, Err: ErrNoDialBack},
 		{Reason: "DENIED", Code: codes.PermissionDenied, Err: ErrDenied},
 		{Reason: "NO_LEADER", Code: codes.Unavailable, Err: ErrNoLeader},
 		{Reason: "TOO_LARGE", Code: codes.InvalidArgument, Err: errdefs.ErrTooLarge},

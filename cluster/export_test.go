@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"net"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
@@ -18,7 +19,7 @@ func JoinAs(ctx context.Context, cfg Config, text string, id state.NodeID) error
 	if err != nil {
 		return err
 	}
-	req, err := joinRequest(cfg, token, key)
+	req, err := joinRequest(cfg, token, key, &net.TCPAddr{IP: net.IPv6loopback, Port: 1})
 	if err != nil {
 		return err
 	}

@@ -197,6 +197,13 @@ func (m *fsm) advance(index state.Index) {
 	m.changed = make(chan struct{})
 }
 
+// sync makes the local copy durable.
+func (m *fsm) sync() {
+	m.apply.Lock()
+	defer m.apply.Unlock()
+	m.copy.sync()
+}
+
 // Close flushes and closes the local copy.
 func (m *fsm) Close() error {
 	m.apply.Lock()

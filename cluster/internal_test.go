@@ -155,10 +155,8 @@ func TestOutcomeOfAFailedProposal(t *testing.T) {
 
 func TestAdvertisedAddress(t *testing.T) {
 	t.Parallel()
-	machine := machineAddress()
 	tests := []struct{ bind, advertise, bound, want string }{
 		{"127.0.0.1:0", "", "127.0.0.1:4242", "127.0.0.1:4242"},
-		{":7071", "", "[::]:7071", net.JoinHostPort(machine, "7071")},
 		{":7071", "node-a", "[::]:7071", "node-a:7071"},
 		{":7071", "node-a:0", "[::]:7071", "node-a:7071"},
 		{":7071", "1.2.3.4:99", "[::]:7071", "1.2.3.4:99"},
@@ -174,6 +172,9 @@ func TestAdvertisedAddress(t *testing.T) {
 	}
 	if _, err := (Endpoint{Advertise: "a:b:c:d"}).Advertised(&net.TCPAddr{}); err == nil {
 		t.Error("nonsense is advertised")
+	}
+	if got, err := (Endpoint{}).Advertised(&net.TCPAddr{Port: 7071}); err == nil {
+		t.Errorf("a wildcard is advertised as %s", got)
 	}
 }
 

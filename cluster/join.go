@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
@@ -21,9 +22,13 @@ import (
 // joiningFile holds the key of a node that is not a member yet.
 const joiningFile = "joining.key"
 
+// joinPatience is how long a machine keeps trying to reach a cluster. It then fails with the
+// reason, which whatever waits for its start would otherwise never see.
+const joinPatience = time.Minute
+
 // Join creates the data directory of a new member of the token's cluster. It retries
-// the token's addresses until one responds or ctx is done, and never bootstraps a
-// cluster.
+// the token's addresses for about a minute, and never bootstraps a cluster. Meanwhile it
+// binds the peer port, and returns ErrNoDialBack if the voters cannot connect to that.
 //
 // If the directory already belongs to that cluster, Join does nothing. It returns
 // ErrForeign if the directory belongs to another cluster, and ErrBadCredential if the
@@ -60,18 +65,29 @@ func join(ctx context.Context, cfg Config, text string) error {
 	if err != nil {
 		return err
 	}
-	req, err := joinRequest(cfg, token, key)
+	l, err := cfg.listenPeer()
 	if err != nil {
-		return err
+		return fmt.Errorf("bind peer port: %w", err)
 	}
+	req, err := joinRequest(cfg, token, key, l.Addr())
+	if err != nil {
+		return errors.Join(err, l.Close())
+	}
+	defer answerDialBacks(l, req.GetMember().GetId())()
 	delay := backoff.New(cfg.Timings.Retry, cfg.Timings.RetryMax)
-	for {
+	for start := time.Now(); ; {
 		res, err := tryJoin(ctx, cfg, token, req)
 		if err == nil {
 			return dir.completeJoin(cfg, token, key, req, res)
 		}
 		if errors.Is(err, ErrBadCredential) || errors.Is(err, ErrForeign) || errors.Is(err, ErrRemoved) {
 			return err
+		}
+		switch waited := time.Since(start); {
+		case errors.Is(err, ErrNoDialBack) && waited > cfg.Timings.Propose: // a single dial can fail by chance
+			return fmt.Errorf("%w; open that port in the firewall, or set advertise to an address that the other nodes reach", err)
+		case waited > joinPatience:
+			return fmt.Errorf("%w; check that the cluster has a quorum, that its peer port is open, and that it advertises addresses that this machine reaches", err)
 		}
 		cfg.Logger.Warn().Err(err).Msg("failed to join cluster, retrying")
 		if !delay.Wait(ctx) {
@@ -105,7 +121,7 @@ func (d *dataDir) joiningKey() (*ecdsa.PrivateKey, error) {
 	return key, fsync.WriteFile(path, der)
 }
 
-func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey) (*clusterpb.JoinRequest, error) {
+func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, bound net.Addr) (*clusterpb.JoinRequest, error) {
 	node, err := pki.DeriveNodeID(&key.PublicKey)
 	if err != nil {
 		return nil, err
@@ -114,12 +130,9 @@ func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey) (*clust
 	if err != nil {
 		return nil, err
 	}
-	peer, err := cfg.Peer.advertisedUnbound()
+	peer, err := cfg.Peer.Advertised(bound)
 	if err != nil {
 		return nil, err
-	}
-	if portOf(peer) == "0" {
-		peer = "" // The node reports it after binding the port.
 	}
 	return &clusterpb.JoinRequest{
 		TokenId: string(token.ID), Secret: token.Secret, Csr: csr,

@@ -40,7 +40,7 @@ const (
 // leader knows which entries are committed, and a node must serve reads without a
 // leader.
 //
-// The copy is best effort, so failures are only logged. The journal is not fsynced: it
+// The copy is best effort, so failures are only logged. Appends are not fsynced: the journal
 // survives a process crash but may lose recent commands in a power failure.
 //
 // All methods require the fsm's apply lock.
@@ -281,6 +281,16 @@ func (c *localState) fail(err error) {
 		c.journal = nil
 	}
 	c.retry = time.Now().Add(copyRetry)
+}
+
+// sync makes the commands so far survive a power failure.
+func (c *localState) sync() {
+	if c.journal == nil {
+		return
+	}
+	if err := errors.Join(c.journal.Sync(), fsync.SyncDir(c.dir)); err != nil {
+		c.fail(err)
+	}
 }
 
 // Close syncs and closes the copy. Later commands are not written. It is idempotent.

@@ -101,7 +101,10 @@ func (c *Cluster) watchState(ctx context.Context) error {
 			return fmt.Errorf("node %s: %w", c.id.ID, ErrRemoved)
 		}
 		if view.Member(c.id.ID) != nil {
-			c.readyOnce.Do(func() { close(c.ready) })
+			c.readyOnce.Do(func() {
+				c.fsm.sync() // a node that has served once can do so after a power cut, without a quorum
+				close(c.ready)
+			})
 		}
 		c.conns.keep(func(node state.NodeID) bool { return !view.Removed(node) })
 		c.Authority() // follows a rotation

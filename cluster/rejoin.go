@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 
@@ -29,9 +28,8 @@ func rejoin(ctx context.Context, cfg Config, member string) error {
 	want, address, ok := strings.Cut(member, "@")
 	if !ok {
 		return errors.New("want ID@HOST[:PORT], with the ID and peer address of a running node; see `covey nodes -o json`")
-	} else if portOf(address) == "" {
-		address = net.JoinHostPort(strings.Trim(address, "[]"), portOf(cfg.Peer.Bind))
 	}
+	address = WithPortOf(address, cfg.Peer.Bind)
 	dir, err := openDataDir(cfg.DataDir)
 	if err != nil {
 		return err

@@ -43,7 +43,8 @@ func (c *Cluster) sign(ctx context.Context, req *clusterpb.SignRequest) (*cluste
 
 // askAnother reports whether another voter might succeed after err.
 func askAnother(err error) bool {
-	return !errors.Is(err, ErrBadCredential) && !errors.Is(err, ErrRemoved) && !errors.Is(err, ErrDenied)
+	refused := errors.Is(err, ErrBadCredential) || errors.Is(err, ErrRemoved) || errors.Is(err, ErrDenied)
+	return !refused && !errors.Is(err, ErrNoDialBack)
 }
 
 // signers returns the other voters, the leader first.
@@ -97,6 +98,13 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]b
 			c.cfg.OnBadJoin(req.GetMember())
 		}
 		return nil, fmt.Errorf("join: unknown token: %w", ErrBadCredential)
+	}
+	// Dial before the token is used up, and never for a token that the state is about to refuse.
+	if token.Admits(node) && !token.Expired(c.clock.Now()) {
+		if err := c.dialBack(ctx, req.GetMember()); err != nil {
+			c.log.Warn().Err(err).Str("peer", string(node)).Msg("refused a join")
+			return nil, err
+		}
 	}
 	ctx = WithActor(ctx, func() *clusterpb.Actor { return &clusterpb.Actor{Id: string(token.ID)} })
 	for _, command := range []*clusterpb.Command{

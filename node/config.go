@@ -18,6 +18,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/advertise"
 	"github.com/covey-dev/covey/cluster/blob/clusterstore"
 	"github.com/covey-dev/covey/cluster/blob/s3store"
 	"github.com/covey-dev/covey/cluster/state"
@@ -60,14 +61,14 @@ type Config struct {
 	// empty host means all interfaces; port 0 lets the system choose.
 	API, Peer, Gossip string
 	// Advertise is the host, without a port, at which peers and clients reach this
-	// node. It defaults to the listen host or, if that is all interfaces, to the first
-	// private address.
+	// node. It defaults to the listen host or, if that is all interfaces, to the choice of
+	// package advertise, which is kept in host.
 	Advertise string
+	host      advertise.Host
 
-	// Init creates a new cluster. It fails if DataDir already holds a node.
+	// Init creates a new cluster. Like Join, it is ignored if DataDir already holds a node.
 	Init bool
-	// Join is a join token, needed only on the first start. It fails if DataDir belongs
-	// to another cluster.
+	// Join is a join token, or @FILE for a file that holds one.
 	Join string
 	// Rejoin is ID@HOST[:PORT] of a running member, for a node that knows none of the current voters.
 	Rejoin string
@@ -251,8 +252,8 @@ func (c *Config) Validate() error {
 	if _, _, err := net.SplitHostPort(c.Advertise); err == nil {
 		bad("advertise", "%q must be a host without a port", c.Advertise)
 	}
-	if c.Init && c.Join+c.Rejoin != "" {
-		bad("init", "cannot be given together with join or rejoin: a node either creates a cluster or joins one")
+	if c.Init && c.Join != "" {
+		bad("init", "cannot be given together with join: a node either creates a cluster or joins one")
 	}
 	if (c.TLSCert == "") != (c.TLSKey == "") {
 		bad("tls-cert", "must be given together with tls-key")
@@ -321,8 +322,7 @@ func (c *Config) Validate() error {
 func (c *Config) forCluster() cluster.Config {
 	out := cluster.DefaultConfig()
 	out.DataDir, out.Name, out.Logger = c.DataDir, c.Name, c.Logger
-	out.Peer = cluster.Endpoint{Bind: c.Peer, Advertise: c.Advertise}
-	out.Gossip = cluster.Endpoint{Bind: c.Gossip, Advertise: c.Advertise}
+	out.Peer, out.Gossip = c.endpoint(c.Peer), c.endpoint(c.Gossip)
 	return out
 }
 

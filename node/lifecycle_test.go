@@ -145,7 +145,7 @@ func TestStartThatFailsLeavesNothing(t *testing.T) {
 }
 
 // TestDirectoryHasOneNodeAtATime starts a second node on the directory of one that
-// runs, and a cluster in the directory of another.
+// runs, and then restarts that one with Init.
 func TestDirectoryHasOneNodeAtATime(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 1)
@@ -159,12 +159,12 @@ func TestDirectoryHasOneNodeAtATime(t *testing.T) {
 		}
 	}
 	c.Nodes[0].Stop()
-	cfg.Init = true
-	if n, err := node.Start(t.Context(), cfg); err == nil {
+	id := c.Nodes[0].Cluster().ClusterID()
+	c.Nodes[0].Config.Init = true
+	c.Nodes[0].Start()
+	if c.Nodes[0].Cluster().ClusterID() != id {
 		t.Error("a second cluster was founded in the directory")
-		_ = n.Close()
 	}
-	c.Nodes[0].Start() // unharmed
 	if token, err := node.ReadAdminToken(cfg.DataDir); err != nil || token != c.Token {
 		t.Errorf("the admin token changed: %v", err)
 	}

@@ -147,7 +147,7 @@ func (n *Node) onClose(name string, do func() error) {
 }
 
 // Start creates, joins or resumes a cluster, and opens all parts of the node. Joining
-// blocks until a member responds or ctx is done. The node serves nothing until Run. The
+// blocks for up to about a minute. The node serves nothing until Run. The
 // caller must run or close it.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
@@ -167,6 +167,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		changed: make(chan struct{}, 1), ready: make(chan struct{}),
 	}
 	for _, open := range []func(context.Context) error{
+		n.checkDataDir,
 		n.testFirstBlobStore, n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
 		n.openPlanner, n.openOTLP, n.openAudit, n.openGuard, n.openKeys, n.openHistory,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
@@ -196,6 +197,9 @@ func (n *Node) Close() error {
 
 // APIAddr returns the listen address of the HTTP API.
 func (n *Node) APIAddr() net.Addr { return n.listener.Addr() }
+
+// Ready returns a channel that is closed once Run serves requests. That needs no quorum.
+func (n *Node) Ready() <-chan struct{} { return n.ready }
 
 // Cluster returns this node's cluster membership.
 func (n *Node) Cluster() *cluster.Cluster { return n.cluster }
@@ -298,12 +302,8 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	if n.cfg.Fast {
 		c.Timings = cluster.FastTimings()
 	}
-	host, port, err := net.SplitHostPort(n.listener.Addr().String())
-	if err != nil {
-		return c, fmt.Errorf("api address: %w", err)
-	}
-	api := cluster.Endpoint{Bind: net.JoinHostPort(host, port), Advertise: n.cfg.Advertise}
-	if c.APIAdvertise, err = api.Advertised(n.listener.Addr()); err != nil {
+	var err error
+	if c.APIAdvertise, err = n.apiAddress(); err != nil {
 		return c, fmt.Errorf("api address: %w", err)
 	}
 	c.Info = cluster.NodeInfo{
@@ -330,45 +330,6 @@ func (n *Node) memory() int64 {
 		return n.cfg.Memory
 	}
 	return executor.DefaultConfig().Memory
-}
-
-func (n *Node) openCluster(ctx context.Context) error {
-	cfg, err := n.clusterConfig()
-	if err != nil {
-		return err
-	}
-	switch {
-	case n.cfg.Init:
-		cfg.AdminToken = adminTokenFor(cfg.DataDir)
-		switch _, err := cluster.Init(ctx, cfg); {
-		case errors.Is(err, cluster.ErrUnfinished): // Open finishes it, with the same admin token
-		case errors.Is(err, cluster.ErrExists):
-			return fmt.Errorf("%w; to resume the node in %s, start it without --init", err, cfg.DataDir)
-		case err != nil:
-			return err
-		}
-		if n.AdminToken, err = ReadAdminToken(cfg.DataDir); err != nil {
-			return err
-		}
-	case n.cfg.Rejoin != "":
-		if err := cluster.Rejoin(ctx, cfg, n.cfg.Rejoin); err != nil {
-			return err
-		}
-	case n.cfg.Join != "":
-		if err := cluster.Join(ctx, cfg, n.cfg.Join); err != nil {
-			return err
-		}
-	}
-	if n.cluster, err = cluster.Open(cfg); err != nil {
-		if errors.Is(err, cluster.ErrNotInitialized) {
-			return fmt.Errorf("%w: create a cluster with --init, or join one with --join TOKEN", err)
-		}
-		return err
-	}
-	n.onClose("cluster", n.cluster.Close)
-	n.cfg.Clock = n.cluster.Clock() // all later components use the time that the voters agree on
-	n.log = n.log.With().Str("node", string(n.cluster.ID())).Logger()
-	return nil
 }
 
 func (n *Node) openPlanner(context.Context) (err error) {

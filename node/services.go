@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/blob/clusterstore"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/publish"
@@ -49,7 +48,7 @@ type services struct {
 
 // openInterceptor prepares the AWS endpoint that functions see.
 func (n *Node) openInterceptor(context.Context) error {
-	address, err := cluster.Endpoint{Bind: n.listener.Addr().String(), Advertise: n.cfg.Advertise}.Advertised(n.listener.Addr())
+	address, err := n.apiAddress()
 	if err != nil {
 		return fmt.Errorf("api address: %w", err)
 	}

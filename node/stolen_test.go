@@ -259,7 +259,7 @@ func TestStolenVoterIsLockedOut(t *testing.T) {
 	early := c.JoinToken()
 	updated, chain := rotateUnderLoad(th, c, rest, func() {
 		cfg := cluster.DefaultConfig()
-		cfg.DataDir = t.TempDir()
+		cfg.DataDir, cfg.Peer.Bind = t.TempDir(), loopback.Address(t)
 		th.must(nil, cluster.Join(t.Context(), cfg, early)) // but it never starts
 		if _, err := admin.RotateCA(t.Context(), wire.CARotationRequest{Finish: true}); !errors.Is(err, client.ErrConflict) {
 			t.Errorf("finish while a node is down: %v", err)

@@ -38,6 +38,11 @@ type Token struct {
 	Sealed []byte
 }
 
+// Admits reports whether a join token has a use left for node. It ignores the expiry.
+func (k *Token) Admits(node NodeID) bool {
+	return k.Uses == 0 || len(k.UsedBy) < k.Uses || slices.Contains(k.UsedBy, node)
+}
+
 // Expired reports whether the token has expired at t.
 func (k *Token) Expired(t time.Time) bool { return !k.Expires.IsZero() && !t.Before(k.Expires) }
 
@@ -145,7 +150,7 @@ func (tx txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token expired at %s", k.Expires.Format("2006-01-02 15:04:05Z"))
 	case slices.Contains(k.UsedBy, node):
 		return nil
-	case k.Uses > 0 && len(k.UsedBy) >= k.Uses:
+	case !k.Admits(node):
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token has reached its limit of %d uses; create another with `covey token create --kind join --uses N`", k.Uses)
 	}
 	used := *k

@@ -121,6 +121,18 @@ func (m *machine) join(token string) error {
 	return m.launchLocked("--join", token)
 }
 
+// exited reports whether the latest daemon has ended.
+func (m *machine) exited() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	select {
+	case <-m.gone:
+		return true
+	default:
+		return false
+	}
+}
+
 // joined ends a replacement.
 func (m *machine) joined() error {
 	m.mu.Lock()

@@ -108,8 +108,8 @@ func (c *cluster) replace(m *machine) {
 			return err
 		}
 		for ; c.ready(m) != nil; wait(ctx, 200*time.Millisecond) {
-			if ctx.Err() != nil {
-				return c.ready(m)
+			if ctx.Err() != nil || m.exited() { // a join fails across a partition
+				return errors.Join(errors.New("the node did not become ready"), c.ready(m))
 			}
 		}
 		return m.joined()

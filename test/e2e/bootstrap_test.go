@@ -70,10 +70,10 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	a, b := newCluster(t, 1), newCluster(t, 1)
 	foreign, before := b.nodes[0], b.id(b.nodes[0])
 	foreign.stop()
-	if text := foreign.refuses("--join", a.joinToken()); !strings.Contains(text, "cluster") {
-		t.Errorf("it does not say why it ended: %s", text)
+	foreign.start("--join", a.joinToken()) // unharmed, in its own cluster
+	if log := string(tail(foreign.log, 1<<20)); !strings.Contains(log, "ignoring the join token of another cluster") {
+		t.Error("it does not say that it has not joined")
 	}
-	foreign.start() // unharmed, in its own cluster
 	s, err := b.status(foreign)
 	if err != nil || s.Node != before || s.ClusterID == mustStatus(t, a).ClusterID {
 		t.Errorf("after the refusal: %+v, %v", s, err)
@@ -81,9 +81,6 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	if nodes, err := a.list(a.nodes[0]); err != nil || len(nodes) != 1 {
 		t.Errorf("the other cluster has %d nodes, %v", len(nodes), err)
 	}
-	// A second bootstrap in the same directory is also refused.
-	foreign.stop()
-	foreign.refuses("--init")
 }
 
 func mustStatus(t *testing.T, c *cluster) *wire.Status {

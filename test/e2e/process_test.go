@@ -26,7 +26,8 @@ type node struct {
 	name string
 	bin  string // the daemon's program
 	dir  string
-	log  string // daemon output across all restarts
+	log  string   // daemon output across all restarts
+	env  []string // additional variables of the daemon
 
 	// The addresses to listen on; move changes them.
 	api, peer, gossip string
@@ -125,7 +126,7 @@ func (n *node) launch(flags ...string) *process {
 		args = append(args, "--runtimes", "plugin")
 	}
 	cmd := exec.Command(n.bin, args...)
-	cmd.Env = environment()
+	cmd.Env = append(environment(), n.env...)
 	cmd.Stdout, cmd.Stderr = n.outputs, n.outputs
 	// Linux divides the processors among sessions and cgroups first. In the test's session, all
 	// daemons together would get only as much as the functions of one.

@@ -47,6 +47,9 @@ func Run(ctx context.Context, env Env, args []string) int {
 		explainFailure(env.Stderr, err)
 		if code == ExitUsage {
 			_, _ = fmt.Fprintf(env.Stderr, "Try '%s --help'.\n", cmd.CommandPath())
+			if cmd.CommandPath() == "covey start" && sess.config != "" {
+				return ExitNoRestart // the unit must restart after ExitUsage, because a panic has that code too
+			}
 		}
 		return code
 	}

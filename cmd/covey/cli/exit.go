@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/advertise"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/node/client"
@@ -38,8 +39,9 @@ const (
 	ExitTimeout = 7
 	// ExitFunction means that the function failed, not Covey.
 	ExitFunction = 8
-	// ExitDeleted means that the node was deleted from its cluster. The systemd unit does not restart it.
-	ExitDeleted = 78
+	// ExitNoRestart means that a node cannot run until an operator acts, for example because it was
+	// deleted or its settings are wrong. The systemd unit does not restart it.
+	ExitNoRestart = 78
 	// ExitInterrupted means that a signal stopped the command.
 	ExitInterrupted = 130
 )
@@ -50,7 +52,7 @@ const exitHelp = `Exit codes:
     1 failure         6 unavailable: no node, quorum or capacity
     2 usage error     7 timeout
     3 not found       8 the function failed
-    4 access denied   78 this node was deleted
+    4 access denied   78 restarting this node will not help
                       130 interrupted`
 
 // usageError is a mistake in the command line.
@@ -79,7 +81,11 @@ func exitCode(ctx context.Context, err error) int {
 		err  error
 		code int
 	}{
-		{cluster.ErrRemoved, ExitDeleted},
+		{cluster.ErrRemoved, ExitNoRestart},
+		{cluster.ErrNotInitialized, ExitNoRestart},
+		{cluster.ErrBadCredential, ExitNoRestart},
+		{cluster.ErrForeign, ExitNoRestart},
+		{advertise.ErrAmbiguous, ExitNoRestart},
 		{client.ErrFunction, ExitFunction},
 		{client.ErrNotFound, ExitNotFound},
 		{client.ErrDenied, ExitDenied},
@@ -107,7 +113,7 @@ func explainFailure(w io.Writer, err error) {
 	}
 	if errors.Is(err, cluster.ErrRemoved) {
 		fmt.Fprintln(w, "This node was deleted with 'covey node delete' or 'covey recover', and its ID can never rejoin. The machine can be\n"+
-			"switched off. To use it again, move its data directory aside and run 'covey start --join TOKEN'.")
+			"switched off. To use it again, move its data directory aside and start it with a new join token, and without init.")
 		return
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {

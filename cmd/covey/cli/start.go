@@ -53,7 +53,7 @@ func (d *daemon) identityFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.cfg.Name, "name", d.cfg.Name, "name of the node")
 	f.StringVar(&d.cfg.Peer, "peer", d.cfg.Peer, "HOST:PORT to listen on for other nodes")
 	f.StringVar(&d.cfg.Gossip, "gossip", d.cfg.Gossip, "HOST:PORT to listen on for gossip, over TCP and UDP")
-	f.StringVar(&d.cfg.Advertise, "advertise", d.cfg.Advertise, "host name or IP address at which other nodes reach this one")
+	f.StringVar(&d.cfg.Advertise, "advertise", d.cfg.Advertise, "host name or IP address at which other nodes reach this one (default the last one, or that of the route to them)")
 	for _, name := range []string{"name", "peer", "gossip", "advertise"} {
 		configurable(f, name)
 	}
@@ -183,8 +183,9 @@ func startCommand(sess *session) *cobra.Command {
 		Long: `Run a node. On SIGINT or SIGTERM it drains and stops; a second signal stops it at once.
 
 With --init, it creates a cluster, writes admin.token to the data directory and prints
-the command for other machines to join. With --join, it joins a cluster. With neither,
-it resumes from its data directory.
+the command for other machines to join. With --join, it joins a cluster. Both count only
+while the data directory is empty. After that the node resumes from it, so the same settings
+work at every boot.
 
 The API port serves TLS, with a certificate from the cluster's CA unless you pass --tls-cert.
 It serves plain HTTP too, but accepts credentials that way only from this machine.
@@ -211,8 +212,9 @@ when the node joins. Later, use "covey node update".`,
 		},
 	}
 	d.flags(cmd.Flags())
-	cmd.Flags().BoolVar(&d.cfg.Init, "init", false, "create a new cluster")
-	cmd.Flags().StringVar(&d.cfg.Join, "join", "", "token for joining an existing cluster (or @FILE)")
+	cmd.Flags().BoolVar(&d.cfg.Init, "init", false, "create a new cluster, if the data directory is empty")
+	configurable(cmd.Flags(), "init")
+	cmd.Flags().StringVar(&d.cfg.Join, "join", "", "token for joining an existing cluster (or @FILE), if the data directory is empty")
 	configurable(cmd.Flags(), "join")
 	cmd.Flags().StringSliceVar(&d.cfg.Seeds, "seed", nil, "gossip address of another node, for when all addresses have changed (`HOST[:PORT]`, repeatable)")
 	configurable(cmd.Flags(), "seed")
@@ -222,13 +224,6 @@ when the node joins. Later, use "covey node update".`,
 
 // runNode runs a node until ctx is done.
 func runNode(ctx context.Context, sess *session, cfg node.Config) error {
-	if path, ok := strings.CutPrefix(cfg.Join, "@"); ok {
-		raw, err := os.ReadFile(path)
-		if err != nil {
-			return usagef("--join: %w", err)
-		}
-		cfg.Join = strings.TrimSpace(string(raw))
-	}
 	for _, address := range []*string{&cfg.API, &cfg.Peer, &cfg.Gossip, &cfg.HTTP, &cfg.HTTPS} {
 		// Go probes for dual-stack sockets with 127.0.0.1, and without it binds IPv4 only.
 		if strings.HasPrefix(*address, ":") && ipv6Only() {
@@ -301,7 +296,7 @@ func writeAddress(cfg node.Config, addr net.Addr) error {
 // announce prints the next steps once the node is ready.
 func announce(ctx context.Context, sess *session, cfg node.Config, n *node.Node) {
 	select {
-	case <-n.Cluster().Ready():
+	case <-n.Ready():
 	case <-ctx.Done():
 		return
 	}
@@ -324,10 +319,22 @@ func announce(ctx context.Context, sess *session, cfg node.Config, n *node.Node)
 		fmt.Fprintf(sess.env.Stdout, "export COVEY_ADDR=%s://%s\nexport COVEY_TOKEN=%s\n", scheme, sess.localAddress(), token)
 		return
 	}
-	if !cfg.Init {
-		return
+	sess.say("other nodes reach it at %s (to change that, set advertise)", n.Cluster().PeerAddress())
+	created := n.AdminToken != ""
+	if created {
+		sess.say("created a new cluster; admin token: %s", filepath.Join(cfg.DataDir, node.AdminTokenFile))
 	}
-	sess.say("admin token: %s", filepath.Join(cfg.DataDir, node.AdminTokenFile))
+	switch {
+	case isService(sess): // the journal must not hold a token
+		notifyReady(ctx, sess, n)
+	case created:
+		printJoinCommand(ctx, sess, n)
+	case n.Cluster().View().MemberCount() == 1:
+		sess.say("to add a machine, run covey token create --kind join")
+	}
+}
+
+func printJoinCommand(ctx context.Context, sess *session, n *node.Node) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	token, err := n.Cluster().CreateJoinToken(ctx, joinTTL, joinUses)

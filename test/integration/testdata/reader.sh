@@ -4,7 +4,23 @@ ip link set lo up
 exec 9>&1
 trap 'tail -n 10 "$SCRATCH"/*.log | cut -c -300 >&9; stop' EXIT
 
-sudo() { "$@"; } # the test is already root
+unit=$PWD/../../scripts/packaging/covey.service
+
+# The test is already root. Each machine has its own /etc/covey.
+sudo() { "${@/#\/etc\/covey\//$SCRATCH/etc-${COVEY_NAME:-}-}"; }
+
+# systemctl enable --now covey runs the unit's command, and waits until the node serves.
+systemctl() {
+	[ "$*" = 'enable --now covey' ]
+	sudo background $(sed -n 's/^ExecStart=//p' "$unit")
+	printed 'is ready'
+}
+
+# cloud_init FILE carries out the write_files and runcmd of a cloud-config.
+cloud_init() {
+	sed -n "s/JOIN_TOKEN/$JOIN_TOKEN/; s/^      //p" "$1" | sudo tee "$(sed -n 's/^  - path: //p' "$1")"
+	eval "$(sed -n '/^runcmd:/,$s/^  - //p' "$1")"
+}
 
 # background COMMAND... starts a command that keeps running.
 background() {
