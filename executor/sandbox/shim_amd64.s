@@ -11,6 +11,13 @@
 
 // func shim()
 TEXT ·shim(SB), NOSPLIT|NOFRAME, $0
+	// A huge page would cost each instance 2 MiB: madvise(BASE, SIZE, MADV_NOHUGEPAGE).
+	MOVL $28, AX
+	MOVQ BASE, DI
+	MOVQ SIZE, SI
+	MOVL $15, DX
+	SYSCALL
+
 	// The script is on descriptor 0: read(0, BASE, SIZE).
 	XORL AX, AX
 	XORL DI, DI

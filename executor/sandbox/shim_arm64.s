@@ -11,6 +11,13 @@
 
 // func shim()
 TEXT ·shim(SB), NOSPLIT|NOFRAME, $0
+	// A huge page would cost each instance 2 MiB: madvise(BASE, SIZE, MADV_NOHUGEPAGE).
+	MOVD $233, R8
+	MOVD BASE, R0
+	MOVD SIZE, R1
+	MOVD $15, R2
+	SVC
+
 	// The script is on descriptor 0: read(0, BASE, SIZE).
 	MOVD $63, R8
 	MOVD $0, R0
