@@ -47,7 +47,7 @@ func tooManyQueued(spec *Spec) error {
 func (e *Executor) noMemory(n int64) error {
 	return plugins.WithMessage(ErrNoCapacity, fmt.Sprintf(
 		"no memory for another instance: it needs %v, and %d of the node's %d MiB are in use; lower --memory or add nodes",
-		setting.Bytes((n+1<<20-1)>>20<<20), e.memory.inUse()>>20, e.memory.budget>>20))
+		setting.Bytes((n+1<<20-1)>>20<<20), e.memory.expected()>>20, e.memory.budget>>20))
 }
 
 // timeoutError returns the plugins.ErrTimeout of a call that was allowed to run for limit.

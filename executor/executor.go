@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"runtime"
 	"slices"
 	"strconv"
@@ -18,6 +19,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/startlimit"
 	"github.com/covey-dev/covey/internal/wake"
@@ -84,13 +87,15 @@ func New(cfg Config) (*Executor, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("executor configuration: %w", err)
 	}
+	var e *Executor
 	pool, err := runtimes.New(runtimes.Config{
 		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, MaxCode: cfg.MaxCode, Logger: cfg.Logger,
+		Charge: func(p *sandbox.Process) { e.chargeHelper(p) },
 	})
 	if err != nil {
 		return nil, err
 	}
-	e, err := newExecutor(cfg, cfg.Sandbox, &processLauncher{
+	e, err = newExecutor(cfg, cfg.Sandbox, &processLauncher{
 		sandbox: cfg.Sandbox, code: cfg.Code, hosts: pool, host: cfg.Host, attach: cfg.Attach, maxBody: cfg.MaxBody, budget: cfg.Budget,
 		health: defaultHealth(), log: cfg.Logger,
 	})
@@ -115,7 +120,7 @@ func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error
 		machine:     machine,
 		logs:        logs,
 		log:         cfg.Logger.With().Str("component", "executor").Logger(),
-		memory:      &memoryBudget{budget: cfg.Memory, apps: map[string]int{}},
+		memory:      &memoryBudget{budget: cfg.Memory, safe: budget.Memory(os.DirFS("/")) / 100 * 85, apps: map[string]int{}},
 		startSlots:  startLimiter{limit: startlimit.NewLimit(cfg.Starts)},
 		boot:        bootID(),
 		cancelGrace: cancelGrace,
@@ -409,7 +414,7 @@ func (e *Executor) Drain(ctx context.Context) error {
 		p.shutdown(ErrDraining)
 	}
 	// An instance releases its memory only after it is fully cleaned up.
-	gone := func() bool { return e.memory.inUse() == 0 }
+	gone := func() bool { return e.memory.count() == 0 }
 	if err != nil {
 		return fmt.Errorf("drain executor: %w", err)
 	}

@@ -341,7 +341,7 @@ func (r *rig) stop(t testing.TB) {
 	if n := r.l.living(); n != 0 {
 		t.Errorf("%d instances outlived Run", n)
 	}
-	if n := r.memory.inUse(); n != 0 {
+	if n := r.memory.expected(); n != 0 {
 		t.Errorf("%d bytes are still reserved after Run", n)
 	}
 	for _, p := range *r.pools.Load() {

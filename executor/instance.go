@@ -134,17 +134,15 @@ type instance struct {
 	dead   chan struct{} // closed when cleanup is complete
 	exit   *Exit         // set before dead is closed; nil if the process never ran
 
-	forks      bool          // runs its calls in workers; set before the instance is ready
-	workers    atomic.Int32  // the most that it has had; written under pool.mu
-	woken      chan struct{} // tells the supervisor that a dormant instance has a call
-	charged    atomic.Int64  // bytes of the memory budget; once it is ready, written under p.mu
-	overMemory atomic.Bool   // killed by watchMemory
-	probing    atomic.Bool   // see replaceIfHung
-	pressed    atomic.Bool   // killed by killForPressure
-	polled     atomic.Int64  // watchMemory's latest reading
-	cpuRate    atomic.Int64  // millionths of a CPU between the latest samples
-	lastBegun  atomic.Int64  // when the latest call began, as a time.Duration since readyAt
-	peak       atomic.Int64  // highest memory reading
+	forks     bool          // runs its calls in workers; set before the instance is ready
+	workers   atomic.Int32  // the most that it has had; written under pool.mu
+	woken     chan struct{} // tells the supervisor that a dormant instance has a call
+	charged   atomic.Int64  // bytes of the memory budget; once it is ready, written under p.mu
+	probing   atomic.Bool   // see replaceIfHung
+	pressed   atomic.Bool   // killed by killForPressure
+	cpuRate   atomic.Int64  // millionths of a CPU between the latest samples
+	lastBegun atomic.Int64  // when the latest call began, as a time.Duration since readyAt
+	peak      atomic.Int64  // highest memory reading
 
 	// Guarded by p.mu.
 	state         State
@@ -167,7 +165,6 @@ type instance struct {
 	replacement   bool      // takes the place of an instance with old secrets
 	retirement    string    // why it stops when idle; see retireLocked
 	yielding      int64     // bytes that it will free for another version by stopping when idle
-	checked       time.Time // by watchMemory
 	lastUsed      time.Time
 	clock         keepalive.Clock // at the last use
 	stopMode      stopMode
@@ -195,6 +192,8 @@ func (e *Exit) Error() string {
 			"the node now reserves its whole --memory, so retry the call"
 	case e.OOM:
 		return fmt.Sprintf("instance exceeded its memory limit of %v, which includes files in /tmp; raise --memory", setting.Bytes(e.Memory))
+	case e.Unmeasurable != nil:
+		return "instance was stopped: " + e.Unmeasurable.Error()
 	case e.Reason != "":
 		return "instance was stopped: " + e.Reason
 	case e.Worker:
@@ -278,7 +277,7 @@ func (in *instance) supervise() {
 	p.detachLocked(in)
 	in.setRunnableLocked(false)
 	how, why := in.stopMode, in.stopReason
-	crashed := in.busy > 0 && (why == "" || in.overMemory.Load())
+	crashed := in.busy > 0 && why == ""
 	p.mu.Unlock()
 	if crashed {
 		in.crashed(in.process.State())
@@ -345,7 +344,7 @@ func (in *instance) finish(how stopMode, why string) {
 	}
 	in.exit = &Exit{Instance: in.id, State: in.process.State(), Reason: why, Memory: in.spec.Memory}
 	in.exit.Pressure = in.exit.Pressure || in.pressed.Load()
-	in.exit.OOM = in.exit.OOM || in.exit.Pressure || in.overMemory.Load()
+	in.exit.OOM = in.exit.OOM || in.exit.Pressure
 	in.observePeak(in.exit.Peak)
 }
 

@@ -2,11 +2,9 @@ package executor
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
-	"github.com/covey-dev/covey/executor/sandbox"
 )
 
 const (
@@ -55,8 +53,7 @@ func (e *Executor) maintain(ctx context.Context) {
 	}
 }
 
-// maintainOnce evicts idle instances, restores minimums, checks memory and drops unused
-// pools.
+// maintainOnce evicts idle instances, restores minimums and drops unused pools.
 func (e *Executor) maintainOnce() {
 	now := time.Now()
 	var unused []*pool
@@ -69,9 +66,6 @@ func (e *Executor) maintainOnce() {
 		p.ensureMin()
 		p.prewarm(now)
 		p.addCPUUse(apps)
-		if !e.launch.limitsMemory() {
-			p.watchMemory(now)
-		}
 		if p.dropIfUnused() {
 			unused = append(unused, p)
 		}
@@ -225,34 +219,4 @@ func (p *pool) evict() *instance {
 	}
 	p.evictLocked(in, evictMemory)
 	return in
-}
-
-// idleCheckEvery is how often watchMemory checks an idle instance, which may be working
-// in the background.
-const idleCheckEvery = 2 * time.Second
-
-// watchMemory kills instances that exceed their memory limit. It is a polling fallback
-// for nodes where the kernel does not enforce the limit.
-func (p *pool) watchMemory(now time.Time) {
-	var due []*instance
-	p.mu.Lock()
-	for in := range p.all {
-		if in.busy > 0 || in.state == StateReady && (in.lastUsed.After(in.checked) || now.Sub(in.checked) >= idleCheckEvery) {
-			in.checked = now
-			due = append(due, in)
-		}
-	}
-	p.mu.Unlock()
-	for _, in := range due {
-		used, err := in.process.Memory()
-		in.observePeak(used)
-		in.polled.Store(used)
-		switch {
-		case errors.Is(err, sandbox.ErrFiles):
-			in.stop(stopNow, err.Error())
-		case used > in.spec.Memory:
-			in.overMemory.Store(true)
-			in.stop(stopNow, "memory limit exceeded")
-		}
-	}
 }

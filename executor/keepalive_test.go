@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -166,9 +167,9 @@ func TestMinimumIsNotEvicted(t *testing.T) {
 	})
 }
 
-func TestInstanceOverItsMemoryIsKilled(t *testing.T) {
+func TestCallLearnsThatItsInstanceExceededItsMemory(t *testing.T) {
 	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Result, error) {
-		f.set(func() { f.memory = 1 << 40 })
+		f.exit(sandbox.State{Code: -1, OOM: true, Peak: 1 << 40})
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}), func(t *testing.T, r *rig) {

@@ -17,9 +17,12 @@ import (
 // instances, and memory runs short only if some instance uses more than its charge.
 type memoryBudget struct {
 	budget int64
+	// safe is the most that an overdraft may really use, so that the machine keeps some for the daemon.
+	safe int64
 
 	mu        sync.Mutex
-	used      int64                 // guarded by mu; the sum of the charges
+	used      int64                 // guarded by mu; the sum of the instances' charges
+	helpers   int64                 // guarded by mu; that of other processes; see chargeHelper
 	limits    int64                 // guarded by mu; the sum of the instances' limits
 	instances int                   // guarded by mu
 	shares    fairshare.Shares[Key] // guarded by mu; memory held and wanted by each version
@@ -44,12 +47,16 @@ func (m *memoryBudget) reserve(spec *Spec, n int64, now time.Time) (taken, next 
 	if now.Before(m.pressedUntil) || !m.shares.Before(spec.Key, float64(n), now) {
 		return false, false
 	}
-	if m.used+n > m.budget {
+	// Helpers cannot be evicted, so they must not keep a large instance off an empty node.
+	alone := m.instances == 0 && n <= m.budget
+	if n > m.freeLocked() && !alone {
 		return false, true
 	}
 	m.takeLocked(spec, n, now)
 	return true, true
 }
+
+func (m *memoryBudget) freeLocked() int64 { return m.budget - m.used - m.helpers }
 
 // minOverdraft fits one instance of the default size.
 const minOverdraft = 256 << 20
@@ -60,7 +67,7 @@ const minOverdraft = 256 << 20
 func (m *memoryBudget) overdraw(spec *Spec, n int64, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.apps[spec.App] > 0 || len(m.apps) == 0 || n > m.budget || m.used+n > m.budget+max(m.budget/4, minOverdraft) {
+	if m.apps[spec.App] > 0 || len(m.apps) == 0 || n > m.budget || n > m.freeLocked()+max(m.budget/4, minOverdraft) {
 		return false
 	}
 	m.takeLocked(spec, n, now)
@@ -79,11 +86,22 @@ func (m *memoryBudget) takeLocked(spec *Spec, n int64, now time.Time) {
 func (m *memoryBudget) adjust(key Key, n int64, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if n > 0 && m.used+n > m.budget {
+	if n > 0 && n > m.freeLocked() {
 		return false
 	}
 	m.used += n
 	m.shares.Hold(key, float64(n), now)
+	return true
+}
+
+// adjustHelpers is adjust for a helper.
+func (m *memoryBudget) adjustHelpers(n int64) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if n > 0 && n > m.freeLocked() {
+		return false
+	}
+	m.helpers += n
 	return true
 }
 
@@ -109,8 +127,8 @@ func (m *memoryBudget) press(until time.Time) {
 func (m *memoryBudget) ceiling() (limit int64, overcommitted bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	limit = max(m.budget, m.used)
-	return limit, m.limits > limit
+	limit = max(m.budget, min(m.used, m.safe))
+	return limit, m.limits+m.helpers > limit
 }
 
 // count returns the number of instances that hold memory.
@@ -157,7 +175,7 @@ func (m *memoryBudget) yields(key Key, n int64, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, wants := m.shares.First(now)
-	coming := m.budget - m.used + m.yielding
+	coming := m.freeLocked() + m.yielding
 	if float64(coming) >= wants || !m.shares.Yields(key, now) {
 		return false
 	}
@@ -165,11 +183,11 @@ func (m *memoryBudget) yields(key Key, n int64, now time.Time) bool {
 	return true
 }
 
-// inUse returns the charged bytes. It is 0 only when all instances are gone.
-func (m *memoryBudget) inUse() int64 {
+// expected returns the sum of all charges.
+func (m *memoryBudget) expected() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.used
+	return m.used + m.helpers
 }
 
 // clock returns the keep-alive policy's aging clock.
@@ -217,6 +235,37 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 		}
 		in.charged.Store(n)
 		return nil
+	}
+}
+
+// chargeHelper charges a process that works for the node by its use, and returns when it has exited.
+// Like an instance it evicts idle ones, and the kernel kills it first if it outgrows its charge on a
+// full node. It does not wait for admission, because instances may be waiting for it.
+func (e *Executor) chargeHelper(p process) {
+	if !e.cfg.Overcommit { // there is no total limit
+		return
+	}
+	var charged int64
+	defer func() { e.memory.adjustHelpers(-charged) }()
+	for {
+		var freed <-chan struct{}
+		used, _ := p.Memory() // 0 if it has just exited
+		switch want := used + used/4; {
+		case want == charged:
+		case e.memory.adjustHelpers(want - charged):
+			charged = want
+			p.Expect(charged)
+		default:
+			if victim := e.evictOne(true); victim != nil {
+				freed = victim.dead
+			}
+		}
+		select {
+		case <-p.Done():
+			return
+		case <-freed:
+		case <-time.After(maintainEvery):
+		}
 	}
 }
 

@@ -222,14 +222,5 @@ type MemoryUse struct {
 
 // Memory returns the current use of memory.
 func (e *Executor) Memory() MemoryUse {
-	use := MemoryUse{Used: e.machine.TotalMemory(), Expected: e.memory.inUse(), Limit: e.cfg.Memory}
-	if !e.launch.limitsMemory() {
-		use.Used = 0
-		for _, p := range *e.pools.Load() {
-			for _, in := range p.running() {
-				use.Used += in.polled.Load()
-			}
-		}
-	}
-	return use
+	return MemoryUse{Used: e.machine.TotalMemory(), Expected: e.memory.expected(), Limit: e.cfg.Memory}
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -141,4 +142,32 @@ func TestBusyInstancesOfAnAppShareOneWeight(t *testing.T) {
 		}
 		wg.Wait()
 	})
+}
+
+func TestHelperTakesItsMemoryFromIdleInstances(t *testing.T) {
+	onFakes(t, withCgroups, func(t *testing.T, r *rig) {
+		r.crowd(t, testSpec(patient), 8, make([]byte, 100))
+		before := r.l.living()
+		helper := &fakeInstance{l: r.l, gone: make(chan struct{}), memory: 400 << 20}
+		var charging sync.WaitGroup
+		charging.Go(func() { r.chargeHelper(fakeProcess{helper}) })
+		time.Sleep(time.Second)
+		if after := r.l.living(); before != 8 || after != 4 {
+			t.Errorf("%d of %d instances are left, want 4 of 8", after, before)
+		}
+		if limit, _ := r.memory.ceiling(); limit != 1<<30 || r.Memory().Expected != (4*128+500)<<20 {
+			t.Errorf("the limit of all is %d, with %+v", limit, r.Memory())
+		}
+		helper.exit(sandbox.State{})
+		charging.Wait()
+	})
+}
+
+func TestOverdraftLeavesMemoryForTheDaemon(t *testing.T) {
+	t.Parallel()
+	for used, want := range map[int64]int64{100: 800, 820: 820, 1050: 850} {
+		if got, _ := (&memoryBudget{budget: 800, safe: 850, used: used}).ceiling(); got != want {
+			t.Errorf("with charges of %d, the limit is %d, want %d", used, got, want)
+		}
+	}
 }

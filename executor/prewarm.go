@@ -60,7 +60,7 @@ func (p *pool) prewarm(now time.Time) {
 func (e *Executor) hasSpareCapacity(memory int64) bool {
 	limit, queued := e.startSlots.stats()
 	return limit > 0 && queued == 0 && e.memory.contended.Load() == 0 &&
-		e.memory.inUse()+memory <= e.memory.budget
+		e.memory.expected()+memory <= e.memory.budget
 }
 
 // countPrewarmLocked records, once, whether a speculative instance was used.

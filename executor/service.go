@@ -20,14 +20,9 @@ import (
 )
 
 const (
-	// serviceMemory is about what an idle Service uses. The instances' total limit grows by it,
-	// and if they reach that limit, the kernel kills whichever is furthest above its estimate.
-	serviceMemory = 24 << 20
 	// A Service is pinged every servicePing, and must answer within serviceTimeout. One that is
 	// waiting for a CPU has up to serviceTimeouts of those.
 	servicePing, serviceTimeout, serviceTimeouts = time.Second, 4 * time.Second, 8
-	// serviceSample is how often a Service's memory is read if the kernel cannot limit it.
-	serviceSample = 20 * time.Millisecond
 )
 
 // ServiceSpec describes a [Service].
@@ -55,11 +50,11 @@ type Service struct {
 var serviceSerial atomic.Uint64
 
 // StartService returns once the process accepts calls. ctx bounds only the start.
-func StartService(ctx context.Context, box *sandbox.Sandbox, spec ServiceSpec) (*Service, error) {
+func (e *Executor) StartService(ctx context.Context, spec ServiceSpec) (*Service, error) {
 	s := &Service{ended: make(chan struct{})}
 	s.ctx, s.kill = context.WithCancelCause(context.Background())
 	var output sync.WaitGroup
-	undo := box.Extend(serviceMemory)
+	box := e.cfg.Sandbox
 	var err error
 	s.client, err = plugins.Start(ctx, plugins.ClientConfig{
 		ConnConfig: spec.Conn, FlushOutput: output.Wait, Stdout: io.Discard, Stderr: io.Discard, TempDir: box.TempDir(),
@@ -68,16 +63,17 @@ func StartService(ctx context.Context, box *sandbox.Sandbox, spec ServiceSpec) (
 		},
 	})
 	if err != nil {
-		undo()
 		output.Wait()
 		return nil, err
 	}
 	ready := s.client.Ready(ctx)
 	go func() { // ends with the process
 		defer close(s.ended)
-		defer undo()
+		var charging sync.WaitGroup
+		defer charging.Wait()
+		charging.Go(func() { e.chargeHelper(s.process) })
 		if ready == nil {
-			s.watch(box, spec.Memory)
+			s.watch()
 		}
 		exit := s.process.State()
 		s.client.Kill()
@@ -139,37 +135,24 @@ func (s *Service) read(from *os.File, filter plugins.HandshakeFilter) {
 }
 
 // watch returns when the process has exited or must be killed.
-func (s *Service) watch(box *sandbox.Sandbox, memory int64) {
-	var sample <-chan time.Time
-	if !box.LimitsMemory() {
-		sample = time.Tick(serviceSample)
-	}
+func (s *Service) watch() {
 	var pinging sync.WaitGroup
 	defer pinging.Wait()
 	ctx, stop := context.WithCancel(s.ctx)
 	defer stop()
 	pinging.Go(func() { s.ping(ctx) })
-	for {
+	select {
+	case <-s.client.Done(): // give it a moment to finish dying, so that its state says why
 		select {
-		case <-sample:
-			if used, _ := s.process.Memory(); used > memory {
-				s.kill(overMemory(memory))
-			}
-		case <-s.client.Done(): // give it a moment to finish dying, so that its state says why
-			select {
-			case <-s.process.Done():
-			case <-time.After(serviceTimeout):
-			}
-			return
-		case <-s.ctx.Done():
-			return
+		case <-s.process.Done():
+		case <-time.After(serviceTimeout):
 		}
+	case <-s.ctx.Done():
 	}
 }
 
 func (s *Service) ping(ctx context.Context) {
 	for late := 0; backoff.Sleep(ctx, servicePing) && ctx.Err() == nil; {
-		s.process.Expect(serviceMemory)
 		attempt, cancel := context.WithTimeout(ctx, serviceTimeout)
 		err := s.client.Ping(attempt)
 		if cancel(); !errors.Is(err, context.DeadlineExceeded) {
@@ -180,10 +163,6 @@ func (s *Service) ping(ctx context.Context) {
 	}
 }
 
-func overMemory(limit int64) error {
-	return fmt.Errorf("was killed because it needed more than %d MiB", limit>>20)
-}
-
 // explain says why the process has ended. exit is its state before the node killed it.
 func (s *Service) explain(exit sandbox.State, memory int64) error {
 	switch fatal := s.fatal.Load(); {
@@ -192,7 +171,7 @@ func (s *Service) explain(exit sandbox.State, memory int64) error {
 	case exit.Pressure:
 		return errors.New("was killed because the node ran out of memory")
 	case exit.OOM:
-		return overMemory(memory)
+		return fmt.Errorf("was killed because it needed more than %d MiB", memory>>20)
 	case fatal != nil:
 		return fmt.Errorf("crashed: %s", *fatal)
 	case !exit.Exited:

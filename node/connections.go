@@ -57,7 +57,7 @@ func (n *Node) launchConnector(ctx context.Context, name string, conn plugins.Co
 	if n.program == nil {
 		return nil, errors.New("this node does not know its own binary")
 	}
-	return executor.StartService(ctx, n.sandbox, executor.ServiceSpec{
+	return n.exec.StartService(ctx, executor.ServiceSpec{
 		Program: n.program, Args: []string{"covey", connectorCommand, name}, Memory: connector.ProcessMemory, Conn: conn,
 	})
 }

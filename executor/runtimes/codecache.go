@@ -287,13 +287,16 @@ func (c *codeCache) beginPrepare(t *codeDir, runtime string) (mine bool, done <-
 }
 
 // finishPrepare records the result of a preparation. An empty path means that it
-// failed; it is not retried, since it would fail again.
-func (c *codeCache) finishPrepare(t *codeDir, runtime, path string) {
+// failed; unless retry is set, it is not attempted again.
+func (c *codeCache) finishPrepare(t *codeDir, runtime, path string, retry bool) {
 	c.mu.Lock()
 	if path != "" {
 		t.caches[runtime] = path
 	}
 	close(t.prepared[runtime])
+	if retry {
+		delete(t.prepared, runtime)
+	}
 	c.mu.Unlock()
 	c.release(t)
 }

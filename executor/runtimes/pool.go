@@ -28,6 +28,8 @@ type Config struct {
 	Sandbox *sandbox.Sandbox
 	// Code verifies and opens the archive with the given digest. Required.
 	Code func(ctx context.Context, digest string) (*os.File, error)
+	// Charge, if set, accounts for the memory of a process that prepares code, until it exits.
+	Charge func(*sandbox.Process)
 	// Runtimes lists the available runtimes. See Detect.
 	Runtimes []Runtime
 	// MaxCode limits the unpacked size of a function, in bytes. 0 means archive.MaxBytes.

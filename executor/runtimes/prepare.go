@@ -29,6 +29,9 @@ const (
 	maxStderrTail = 2 << 10
 )
 
+// errPressure is the only failure of a preparation that is not the fault of the code.
+var errPressure = errors.New("the node ran short of memory")
+
 // Prepare unpacks the code and precompiles it if the runtime supports that. It blocks
 // until done. A failure to precompile is only logged, because instances can run without
 // the cache.
@@ -109,7 +112,7 @@ func (p *Pool) prepare(rt *Runtime, t *codeDir, handler string) {
 		event = p.log.Warn().Err(err)
 	}
 	event.Str("runtime", rt.Name).Str("digest", t.digest).Float64("took_ms", time.Since(begun).Seconds()*1e3).Msg("code prepared")
-	p.codeCache.finishPrepare(t, rt.Name, path)
+	p.codeCache.finishPrepare(t, rt.Name, path, errors.Is(err, errPressure))
 }
 
 // compute runs a process that fills a new cache directory, and returns the directory.
@@ -125,12 +128,14 @@ func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (_ string, err e
 			_ = removeAll(path) // otherwise removed at the next startup
 		}
 	}()
-	defer p.cfg.Sandbox.Extend(prepareMemory)()
 	b, err := p.start(ctx, rt, sandbox.Spec{})
 	if err != nil {
 		return "", err
 	}
 	defer b.discard()
+	if p.cfg.Charge != nil {
+		p.codeCache.work.Go(func() { p.cfg.Charge(b.process) })
+	}
 	if !rt.mustPrepare(handler) {
 		b.process.DivideWeight(backgroundDivisor)
 		defer time.AfterFunc(headStart, func() { b.process.DivideWeight(1) }).Stop()
@@ -168,7 +173,11 @@ func (p *prewarmed) prepare(ctx context.Context, handler string) error {
 	case <-ctx.Done():
 		return fmt.Errorf("prepare: %w", context.Cause(ctx))
 	}
-	if st := p.process.State(); st.Code != 0 {
+	st := p.process.State()
+	if st.Pressure {
+		return errPressure
+	}
+	if st.Code != 0 {
 		return fmt.Errorf("process exited with code %d, signal %d, output %q: %w", st.Code, st.Signal, p.stderrTail(), ready)
 	}
 	return nil

@@ -32,7 +32,7 @@ func (p *Pool) compileSDK(t *codeDir) (done <-chan struct{}) {
 		return done
 	}
 	p.codeCache.work.Go(func() {
-		defer p.codeCache.finishPrepare(t, purpose, "")
+		defer p.codeCache.finishPrepare(t, purpose, "", false)
 		if s, dir := p.warmPools["python"], filepath.Join(t.path, "python"); s != nil && isDir(dir) {
 			_, err := run(p.ctx, p.cfg.Sandbox, python.Compile(s.rt.Path, dir), dir)
 			if err = errors.Join(err, seal(dir)); err != nil && p.ctx.Err() == nil {

@@ -144,9 +144,8 @@ func (c *cgroup) limitMemory(memory int64) error {
 		return err
 	}
 	err := c.set("", "memory.max", memory)
-	// Disable swap, and make an OOM kill take down the whole instance.
+	// memory.oom.group stays off. As under version 1, one call's process can then die without the others.
 	_ = c.set("", "memory.swap.max", 0)
-	_ = c.set("", "memory.oom.group", 1)
 	return err
 }
 

@@ -90,7 +90,7 @@ func TestVersion2Limits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{
-		"memory.max": "67108864", "memory.swap.max": "0", "memory.oom.group": "1", "pids.max": "99",
+		"memory.max": "67108864", "memory.swap.max": "0", "memory.oom.group": "", "pids.max": "99",
 	} {
 		if got := read(t, dir, name); got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)

@@ -25,7 +25,7 @@
 //
 // The sandbox protects against mistakes, snooping and common exploits. It does not
 // isolate hostile tenants, because all instances share a kernel. Without a memory
-// cgroup, the caller must poll Process.Memory to limit memory and files.
+// cgroup, it limits memory and files by polling (poll.go).
 //
 // # How a start works
 //

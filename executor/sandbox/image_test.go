@@ -29,7 +29,7 @@ var (
 // makeLayers fills $1 for the user $2, with a shell, the libraries of the test binary $3, and
 // links that point where privileged steps must not write.
 const makeLayers = `cd "$1"; mkdir -p low/data top/data top/etc
-	tools=$(for name in sh sleep cat cut head rm mkdir ln; do echo /bin/$name; done)
+	tools=$(for name in sh sleep cat cut dd head rm mkdir ln; do echo /bin/$name; done)
 	cp -L --parents $tools $(ldd $tools "$3" | grep -o '\s/[^ ]*' | sort -u) low
 	printf low >low/data/file; printf top >top/data/file
 	for link in dev proc tmp run etc/hosts etc/resolv.conf; do ln -s /var/task top/$link; done

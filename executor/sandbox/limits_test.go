@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -37,6 +38,36 @@ func TestIntegrationMemoryLimitShowsAsOOM(t *testing.T) {
 	c.Kill()
 	if st := c.State(); st.OOM {
 		t.Errorf("20 MiB of 400: %+v", st)
+	}
+}
+
+// Without root, this tests the poller. The shell waits without using the CPU while its child grows.
+func TestModesMemoryIsLimitedFromTheStart(t *testing.T) {
+	forEachMode(t, anything, func(t *testing.T, s *Sandbox) {
+		c := startChild(t, s, "shell", func(spec *Spec) {
+			spec.Code, spec.Path, spec.Memory = nil, "/bin/sh", 16<<20
+			spec.Args = []string{"sh", "-c", "dd if=/dev/zero bs=64M count=1; exit 3"} // blocks on the full pipe
+		})
+		st := c.wait(t)
+		if !st.OOM || st.Pressure {
+			t.Errorf("64 MiB of 16: %+v", st)
+		}
+		if survived := st.Code == 3; survived != s.limitsMemory() {
+			t.Errorf("the kernel must kill only the child, and the poller all processes: %+v", st)
+		}
+	})
+}
+
+func TestIntegrationShimTakesNoHugePage(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	if _, err := os.Stat("/sys/kernel/mm/transparent_hugepage"); err != nil {
+		t.Skip("needs a kernel with transparent huge pages")
+	}
+	c := startShell(t, newSandbox(t), "true")
+	_, script, _ := strings.Cut(read(t, fmt.Sprintf("/proc/%d/smaps", c.shim)), fmt.Sprintf("\n%x-", scriptBase))
+	if flags := regexp.MustCompile(`VmFlags:.*`).FindString(script); !strings.Contains(flags, " nh") {
+		t.Errorf("the script's memory allows huge pages: %q", flags)
 	}
 }
 

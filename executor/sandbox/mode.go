@@ -121,9 +121,8 @@ type Description struct {
 // Level returns the level of every instance on this machine.
 func (s *Sandbox) Level() Level { return s.description.Level }
 
-// LimitsMemory reports whether the kernel enforces Spec.Memory. If not, poll
-// Process.Memory.
-func (s *Sandbox) LimitsMemory() bool { return s.tree.version != 0 }
+// limitsMemory reports whether the kernel enforces Spec.Memory. If not, pollMemory does.
+func (s *Sandbox) limitsMemory() bool { return s.tree.version != 0 }
 
 // Describe returns a copy of the detected features.
 func (s *Sandbox) Describe() Description {

@@ -101,10 +101,12 @@ func (p *Process) latePlan(spec *Spec) *plan {
 	return pl
 }
 
-// Limit sets a running instance's memory limit in bytes; 0 leaves it unchanged. It
-// fails if the instance already uses more. Without a memory cgroup it does nothing, so
-// poll Memory instead.
+// Limit sets a running instance's memory limit in bytes; 0 leaves it unchanged. If the
+// instance already uses more, Limit fails or the instance is killed.
 func (p *Process) Limit(memory int64) error {
+	if memory > 0 {
+		p.limit.Store(memory)
+	}
 	if err := p.jail.cgroup.limitMemory(memory); err != nil {
 		return fmt.Errorf("limit memory to %d bytes: %w", memory, err)
 	}

@@ -99,6 +99,7 @@ func (s *Sandbox) execParked(p *Process, spec *Spec, probe bool) error {
 	if p.link != nil && spec.Network != nil {
 		p.link.Assign(*spec.Network)
 	}
+	p.limit.Store(spec.Memory)
 	err := cmp.Or(p.jail.cgroup.limit(spec.Memory, spec.Pids), p.growTmp(spec.Memory))
 	var script *script
 	if err == nil {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -31,6 +32,9 @@ type Process struct {
 	received int      // number of the first descriptor that a parked shim will receive
 
 	scratch int64 // bytes of its disk
+
+	limit atomic.Int64 // bytes of memory, or 0
+	poll  memoryPoll
 
 	done chan struct{} // closed when no process is left and state is set
 	gone chan struct{} // closed when the jail has been released
@@ -170,6 +174,7 @@ func (p *Process) reap() {
 	final.CPUTime = max(final.CPUTime, used, p.state.CPUTime)
 	if p.jail.cgroup == nil {
 		final.Peak = max(p.state.Peak, usage.Maxrss*1024)
+		final.OOM, final.Unmeasurable = p.state.OOM, p.state.Unmeasurable
 	}
 	p.state = final
 }

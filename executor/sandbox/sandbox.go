@@ -49,6 +49,7 @@ type Sandbox struct {
 	mu        sync.Mutex
 	processes map[*Process]struct{}
 	closed    bool
+	closing   chan struct{} // closed by Close
 	// running tracks starts, and processes until their cleanup is done. Close waits for
 	// it.
 	running sync.WaitGroup
@@ -83,7 +84,7 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	s := &Sandbox{
 		cfg: cfg, log: cfg.Logger.With().Str("component", "sandbox").Logger(),
 		id: fmt.Sprintf("%016x", h.Sum64()), filter: filterProgram(),
-		slots: newSlots(cfg), processes: map[*Process]struct{}{},
+		slots: newSlots(cfg), processes: map[*Process]struct{}{}, closing: make(chan struct{}),
 	}
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return nil, err
@@ -114,6 +115,9 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	s.lowersSessions = !cfg.NormalPriority && !s.tree.lowerPriority()
 	if err := s.chooseMode(modes, shim); err != nil {
 		return nil, errors.Join(err, s.Close())
+	}
+	if !s.limitsMemory() {
+		s.running.Go(s.pollMemory)
 	}
 	return s, nil
 }
@@ -254,6 +258,7 @@ func (s *Sandbox) Close() error {
 		return nil
 	}
 	s.closed = true
+	close(s.closing)
 	for p := range s.processes {
 		p.kill()
 	}
@@ -330,6 +335,7 @@ func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err erro
 			p.release()
 		}
 	}()
+	p.limit.Store(spec.Memory)
 	if err := b.cgroup.limit(spec.Memory, spec.Pids); err != nil {
 		return nil, err
 	}

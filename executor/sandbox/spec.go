@@ -100,8 +100,8 @@ type Spec struct {
 	// Stdout and Stderr are descriptors 1 and 2; nil means /dev/null.
 	Stdout, Stderr *os.File
 
-	// Memory is the limit in bytes, or 0 for none. Without a memory cgroup, the caller
-	// must enforce it by polling Process.Memory.
+	// Memory is the limit in bytes, or 0 for none. At the limit, the kernel kills the instance's
+	// largest process. Without a memory cgroup, the sandbox polls, and kills the whole instance.
 	Memory int64
 	// Pids limits processes and threads together; 0 means 1024.
 	Pids int
@@ -143,6 +143,8 @@ type State struct {
 	OOM bool
 	// Pressure is true if that was for lack of memory on the node, below the instance's own limit.
 	Pressure bool
+	// Unmeasurable, if set, is why polling could not measure the instance, and therefore killed it.
+	Unmeasurable error
 	// CPUTime and Peak are the final readings for the whole instance.
 	CPUTime time.Duration
 	Peak    int64
@@ -159,10 +161,6 @@ var (
 	// ErrNoDescriptors and ErrNoPids are wrapped by the error of Shortage. Stopping an instance helps.
 	ErrNoDescriptors = errors.New("the node is short of file descriptors")
 	ErrNoPids        = errors.New("the node is short of process ids")
-
-	// ErrFiles is wrapped by the error of Process.Memory if the instance has made its
-	// files impossible to measure. The caller should kill it.
-	ErrFiles = errors.New("cannot measure the files in $HOME")
 
 	// ErrClosed is returned by Start after Close.
 	ErrClosed = errors.New("sandbox is closed")

@@ -8,57 +8,44 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
 
 // total is the memory limit of the cgroup that holds all instances.
 type total struct {
-	mu       sync.Mutex
-	limit    int64 // guarded by mu; 0 until LimitTotal
-	extended int64 // guarded by mu
-	written  int64 // guarded by mu; what the kernel enforces
+	polled atomic.Int64 // their usage, where there is no such cgroup
+
+	mu      sync.Mutex
+	written int64 // guarded by mu; 0 until LimitTotal
 }
 
 // LimitTotal limits the memory of all instances together, in bytes. At that limit the kernel
 // kills an instance, and never the daemon. A lower limit takes effect only once the usage is
-// below it, so call LimitTotal periodically. It requires LimitsMemory.
+// below it, so call LimitTotal periodically. It requires LevelLimited.
 func (s *Sandbox) LimitTotal(limit int64) error {
-	return s.changeTotal(func(t *total) { t.limit = limit })
-}
-
-// Extend raises the total limit by n bytes until undo is called. It is for a process that the
-// caller of LimitTotal has not planned for.
-func (s *Sandbox) Extend(n int64) (undo func()) {
-	_ = s.changeTotal(func(t *total) { t.extended += n }) // the next LimitTotal reports an error
-	return func() { _ = s.changeTotal(func(t *total) { t.extended -= n }) }
-}
-
-func (s *Sandbox) changeTotal(change func(*total)) error {
 	t := &s.total
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	change(t)
-	want := t.limit + t.extended
-	if t.limit == 0 || want == t.written || want < t.written && s.TotalMemory() > want {
+	if limit == t.written || limit < t.written && s.TotalMemory() > limit {
 		return nil
 	}
 	file := filepath.Join(s.tree.dirs[""], "memory.max")
 	if s.tree.version == 1 {
 		file = filepath.Join(s.tree.dirs["memory"], "memory.limit_in_bytes")
 	}
-	if err := writeFile(file, strconv.FormatInt(want, 10)); err != nil {
+	if err := writeFile(file, strconv.FormatInt(limit, 10)); err != nil {
 		return fmt.Errorf("limit the memory of all instances: %w", err)
 	}
-	t.written = want
+	t.written = limit
 	return nil
 }
 
-// TotalMemory returns the bytes that all instances use, without the file cache. It returns 0
-// without LimitsMemory.
+// TotalMemory returns the bytes that all instances use, without the file cache.
 func (s *Sandbox) TotalMemory() int64 {
-	if s.tree.version == 0 {
-		return 0
+	if !s.limitsMemory() {
+		return s.total.polled.Load()
 	}
 	n, _ := (&cgroup{version: s.tree.version, dirs: s.tree.dirs}).memory()
 	return n

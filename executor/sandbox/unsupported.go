@@ -41,9 +41,6 @@ func New(Config) (*Sandbox, error) {
 // Level returns LevelNone.
 func (*Sandbox) Level() Level { return LevelNone }
 
-// LimitsMemory returns false.
-func (*Sandbox) LimitsMemory() bool { return false }
-
 // Describe returns the zero Description.
 func (*Sandbox) Describe() Description { return Description{} }
 
@@ -123,9 +120,6 @@ func (*Process) Network() *network.Link { return nil }
 
 // LimitTotal returns ErrUnsupported.
 func (*Sandbox) LimitTotal(int64) error { return ErrUnsupported }
-
-// Extend does nothing.
-func (*Sandbox) Extend(int64) (undo func()) { return func() {} }
 
 // TotalMemory returns 0.
 func (*Sandbox) TotalMemory() int64 { return 0 }

@@ -42,6 +42,9 @@ func (p *Process) Memory() (int64, error) {
 	return sum, nil
 }
 
+// errFiles is wrapped by the error of Memory if the instance has made its files impossible to measure.
+var errFiles = errors.New("cannot measure the files in $HOME")
+
 // maxFiles bounds the work of measuring a private directory.
 const maxFiles = 20_000
 
@@ -60,7 +63,7 @@ func (p *Process) fileBytes(pids []int, now time.Time) (int64, error) {
 	left := maxFiles
 	sum, err := dirBytes(unix.AT_FDCWD, p.jail.dir, &left, 0)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %w", ErrFiles, err)
+		return 0, fmt.Errorf("%w: %w", errFiles, err)
 	}
 	var tmp, st unix.Stat_t
 	var space unix.Statfs_t
@@ -227,10 +230,15 @@ func (p *Process) cpuTime() (time.Duration, error) {
 			return t, nil
 		}
 	}
+	return cpuClock(p.pid)
+}
+
+// cpuClock returns the CPU time of one process.
+func cpuClock(pid int) (time.Duration, error) {
 	var ts unix.Timespec
 	// Build the clock id as clock_getcpuclockid(3) does.
 	const schedClock = 2
-	if err := unix.ClockGettime(int32(^p.pid<<3|schedClock), &ts); err != nil {
+	if err := unix.ClockGettime(int32(^pid<<3|schedClock), &ts); err != nil {
 		return 0, os.NewSyscallError("clock_gettime", err)
 	}
 	return time.Duration(ts.Nano()), nil

@@ -53,7 +53,6 @@ func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
 		return err
 	})
 	testenv.Poll(t, func() error { return answers("old") })
-	nodes, _ := command("nodes")
 	before, _ := command("function", "version", "list", "f", "-o", "json")
 	var done atomic.Bool
 	var caller sync.WaitGroup
@@ -92,9 +91,6 @@ func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
 		{"run", "#!/usr/bin/nope", "", "needs the interpreter"},
 		{"f.wasm", "text", "", "not a version 1 WebAssembly module"},
 	} {
-		if strings.HasPrefix(tc.want, "memory limit") && !strings.Contains(nodes, "limited") {
-			continue // without cgroups, only running instances have a limit
-		}
 		dir := folder(t, tc.file, tc.code, "covey.yaml", "startTimeout: 50s\ntriggers: {web: {route: /f}}")
 		refused(tc.want, append([]string{"deploy", "f", dir}, strings.Fields(tc.flags)...)...)
 	}
