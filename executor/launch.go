@@ -184,7 +184,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, mounts []sa
 		Instance: in.id,
 		Code:     code,
 		Args:     []string{in.spec.Function},
-		Env:      append(functionEnvironment(in, nil), plugins.Environment()...),
+		Env:      append(functionEnvironment(in, runtimes.DefaultEnvironment(), nil), plugins.Environment()...),
 		Mounts:   mounts,
 		DirEnv:   plugins.SocketDirKey,
 		Files:    []*os.File{theirs},
@@ -232,7 +232,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
 		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, maxAutoConcurrency)),
 	}
-	env := functionEnvironment(in, h.Image)
+	env := functionEnvironment(in, h.Env, h.Image)
 	switch {
 	case !spec.Image && !slices.Contains([]string{plugins.RuntimeHTTP, "exec", "plugin"}, spec.Runtime): // the others pass flags themselves
 	case !l.sandbox.ShowsMemoryLimit():
@@ -284,7 +284,7 @@ func (l *processLauncher) limitsMemory() bool {
 
 // functionEnvironment builds a function's environment. Platform variables override the
 // function's, which override the defaults. Those come from the image, if it is not nil.
-func functionEnvironment(in *instance, img *image.Image) []string {
+func functionEnvironment(in *instance, defaults map[string]string, img *image.Image) []string {
 	spec, own := in.spec, in.secrets.Env
 	ours := map[string]string{
 		"COVEY_APP":                   spec.App,
@@ -292,10 +292,8 @@ func functionEnvironment(in *instance, img *image.Image) []string {
 		"COVEY_VERSION":               strconv.FormatUint(spec.Version, 10),
 		"COVEY_FUNCTION_MEMORY_BYTES": strconv.FormatInt(spec.Memory, 10),
 	}
-	defaults := map[string]string{"PATH": container.DefaultPath}
-	if img == nil {
-		defaults = runtimes.DefaultEnvironment()
-	} else {
+	if img != nil {
+		defaults = map[string]string{"PATH": container.DefaultPath}
 		for _, pair := range img.Env {
 			if name, value, _ := strings.Cut(pair, "="); ours[name] == "" && name != container.Variable && !plugins.ReservedVariable(name) {
 				defaults[name] = value

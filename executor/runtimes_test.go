@@ -95,6 +95,11 @@ func detected(t *testing.T) map[string]runtimes.Runtime {
 // goBuild builds a program for instances to run.
 func goBuild(t *testing.T, path, pkg string, env ...string) {
 	t.Helper()
+	if built := os.Getenv("COVEY_TEST_PROGRAMS"); built != "" { // a guest of `make test-vm` has no compiler
+		if exec.Command("install", "-D", filepath.Join(built, "executor", pkg, filepath.Base(path)), path).Run() == nil {
+			return
+		}
+	}
 	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", path, pkg)
 	build.Env = append(append(os.Environ(), "CGO_ENABLED=0"), env...)
 	if out, err := build.CombinedOutput(); err != nil {

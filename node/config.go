@@ -162,6 +162,10 @@ type Config struct {
 	// Build is the binary's version, for display.
 	Build string
 
+	// Dev is for `covey dev` and `covey run`. The node then prefers the interpreters on its PATH, and
+	// sums up a weak sandbox in one line.
+	Dev bool
+
 	// Fast selects cluster.FastTimings, for tests and `covey dev`. Real networks need
 	// the defaults.
 	Fast bool

@@ -240,10 +240,24 @@ func (n *Node) openSandbox(context.Context) (err error) {
 	}
 	n.sandbox = sb
 	n.onClose("sandbox", sb.Close)
-	if problem := sb.NetworkProblem(); problem != "" {
+	n.logSandbox()
+	return nil
+}
+
+// logSandbox says what a weak sandbox lacks, and what to do.
+func (n *Node) logSandbox() {
+	d := n.sandbox.Describe()
+	if len(d.Warnings) == 0 {
+		return
+	}
+	event := n.log.Warn().Str("lacks", d.Lacks).Str("remedy", d.Remedy)
+	if !n.cfg.Dev {
+		event.Strs("reasons", d.Warnings)
+	}
+	event.Msg("sandbox is weaker than it could be")
+	if problem := n.sandbox.NetworkProblem(); problem != "" && !n.cfg.Dev {
 		n.log.Warn().Str("reason", problem).Msg("this node " + inspect.NetworkWarning(n.networkMode()))
 	}
-	return nil
 }
 
 // openListener binds the HTTP ports before the cluster starts, because the cluster
@@ -533,13 +547,16 @@ func (n *Node) openRuntimes(ctx context.Context) error {
 		return err
 	}
 	n.runtimes, err = runtimes.Detect(ctx, runtimes.DetectConfig{
-		DataDir: n.cfg.DataDir, Sandbox: n.sandbox, Program: program, Sources: sources, Logger: n.log,
+		DataDir: n.cfg.DataDir, Sandbox: n.sandbox, Program: program, Sources: sources, UserPath: n.cfg.Dev, Logger: n.log,
 	})
 	if err != nil {
 		return fmt.Errorf("detect runtimes: %w", err)
 	}
-	for _, warning := range n.runtimes.Warnings() {
-		n.log.Warn().Str("reason", warning).Msg("runtime does not work on this machine")
+	for name, err := range n.runtimes.Missing {
+		logged := name == runtimes.ImageSupport && n.sandbox.Level() < sandbox.LevelIsolated // by logSandbox
+		if !logged && !errors.Is(err, runtimes.ErrNotInstalled) {
+			n.log.Warn().Str("runtime", name).Err(err).Msg("runtime does not work on this machine")
+		}
 	}
 	n.log.Info().Strs("runtimes", n.runtimes.Names()).Any("versions", n.runtimes.Versions()).Msg("runtimes are available")
 	return nil

@@ -46,6 +46,8 @@ type Source struct {
 	Link string
 	// Interpreters lists absolute paths. The first that passes Probe is used.
 	Interpreters []string
+	// Locate is an argv that prints the path of the interpreter on PATH. See [DetectConfig.UserPath].
+	Locate []string
 	// Command returns the argv that runs the Files unpacked in dir.
 	Command func(interpreter, dir string) []string
 	// HeapFlag is copied to [Runtime.HeapFlag].
@@ -83,7 +85,11 @@ type DetectConfig struct {
 	// Program is the open covey binary. If nil, the built-in runtimes are omitted.
 	Program *os.File
 	Sources []Source
-	Logger  zerolog.Logger
+	// UserPath prefers the interpreters on the daemon's PATH to the system's.
+	UserPath bool
+	Logger   zerolog.Logger
+
+	tools userTools
 }
 
 const (
@@ -144,11 +150,15 @@ func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
 	if err := removeAll(filesDir(cfg.DataDir, "")); err != nil {
 		return Detected{}, fmt.Errorf("clear runtimes directory: %w", err)
 	}
+	if cfg.UserPath {
+		cfg.preferUserPath(ctx)
+	}
 	found, errs := make([]*Runtime, len(cfg.Sources)), make([]error, len(cfg.Sources))
 	var probes sync.WaitGroup
 	for i, src := range cfg.Sources {
 		probes.Go(func() {
 			if found[i], errs[i] = cfg.find(ctx, src); errs[i] == nil {
+				found[i].tools = cfg.tools
 				errs[i] = cfg.try(ctx, found[i], nil)
 			}
 		})
@@ -193,7 +203,7 @@ func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 			continue
 		}
-		version, err := run(ctx, c.Sandbox, src.Probe(path))
+		version, err := run(ctx, c.Sandbox, c.tools, src.Probe(path))
 		if err == nil {
 			c.compile(ctx, src, path, dir)
 			return &Runtime{Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: src.Prepares, HeapFlag: src.HeapFlag, Version: version}, nil
@@ -231,14 +241,14 @@ func (c *DetectConfig) compile(ctx context.Context, src Source, path, dir string
 	if src.Compile == nil {
 		return
 	}
-	_, err := run(ctx, c.Sandbox, src.Compile(path, dir), dir)
+	_, err := run(ctx, c.Sandbox, c.tools, src.Compile(path, dir), dir)
 	if err = errors.Join(err, seal(dir)); err != nil {
 		c.Logger.Warn().Str("runtime", src.Name).Err(err).Msg("cannot precompile runtime files")
 	}
 }
 
 // run runs a command with write access to dirs and returns its first line of output.
-func run(ctx context.Context, box *sandbox.Sandbox, args []string, dirs ...string) (string, error) {
+func run(ctx context.Context, box *sandbox.Sandbox, tools userTools, args []string, dirs ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	out, theirs, err := os.Pipe()
@@ -248,7 +258,7 @@ func run(ctx context.Context, box *sandbox.Sandbox, args []string, dirs ...strin
 	defer out.Close()
 	p, err := box.Start(ctx, sandbox.Spec{
 		Instance: "probe", Path: args[0], Args: args, Stdout: theirs, Stderr: theirs, Env: []string{"LANG=C.UTF-8"},
-		WritePaths: dirs,
+		ReadPaths: tools.readable, WritePaths: dirs,
 	})
 	_ = theirs.Close() // the process has its own copy
 	if err != nil {
@@ -314,6 +324,7 @@ type Runtime struct {
 	// Version is the interpreter's version, for display.
 	Version string
 
+	tools   userTools
 	inImage bool // this is the copy of a runtime that ForImage names
 }
 
@@ -351,11 +362,11 @@ func Sources() []Source {
 	return []Source{
 		{
 			Name: "python", Prepares: true, Files: python.Files(), Interpreters: python.Interpreters(),
-			Command: python.Command, Compile: python.Compile, Probe: python.Probe,
+			Command: python.Command, Compile: python.Compile, Probe: python.Probe, Locate: python.Locate(),
 		},
 		{
 			Name: "nodejs", Prepares: true, Files: nodejs.Files(), Link: nodejs.Link, Interpreters: nodejs.Interpreters(),
-			Command: nodejs.Command, Probe: nodejs.Probe, HeapFlag: stdio.NodeHeapFlag,
+			Command: nodejs.Command, Probe: nodejs.Probe, Locate: nodejs.Locate(), HeapFlag: stdio.NodeHeapFlag,
 		},
 		{Name: "exec", Native: true, Images: true, Arguments: []string{"covey", "runtime", "exec"}},
 		{Name: "http", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "runtime", "http"}},

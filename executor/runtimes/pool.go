@@ -128,6 +128,8 @@ type Host struct {
 	Stdout, Stderr *os.File
 	// Code, Cache and SDK are paths as the process sees them. The last two may be empty.
 	Code, Cache, SDK string
+	// Env replaces DefaultEnvironment, unless there is an Image. The caller may change it.
+	Env map[string]string
 	// Image is the process's root, or nil. With an image, the three paths are empty.
 	Image *image.Image
 	// Fetched and Spawned are the times taken to get the code and the process.
@@ -176,7 +178,7 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 		return nil, err
 	}
 	held := []*codeDir{t}
-	h := &Host{Code: t.path, release: func() {
+	h := &Host{Code: t.path, Env: s.rt.environment(), release: func() {
 		for _, dir := range held {
 			p.codeCache.release(dir)
 		}

@@ -145,6 +145,9 @@ func TestTakeGivesAProcessThatSeesTheCode(t *testing.T) {
 	if text, err := os.ReadFile(filepath.Join(root, h.Code, "main.txt")); err != nil || string(text) != "hello" {
 		t.Errorf("code is %q, %v", text, err)
 	}
+	if p.cfg.Sandbox.Level() < sandbox.LevelIsolated { // landlock binds the process, but not this test
+		testenv.Missing(t, "user namespaces")
+	}
 	if err := os.WriteFile(filepath.Join(root, h.Code, "main.txt"), nil, 0o600); err == nil {
 		t.Error("code can be written to")
 	}
@@ -344,6 +347,42 @@ func TestDetectOffersOnlyRuntimesThatStart(t *testing.T) {
 	}
 	if w := found.Warnings(); len(w) != 1 || !strings.Contains(w[0], "no such module") {
 		t.Errorf("warnings are %q", w)
+	}
+}
+
+func TestDeveloperGetsTheInterpreterBehindAShim(t *testing.T) {
+	home := t.TempDir()
+	for name, script := range map[string]string{
+		"shims/tool":     "echo " + home + "/v1/bin/tool",
+		"v1/bin/tool":    "exec " + home + "/v1/lib/version",
+		"v1/lib/version": "echo 1.0",
+	} {
+		path := filepath.Join(home, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte("#!/bin/sh\n"+script), 0o755)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.Chmod(filepath.Dir(home), 0o755); err != nil { // for an instance with its own user but no mount namespace
+		t.Fatal(err)
+	}
+	cfg := newPool(t, nil).cfg // only now, because its forks would keep the scripts open for writing
+	t.Setenv("PATH", home+"/shims")
+	src := Source{
+		Name: "tool", Files: fstest.MapFS{}, Interpreters: []string{"/nowhere"}, Locate: []string{"tool"},
+		Probe:   func(tool string) []string { return []string{tool} },
+		Command: func(tool, _ string) []string { return []string{tool} },
+	}
+	// Like a web app, this one finds the tool on its own PATH.
+	shell := Source{
+		Name: "shell", Files: fstest.MapFS{}, Interpreters: []string{"/bin/sh"},
+		Probe:   func(sh string) []string { return []string{sh, "-c", "true"} },
+		Command: func(sh, _ string) []string { return []string{sh, "-c", "tool"} },
+	}
+	for userPath, want := range map[bool][]string{false: {"go"}, true: {"go", "shell", "tool"}} {
+		found, err := Detect(t.Context(), DetectConfig{DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Sources: []Source{src, shell}, UserPath: userPath})
+		if err != nil || !slices.Equal(found.Names(), want) {
+			t.Errorf("with UserPath %v: found %+v, %v", userPath, found, err)
+		}
 	}
 }
 

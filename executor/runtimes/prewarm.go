@@ -92,8 +92,9 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 		if rt.Files != "" {
 			spec.ReadPaths = append(spec.ReadPaths, rt.Files)
 		}
+		spec.ReadPaths = append(spec.ReadPaths, rt.tools.readable...)
 		spec.Env = append(spec.Env, "LANG=C.UTF-8")
-		for name, value := range DefaultEnvironment() {
+		for name, value := range rt.environment() {
 			spec.Env = append(spec.Env, name+"="+value)
 		}
 	}
@@ -106,7 +107,7 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 
 // DefaultEnvironment returns the variables that a function has unless it sets them itself.
 func DefaultEnvironment() map[string]string {
-	env := map[string]string{"PATH": "/usr/local/bin:/usr/bin:/bin", "USER": "covey", "LOGNAME": "covey"}
+	env := map[string]string{"PATH": systemPath, "USER": "covey", "LOGNAME": "covey"}
 	for _, bundle := range []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"} {
 		if _, err := os.Stat(bundle); err == nil {
 			// Node.js and many Python libraries would otherwise trust only their own list.
@@ -114,6 +115,13 @@ func DefaultEnvironment() map[string]string {
 			break
 		}
 	}
+	return env
+}
+
+// environment is DefaultEnvironment for the runtime's processes.
+func (rt *Runtime) environment() map[string]string {
+	env := DefaultEnvironment()
+	env["PATH"] = rt.tools.path()
 	return env
 }
 

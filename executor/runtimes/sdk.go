@@ -34,7 +34,7 @@ func (p *Pool) compileSDK(t *codeDir) (done <-chan struct{}) {
 	p.codeCache.work.Go(func() {
 		defer p.codeCache.finishPrepare(t, purpose, "", false)
 		if s, dir := p.warmPools["python"], filepath.Join(t.path, "python"); s != nil && isDir(dir) {
-			_, err := run(p.ctx, p.cfg.Sandbox, python.Compile(s.rt.Path, dir), dir)
+			_, err := run(p.ctx, p.cfg.Sandbox, s.rt.tools, python.Compile(s.rt.Path, dir), dir)
 			if err = errors.Join(err, seal(dir)); err != nil && p.ctx.Err() == nil {
 				p.log.Warn().Err(err).Msg("cannot precompile AWS's SDK for Python")
 			}

@@ -246,6 +246,38 @@ func TestIntegrationUnprivilegedRunsTheSuite(t *testing.T) {
 	}
 }
 
+// deniedVariable holds the number of a system call that the test binary denies itself.
+const deniedVariable = "SANDBOX_TEST_DENIED"
+
+// Ubuntu lets an ordinary user create a user namespace, but mount nothing in it.
+func TestIntegrationSuiteSkipsModesThatAreDenied(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	out := rerun(t, nobody, []string{"CI=", fmt.Sprint(deniedVariable, "=", unix.SYS_MOUNT)}, "-test.run=^TestModesDescribe|^TestPassingError")
+	for _, want := range []string{"SKIP: TestModesDescribeThemselves/user_namespace", "PASS: TestModesDescribeThemselves/landlock"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("output lacks %q:\n%s", want, out)
+		}
+	}
+}
+
+// deny makes a system call fail with EPERM in this process and its children.
+func deny(call uint32) {
+	filter := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: dataNr},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: call, Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)},
+		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
+	}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	s := newLocalScript()
+	s.noNewPrivs()
+	s.filter(filter)
+	s.steps[len(s.steps)-1].args[1] = unix.SECCOMP_FILTER_FLAG_TSYNC
+	must(0, s.run())
+}
+
 // rerun runs the test binary as a user and returns its output. It executes the binary by
 // descriptor, because its directory is private.
 func rerun(t *testing.T, uid int, env []string, flags ...string) string {
@@ -265,7 +297,7 @@ func rerun(t *testing.T, uid int, env []string, flags ...string) string {
 	cmd := exec.Command("/proc/self/fd/3", append(flags, "-test.v", "-test.count=1")...)
 	cmd.Args[0] = "sandbox.test"
 	cmd.Dir = dir
-	cmd.Env = append(env, "TMPDIR="+dir, "PATH="+os.Getenv("PATH"), "CI="+os.Getenv("CI"), "GOTRACEBACK=all", raceOption)
+	cmd.Env = append([]string{"TMPDIR=" + dir, "PATH=" + os.Getenv("PATH"), "CI=" + os.Getenv("CI"), "GOTRACEBACK=all", raceOption}, env...)
 	cmd.ExtraFiles = []*os.File{exe}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(uid)}, Pdeathsig: unix.SIGKILL}
 	// The death signal comes when this thread ends, so no launcher may take it over.

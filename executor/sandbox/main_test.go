@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/executor/network"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // childVariable makes the test binary run the named entry of childPrograms. The hostile
@@ -40,6 +42,9 @@ func TestMain(m *testing.M) {
 		}
 		program()
 		unix.Exit(0) // under `make cover`, os.Exit would print a warning after the report
+	}
+	if call, err := strconv.Atoi(os.Getenv(deniedVariable)); err == nil {
+		deny(uint32(call))
 	}
 	// Like a daemon that was started by nohup; instances must not inherit it.
 	signal.Ignore(unix.SIGUSR2)
@@ -68,6 +73,10 @@ func newSandbox(t testing.TB, modes ...mode) *Sandbox {
 		t.Fatal(err)
 	}
 	s, err := newWith(cfg, modes)
+	if errors.Is(err, ErrUnsupported) && isAny(err, unix.EPERM, unix.EACCES, unix.ENOSPC, unix.ENOSYS, unix.EOPNOTSUPP) {
+		t.Log(err)
+		testenv.Missing(t, fmt.Sprintf("the sandbox mode %q, which this machine denies", modes[0].name))
+	}
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}

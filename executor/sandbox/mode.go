@@ -114,6 +114,8 @@ type Description struct {
 	Features []Feature
 	// Warnings explain missing features and their consequences to an operator.
 	Warnings []string
+	// Lacks sums up the Warnings in a few words.
+	Lacks string
 	// Remedy is the next step towards the full sandbox. It is empty without Warnings.
 	Remedy string
 }
@@ -142,6 +144,7 @@ func (s *Sandbox) describe(failed []error) {
 	memory := s.tree.version != 0
 	d := &s.description
 	d.Level = s.mode.level(network, memory)
+	d.Lacks = s.lacks()
 	d.Features = append(s.mode.features(),
 		Feature{Name: "network namespace", OK: network},
 		Feature{Name: "memory limit by cgroup", OK: memory, Detail: s.tree.detail()})
@@ -176,9 +179,27 @@ func (s *Sandbox) describe(failed []error) {
 		d.Remedy = "fix the cause and restart the node"
 	}
 	s.log.Info().Stringer("sandbox", d.Level).Str("mode", s.mode.name).Msg("sandbox detected")
-	for _, warning := range d.Warnings {
-		s.log.Warn().Str("reason", warning).Msg("sandbox is weaker than it could be")
+}
+
+// lacks returns Description.Lacks.
+func (s *Sandbox) lacks() string {
+	var missing []string
+	if s.Level() == LevelNone {
+		missing = append(missing, "protection of files")
 	}
+	if !s.mode.namespaces {
+		missing = append(missing, "namespaces", "images")
+	}
+	if !s.mode.ownNetwork() {
+		missing = append(missing, "network rules")
+	}
+	if !s.limitsMemory() {
+		missing = append(missing, "exact memory limits")
+	}
+	if !s.mode.template {
+		missing = append(missing, "prewarming")
+	}
+	return strings.Join(missing, ", ")
 }
 
 // privilegeRemedy is the remedy if the kernel has denied the daemon something.

@@ -30,6 +30,7 @@ type Description struct {
 	Level    Level
 	Features []Feature
 	Warnings []string
+	Lacks    string
 	Remedy   string
 }
 

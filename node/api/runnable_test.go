@@ -34,7 +34,7 @@ func TestDeployThatNoNodeCanRunSaysWhatEachLacks(t *testing.T) {
 		{
 			deployable("python", ""),
 			"no node can run it; one: no python, only go; three, two: no python, only go, exec; " +
-				"install python3 (3.9 or newer) on a node and restart its daemon",
+				"install python3 (3.9 or newer) in /usr/local/bin or /usr/bin of a node and restart its daemon",
 		},
 		{
 			deployable("exec", `"min_sandbox":"isolated",`),

@@ -17,8 +17,8 @@ import (
 
 // remedies tells operators how to install the runtimes that are not built in.
 var remedies = map[string]string{
-	"python": "install python3 (3.9 or newer) on a node and restart its daemon",
-	"nodejs": "install nodejs (18 or newer) on a node and restart its daemon",
+	"python": "install python3 (3.9 or newer) in /usr/local/bin or /usr/bin of a node and restart its daemon",
+	"nodejs": "install nodejs (18 or newer) in /usr/local/bin or /usr/bin of a node and restart its daemon",
 }
 
 // Explain extends a "no node can run this" refusal with each node's reason. It returns

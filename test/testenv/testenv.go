@@ -95,6 +95,11 @@ func Missing(t testing.TB, requirement string) {
 	if os.Getenv("CI") != "" {
 		t.Fatalf(format, requirement)
 	}
+	// Without -v, go test prints nothing about a skipped test, so scripts/test collects the reasons.
+	if list, err := os.OpenFile(os.Getenv("COVEY_TEST_SKIPPED"), os.O_WRONLY|os.O_APPEND, 0); err == nil {
+		fmt.Fprintln(list, requirement)
+		_ = list.Close()
+	}
 	t.Skipf(format, requirement)
 }
 

@@ -372,6 +372,7 @@ an export line for COVEY_DATA_DIR, so that scripts can find the node's files.`,
 			}
 			cfg.Init, cfg.Fast, cfg.UnrestrictedNetwork, cfg.NormalPriority = true, true, true, true
 			cfg.ShutdownDelay = 0
+			cfg.Dev = true
 			// Unlike a real node, this one ends with its terminal.
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 			defer stop()

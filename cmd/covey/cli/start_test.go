@@ -28,6 +28,10 @@ func TestDevPrintsWorkingExports(t *testing.T) {
 		if _ = dev.Wait(); !strings.Contains(stderr.String(), "export COVEY_DATA_DIR=/") {
 			t.Error("a script cannot find the data directory")
 		}
+		lines := regexp.MustCompile(`.*(sandbox|namespace).*`).FindAllString(stderr.String(), -1)
+		if len(lines) > 1 || len(lines) == 1 && !strings.Contains(lines[0], "remedy") {
+			t.Errorf("want at most one line about the sandbox, with a remedy; got %q", lines)
+		}
 	})
 	var addr, token string
 	if _, err := fmt.Fscanf(stdout, "export COVEY_ADDR=%s\nexport COVEY_TOKEN=%s\n", &addr, &token); err != nil {

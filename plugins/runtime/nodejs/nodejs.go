@@ -51,6 +51,9 @@ func Interpreters() []string {
 	return []string{"/usr/local/bin/node", "/usr/bin/node", "/usr/bin/nodejs"}
 }
 
+// Locate returns a command line that prints the path of the Node.js on PATH.
+func Locate() []string { return []string{"node", "-p", "process.execPath"} }
+
 // Command returns the command line that starts the runtime unpacked in dir.
 func Command(interpreter, dir string) []string {
 	return []string{

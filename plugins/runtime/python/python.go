@@ -28,6 +28,12 @@ func Interpreters() []string {
 	return []string{"/usr/local/bin/python3", "/usr/bin/python3", "/bin/python3"}
 }
 
+// Locate returns a command line that prints the path of the Python on PATH. For a virtual
+// environment, that is the Python which created it.
+func Locate() []string {
+	return []string{"python3", "-I", "-c", "import sys; print(sys._base_executable)"}
+}
+
 // Command returns the command line that starts the runtime unpacked in dir.
 func Command(interpreter, dir string) []string {
 	return append(flags(interpreter), dir+"/main.py")

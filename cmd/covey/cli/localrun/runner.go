@@ -59,7 +59,7 @@ func Start(ctx context.Context, local Config) (_ *Runner, err error) {
 	}
 	cfg.Name, cfg.API, cfg.Peer, cfg.Gossip, cfg.Advertise = "local", fmt.Sprint("127.0.0.1:", local.Port), "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
 	cfg.Init, cfg.Fast, cfg.UnrestrictedNetwork, cfg.ShutdownDelay, cfg.DrainTimeout = true, true, true, 0, drainTimeout
-	cfg.NormalPriority = true
+	cfg.NormalPriority, cfg.Dev = true, true
 	cfg.Program, cfg.EgressProxy, cfg.Logger, cfg.BeforeHostCall = "/proc/self/exe", local.EgressProxy, local.Logger, r.createSource
 	if r.Node, err = node.Start(ctx, cfg); err != nil {
 		return nil, errors.Join(err, archive.Remove(cfg.DataDir))

@@ -1,0 +1,83 @@
+package runtimes
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// systemPath is the PATH of functions, unless the node uses a developer's interpreters.
+const systemPath = "/usr/local/bin:/usr/bin:/bin"
+
+// userTools holds the directories of the interpreters that were found on a developer's PATH, outside
+// the system's. Every runtime gets them, because web apps and Lambda packages start interpreters too.
+type userTools struct {
+	bin, readable []string
+}
+
+// path returns the PATH of functions.
+func (u userTools) path() string {
+	return strings.Join(append(slices.Clip(u.bin), systemPath), ":")
+}
+
+// with adds an interpreter's directory and its libraries. It leaves out the rest of their parent,
+// which may be a home directory.
+func (u userTools) with(interpreter string) userTools {
+	bin := filepath.Dir(interpreter)
+	if slices.Contains(filepath.SplitList(u.path()), bin) {
+		return u
+	}
+	dirs := []string{bin, filepath.Join(bin, "../lib"), filepath.Join(bin, "../lib64")}
+	if homebrew, _, ok := strings.Cut(bin, "/Cellar/"); ok { // its packages link to each other
+		dirs = []string{homebrew}
+	}
+	dirs = slices.DeleteFunc(dirs, func(dir string) bool { return !isDir(dir) })
+	return userTools{bin: append(slices.Clip(u.bin), bin), readable: slices.Concat(u.readable, dirs)}
+}
+
+// preferUserPath puts each interpreter on the daemon's PATH before the system's, if it works in the sandbox.
+func (c *DetectConfig) preferUserPath(ctx context.Context) {
+	c.Sources = slices.Clone(c.Sources)
+	for i, src := range c.Sources {
+		if src.Locate == nil {
+			continue
+		}
+		path, err := exec.LookPath(src.Locate[0])
+		if err != nil {
+			continue
+		}
+		if !slices.Contains(src.Interpreters, path) {
+			if path, err = c.addUserTool(ctx, src); err != nil {
+				c.Logger.Warn().Str("runtime", src.Name).Err(err).Msg("cannot use the interpreter on PATH; trying the system's")
+				continue
+			}
+		}
+		c.Sources[i].Interpreters = append([]string{path}, src.Interpreters...)
+	}
+}
+
+// addUserTool asks an interpreter where it is, because the file on PATH may be a version manager's
+// shim. Such a shim needs the user's environment, so it runs outside the sandbox.
+func (c *DetectConfig) addUserTool(ctx context.Context, src Source) (path string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, src.Locate[0], src.Locate[1:]...)
+	cmd.WaitDelay = time.Second
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("run %s: %w", cmd.Path, err)
+	}
+	if path, err = filepath.EvalSymlinks(strings.TrimSpace(string(out))); err != nil {
+		return "", fmt.Errorf("find the program behind %s: %w", cmd.Path, err)
+	}
+	tools := c.tools.with(path)
+	if _, err := run(ctx, c.Sandbox, tools, src.Probe(path)); err != nil {
+		return "", fmt.Errorf("%s is not supported: %w", path, err)
+	}
+	c.tools = tools
+	return path, nil
+}
