@@ -65,7 +65,7 @@ func (s *slot) arm(limit time.Duration) {
 // keeps an impatient caller from retiring an instance that others share. A worker is killed at
 // any deadline, which leaves its instance alone.
 func (s *slot) cancelsAtDeadline() bool {
-	return s.in.forks || s.limit < s.in.spec.Timeout && s.in.spec.Concurrency != 1
+	return s.in.forks || s.limit < s.in.spec.Timeout && s.in.p.fixedConcurrency() != 1
 }
 
 // failsAlone reports whether the call is a web request that a timeout only disconnects. An
@@ -131,7 +131,6 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 			return nil, s.lacksWorker(err)
 		}
 		now := time.Now()
-		in.countWorkers(now)
 		g.waited, began, remaining = g.waited+now.Sub(began), now, max(in.remaining(ctx, req, now), time.Microsecond)
 	}
 	// Arm the timer before sending, so that the call is always bounded.

@@ -19,6 +19,16 @@ const isolateFor = 30 * time.Second
 // callMemory is the part of an instance's memory that the payloads of its calls may expand to.
 func (in *instance) callMemory() int64 { return in.spec.Memory / 2 }
 
+// fixedConcurrency returns the calls per instance that the version's author chose, by a setting
+// or by the kind of handler. It returns 0 if the number follows from measurements.
+func (p *pool) fixedConcurrency() int {
+	n := p.spec.Load().Concurrency
+	if n == 0 && p.serial.Load() {
+		return 1
+	}
+	return n
+}
+
 // concurrency returns the number of slots that a new instance would have.
 func (p *pool) concurrency() int {
 	if p.isolated.Load() {
@@ -43,7 +53,7 @@ func (p *pool) limitSharingLocked(n int, now time.Time) {
 // other, as they do for a small connection pool or a blocked event loop.
 func (s *slot) countTimeoutLocked() {
 	in := s.in
-	if in.spec.Concurrency != 0 || in.footprint.admitted < 2 || s.limit < in.spec.Timeout || time.Now().Before(s.call.Deadline) {
+	if in.p.fixedConcurrency() != 0 || in.footprint.admitted < 2 || s.limit < in.spec.Timeout || time.Now().Before(s.call.Deadline) {
 		return
 	}
 	if in.timeouts++; in.timeouts%2 == 0 {
@@ -53,7 +63,7 @@ func (s *slot) countTimeoutLocked() {
 
 // normalConcurrency is concurrency without the effect of a recent crash.
 func (p *pool) normalConcurrency() int {
-	if fixed := p.spec.Load().Concurrency; fixed > 0 {
+	if fixed := p.fixedConcurrency(); fixed > 0 {
 		return fixed
 	}
 	return max(int(p.measured.Load()), 1)
@@ -66,33 +76,15 @@ func (in *instance) roomLocked() int {
 		return 0
 	case in.p.isolated.Load():
 		return max(1-in.busy, 0)
-	case in.spec.Concurrency == 0 && in.payload*payloadExpansion > in.callMemory():
+	case in.p.fixedConcurrency() == 0 && in.payload*payloadExpansion > in.callMemory():
 		return 0
 	}
-	n := in.p.shareable(in.concurrency)
-	if in.forks && in.spec.Concurrency == 0 {
-		n = min(n, int(in.workers.Load())+workersAhead)
-	}
-	return max(n-in.busy, 0)
-}
-
-// workersAhead is how many calls may wait for an instance's new workers. The rest stay in the pool's
-// queue, where any instance can take them.
-const workersAhead = 6
-
-// countWorkers offers the slots that new workers have made available.
-func (in *instance) countWorkers(now time.Time) {
-	if n := int32(in.plane.Workers()); n > in.workers.Load() {
-		in.p.mu.Lock()
-		defer in.p.mu.Unlock()
-		in.workers.Store(max(n, in.workers.Load()))
-		in.p.offerLocked(in, now)
-	}
+	return max(in.p.shareable(in.concurrency)-in.busy, 0)
 }
 
 // fitsLocked reports whether a call with the given payload size may join the running ones.
 func (in *instance) fitsLocked(payload int64) bool {
-	return in.busy == 0 || in.spec.Concurrency > 0 || (in.payload+payload)*payloadExpansion <= in.callMemory()
+	return in.busy == 0 || in.p.fixedConcurrency() > 0 || (in.payload+payload)*payloadExpansion <= in.callMemory()
 }
 
 // recountLocked updates the pool's free slots after a change to the instance.

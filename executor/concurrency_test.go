@@ -399,3 +399,25 @@ func TestLargePayloadWaitsForAnInstanceOfItsOwn(t *testing.T) {
 		})
 	}
 }
+
+func TestSerialHandlersShareOnlyWhenTold(t *testing.T) {
+	for name, c := range map[string]struct{ setting, want int }{
+		"by default":       {setting: 0, want: 1},
+		"with concurrency": {setting: 8, want: 8},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+				time.Sleep(time.Second)
+				return echo(ctx, f, call)
+			}), func(t *testing.T, r *rig) {
+				r.l.serial = true
+				spec := testSpec(func(s *Spec) { s.Concurrency = c.setting })
+				for range 3 {
+					if most := r.crowd(t, spec, 16, nil); most != c.want {
+						t.Errorf("an instance ran %d calls at a time, want %d", most, c.want)
+					}
+				}
+			})
+		})
+	}
+}

@@ -197,7 +197,7 @@ type Spec struct {
 	Replaced bool
 
 	// Concurrency is the number of concurrent calls per instance. With 0, it follows the
-	// memory and CPU time that calls use.
+	// memory and CPU time that calls use, or is 1 if the instance asks for that.
 	Concurrency int
 	// Queue is the maximum number of calls waiting for a slot.
 	Queue int

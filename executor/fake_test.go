@@ -38,6 +38,7 @@ type fakeLauncher struct {
 	cgroups      bool // which lets the executor overcommit
 	maxInstances int
 	workers      int // of each instance
+	serial       bool
 }
 
 // fakeInstance implements both the process and the data plane.
@@ -202,6 +203,7 @@ func (p fakePlane) Done() <-chan struct{} { return p.gone }
 func (p fakePlane) Close() error          { return nil }
 
 func (p fakePlane) Wait()        {}
+func (p fakePlane) Serial() bool { return p.l.serial }
 func (p fakePlane) Workers() int { return p.l.workers }
 
 func (p fakePlane) Claim(context.Context, time.Time) (*plugins.Worker, error) { return nil, nil }

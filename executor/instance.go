@@ -52,6 +52,7 @@ type plane interface {
 	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error)
 	Ping(ctx context.Context) error
 	Workers() int
+	Serial() bool
 	Claim(ctx context.Context, deadline time.Time) (*plugins.Worker, error)
 	Done() <-chan struct{}
 	Drain()
@@ -135,7 +136,6 @@ type instance struct {
 	exit   *Exit         // set before dead is closed; nil if the process never ran
 
 	forks     bool          // runs its calls in workers; set before the instance is ready
-	workers   atomic.Int32  // the most that it has had; written under pool.mu
 	woken     chan struct{} // tells the supervisor that a dormant instance has a call
 	charged   atomic.Int64  // bytes of the memory budget; once it is ready, written under p.mu
 	probing   atomic.Bool   // see replaceIfHung

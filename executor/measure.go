@@ -30,7 +30,7 @@ type memoryProfile struct {
 // read takes a reading. It must be called without the pool's lock.
 func (in *instance) read() reading {
 	r := reading{Usage: in.process.Usage(), flows: in.link.PeakFlows(), workers: in.plane.Workers()}
-	if in.spec.Concurrency == 0 && r.workers == 0 { // each worker has descriptors of its own
+	if in.p.fixedConcurrency() == 0 {
 		r.descriptors = in.process.Descriptors()
 	}
 	return r
@@ -49,10 +49,8 @@ func (in *instance) measure(now time.Time) {
 		in.footprint.duration = 0
 	}
 	n, cost := in.footprint.afterFinish(r, in.concurrency, in.busy)
-	if in.spec.Concurrency == 0 {
-		if p.cost = cost; in.forks && p.meanHandler <= quickCall {
-			n = min(n, 2) // more workers would only evict each other from the caches
-		}
+	if p.fixedConcurrency() == 0 {
+		p.cost = cost
 		in.setConcurrencyLocked(n, now, n >= 2*in.concurrency && p.meanRun < patience)
 	}
 	p.mu.Unlock()
@@ -126,7 +124,7 @@ func (in *instance) sample(s *sampler) time.Duration {
 		f.progress = now.Add(-minSampleInterval)
 	}
 	waited := now.Sub(f.progress)
-	automatic := in.spec.Concurrency == 0 && in.state == StateReady && !p.isolated.Load()
+	automatic := p.fixedConcurrency() == 0 && in.state == StateReady && !p.isolated.Load()
 	full := automatic && busy >= in.concurrency && busy < maxAutoConcurrency
 	unknown := busy > 0 && !in.observed && p.e.cfg.Overcommit
 	contended := busy > 0 && in.cpuRate.Load() > 0 && len(p.all) >= maxRunnable*runtime.NumCPU()

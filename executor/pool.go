@@ -35,6 +35,8 @@ type pool struct {
 	// after a crash. Both are written under mu.
 	measured atomic.Int32
 	isolated atomic.Bool
+	// serial is set once an instance has asked for one call at a time.
+	serial atomic.Bool
 	// expected is the memory by which instances are admitted. It is written under mu.
 	expected atomic.Int64
 	// holders counts the instances that hold memory or are trying to reserve it.
@@ -165,7 +167,7 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 // wakeLocked has the supervisor sample an instance that was idle. If no call of the version has
 // been measured, further instances wait for this one's.
 func (in *instance) wakeLocked() {
-	if p := in.p; in.spec.Concurrency == 0 && p.measured.Load() == 0 && p.learner == nil {
+	if p := in.p; p.fixedConcurrency() == 0 && p.measured.Load() == 0 && p.learner == nil {
 		p.learningUntil, p.learner = time.Now().Add(learnFor), in
 	}
 	if in.dormant {
@@ -299,7 +301,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	}
 	in.payload -= s.payload
 	in.spare = append(in.spare, s)
-	measure := took > 0 && in.state == StateReady && (in.spec.Concurrency == 0 || p.e.cfg.Overcommit) && in.footprint.finish(now, took, s.company, in.busy, &stats)
+	measure := took > 0 && in.state == StateReady && (p.fixedConcurrency() == 0 || p.e.cfg.Overcommit) && in.footprint.finish(now, took, s.company, in.busy, &stats)
 	p.cpuFraction.observe(stats.CPU, took, p.e.cpuDemand.loadFactor())
 	s.dropDemandLocked()
 	in.lastUsed = now

@@ -106,7 +106,7 @@ func (p *pool) forkingLocked() bool {
 // learningLocked reports whether an instance is about to show that it can take many more calls.
 func (p *pool) learningLocked(now time.Time) bool {
 	if p.ready.Load() == 0 {
-		return p.starting.Load() > 0 && p.measured.Load() == 0 && p.spec.Load().Concurrency == 0
+		return p.starting.Load() > 0 && p.measured.Load() == 0 && p.fixedConcurrency() == 0
 	}
 	return now.Before(p.learningUntil) && !p.isolated.Load() && p.ceiling.Load() == 0
 }
@@ -205,6 +205,9 @@ func (p *pool) confirm(in *instance) bool {
 
 // markReady puts an instance into service and gives its slots to queued calls.
 func (p *pool) markReady(in *instance) {
+	if in.plane.Serial() {
+		p.serial.Store(true)
+	}
 	now, base := time.Now(), in.read()
 	p.mu.Lock()
 	defer p.mu.Unlock()

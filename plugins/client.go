@@ -138,6 +138,9 @@ func (c *Client) Ready(ctx context.Context) error {
 	return err
 }
 
+// Serial is [Conn.Serial].
+func (c *Client) Serial() bool { return c.runner.frames.Serial() }
+
 // Workers is [Conn.Workers].
 func (c *Client) Workers() int { return c.runner.frames.Workers() }
 

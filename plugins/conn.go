@@ -71,6 +71,7 @@ type Conn struct {
 	ready    chan struct{} // closed by READY
 	pong     chan struct{} // signaled by PONG
 	closed   atomic.Bool   // Close was called
+	serial   atomic.Bool   // set by READY
 	setup    atomic.Pointer[Setup]
 	workers  atomic.Pointer[workerPool] // set by READY if calls run in workers
 
@@ -139,6 +140,7 @@ func (c *Conn) control(h frame.Header, payload []byte) error {
 		if setup := c.setup.Load(); h.Flags&frame.FlagBulk != 0 && setup != nil && setup.Concurrency > 1 {
 			c.workers.Store(newWorkerPool(c, setup))
 		}
+		c.serial.Store(h.Flags&frame.FlagSerial != 0)
 		close(c.ready)
 	case frame.Exit:
 		var exit frame.WorkerExit
@@ -353,6 +355,10 @@ func (c *Conn) Workers() int {
 	}
 	return 0
 }
+
+// Serial reports whether the function was written for one call at a time. It is false until the
+// instance is ready.
+func (c *Conn) Serial() bool { return c.serial.Load() }
 
 // InFlight returns the number of calls in flight on the main connection.
 func (c *Conn) InFlight() int { return c.session.InFlight() }

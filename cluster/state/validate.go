@@ -73,10 +73,11 @@ func DefaultStartTimeout(runtime string) time.Duration {
 }
 
 // DefaultConcurrency returns a runtime's calls per instance. Zero means automatic, for
-// runtimes whose calls can share an instance safely.
+// programs that are concurrent by nature. Under Node.js only a Workers module is, so an
+// instance that has loaded a plain handler asks for one call at a time.
 func DefaultConcurrency(runtime string) uint32 {
 	switch runtime {
-	case "go", "plugin", "nodejs", "python":
+	case "go", "plugin", "nodejs":
 		return 0
 	case "http":
 		return 80

@@ -53,7 +53,7 @@ func (c *canvas) finish() string { return c.String() + "</svg>\n" }
 func spikeChart(rows []row) string {
 	const columns, panelWidth, panelHeight, top = 3, 284, 192, 112
 	rows = slices.DeleteFunc(slices.Clone(rows), func(x row) bool { return x.Series == nil })
-	c := newCanvas(top+(len(rows)+columns-1)/columns*panelHeight, "From zero to full load, with no settings",
+	c := newCanvas(top+(len(rows)+columns-1)/columns*panelHeight, "From zero to full load, with calls sharing instances",
 		"Latency on one node when a steady load suddenly hits a cold function. Each call waits 100 ms.")
 	c.shape("median", "M25 82h20")
 	c.text(53, 86, "", "median")

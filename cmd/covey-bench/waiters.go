@@ -69,6 +69,9 @@ func waiters() map[string]waiter {
 	}
 }
 
+// sharedCalls is the concurrency of Node.js and Python handlers, which by default take one call.
+const sharedCalls = 256
+
 // handler returns the path of bench-handler.
 func (b *bench) handler() string { return filepath.Join(b.functions, "bench-handler") }
 
@@ -94,6 +97,9 @@ func (b *bench) deployWaiter(ctx context.Context, w waiter, flags ...string) err
 	}
 	if w.files == nil {
 		code = b.handler()
+	}
+	if w.runtime == "nodejs" || w.runtime == "python" {
+		flags = append(flags, "--concurrency", fmt.Sprint(sharedCalls))
 	}
 	args := append([]string{"deploy", "wait", code, "--runtime", w.runtime, "--data-dir", b.cluster.members[0].dir}, flags...)
 	if out, err := exec.CommandContext(ctx, b.covey, args...).CombinedOutput(); err != nil {

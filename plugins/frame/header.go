@@ -102,6 +102,8 @@ const (
 	// FlagReply marks a CHUNK as part of a reply. The id is not enough, because each
 	// side numbers its own calls.
 	FlagReply
+	// FlagSerial on READY means that the function was written to have its process to itself.
+	FlagSerial
 )
 
 // Header is a frame header. Its fields are encoded in order, little-endian. The first

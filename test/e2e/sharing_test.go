@@ -139,7 +139,7 @@ func TestIntegrationPythonWorkersKeepApart(t *testing.T) {
 	operator{t, c.nodes[0].dir}.do(approveLoopback)
 	for _, module := range []string{"queries", "draws"} {
 		operator{t, c.nodes[0].dir}.do("deploy %s %s --runtime python --handler %[1]s.handler --network %[3]s --env DATABASE=postgres://postgres:quail@%[3]s"+
-			" --start-timeout 1m --timeout 2m", module, code, db.addr)
+			" --concurrency 16 --start-timeout 1m --timeout 2m", module, code, db.addr)
 		var callers errgroup.Group
 		callers.SetLimit(testenv.Size(10, 200))
 		var drawn sync.Map
@@ -167,6 +167,47 @@ func TestIntegrationPythonWorkersKeepApart(t *testing.T) {
 		}
 		if err := callers.Wait(); err != nil {
 			t.Errorf("%s: %v", module, err)
+		}
+	}
+}
+
+// Each handler keeps its caller in a global or a file while it waits, as code for Lambda may.
+func TestIntegrationHandlersHaveTheirProcessToThemselves(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	testenv.Program(t, "/usr/bin/node")
+	c := newCluster(t, 1)
+	for name, file := range map[string][]string{
+		"nodejs": {"index.js", `let caller;
+exports.handler = async (event) => { caller = event; await new Promise((r) => setTimeout(r, 20)); return caller; };`},
+		"asyncio": {"main.py", `import asyncio
+async def handler(event, context):
+    global caller
+    caller = event
+    await asyncio.sleep(0.02)
+    return caller`},
+		"python": {"main.py", `import pathlib, time
+def handler(event, context):
+    pathlib.Path("/tmp/caller").write_text(str(event))
+    time.sleep(0.02)
+    return int(pathlib.Path("/tmp/caller").read_text())`},
+	} {
+		operator{t, c.nodes[0].dir}.do("deploy %s %s --max 2 --start-timeout 1m --timeout 2m", name, folder(t, file...))
+		var callers errgroup.Group
+		callers.SetLimit(8)
+		cl := c.once()
+		for i := range 80 {
+			callers.Go(func() error {
+				reply, err := cl.Invoke(t.Context(), &client.Call{App: "default", Function: name, ContentType: "application/json", Body: fmt.Append(nil, i)})
+				if err == nil && string(reply.Body) != fmt.Sprint(i) {
+					return fmt.Errorf("caller %d got the data of caller %s", i, reply.Body)
+				}
+				return err
+			})
+		}
+		if err := callers.Wait(); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -230,7 +230,7 @@ func showChanges(sess *session, version *wire.Deployed) {
 
 // showVersion prints the warnings about a new version.
 func showVersion(sess *session, version *wire.Deployed) {
-	if version.Number == 1 && version.Spec.Concurrency == 0 {
+	if version.Number == 1 && version.Spec.Concurrency == 0 && version.Spec.Runtime != manifest.NodeJS {
 		sess.say("concurrent calls share an instance; `concurrency: 1` in %s, or --concurrency 1, turns that off", manifest.FileName)
 	}
 	for _, warning := range version.Warnings {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -122,7 +123,9 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 // specRows shows the settings of a version.
 func specRows(t *table, s *wire.FunctionSpec) {
 	settingRows(t, appconfig.Function(new(clusterpb.VersionConfig)), s)
-	if s.Concurrency == 0 {
+	if s.Concurrency == 0 && s.Runtime == manifest.NodeJS {
+		t.row("concurrency", "1 (automatic for a Workers module)")
+	} else if s.Concurrency == 0 {
 		t.row("concurrency", "automatic")
 	}
 	for _, p := range s.Provisioned {

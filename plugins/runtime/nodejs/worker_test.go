@@ -66,4 +66,7 @@ func TestIntegrationWorkersModule(t *testing.T) {
 	if _, _, err := i.invoke(t, request("/mistake")); err == nil || !strings.Contains(err.Error(), "must return a Response") {
 		t.Errorf("returning a string: %v", err)
 	}
+	if i.conn.Serial() {
+		t.Error("a Workers module asks for one request at a time")
+	}
 }

@@ -44,6 +44,12 @@ class Output {
 		this.#end(start, headEnd, type, 0, id);
 	}
 
+	// ready sends READY with the given flags.
+	ready(flag) {
+		const [start, headEnd] = this.#begin(null);
+		this.#end(start, headEnd, types.ready, flag, 0);
+	}
+
 	// stream starts a response of unknown length.
 	stream(type, id, head) {
 		const [start, headEnd] = this.#begin(head);

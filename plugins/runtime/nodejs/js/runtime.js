@@ -127,7 +127,7 @@ class Runtime {
 	}
 
 	ready() {
-		this.session.output.message(types.ready, 0, null, null);
+		this.session.output.ready(this.handler?.workersModule === true ? 0 : flags.serial);
 		this.#ready = true;
 		for (const call of this.#held.splice(0)) {
 			call.run();

@@ -25,7 +25,7 @@ function handlerFor(module) {
 		}
 		return respond(response, context);
 	};
-	return Object.assign(handler, { raw: true, background });
+	return Object.assign(handler, { raw: true, workersModule: true, background });
 }
 
 // requestOf rebuilds the HTTP request. A call that did not come from a route is POST /.
