@@ -55,9 +55,9 @@ Covey prints its plan, uploads the code that has changed, and starts one instanc
 new version. Then it changes the versions, triggers and sources all at once. If anything
 fails before that, nothing live has changed. An identical deploy changes nothing.
 
-A covey.yaml with the key "functions" describes a whole app. The deploy removes what
-that file lacks, and asks before it deletes any data. For one function, it only lists the
-function's other triggers; --prune deletes them.
+A covey.yaml with the key "functions" describes a whole app, which its key "app" or --app
+must name. The deploy removes what that file lacks, and asks before it deletes any data.
+For one function, it only lists the function's other triggers; --prune deletes them.
 
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
 file, or an AWS Lambda zip. Covey detects the runtime, compiles Go and TypeScript, and
@@ -291,6 +291,10 @@ func (s *session) chooseApp(cmd *cobra.Command, file *manifest.App) error {
 	}
 	if len(names) == 0 && flagGiven(cmd, "environment") {
 		return usagef("this environment names no app; pass --app, or set app in it")
+	}
+	// The environment and the config file do not count, because they apply to every project.
+	if file.Whole && file.Name == "" && !cmd.Flags().Changed("app") {
+		return usagef("%s describes a whole app, but names none; add a line such as `app: shop`, or pass --app", manifest.FileName)
 	}
 	s.appName = cmp.Or(file.Name, s.appName)
 	return nil

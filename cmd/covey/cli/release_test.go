@@ -109,6 +109,7 @@ func TestAnyFileConvergesAndDeletesNoDataUnconfirmed(t *testing.T) {
 		}
 		for range 6 {
 			file, topics := drawApp(random)
+			file["app"] = fmt.Sprint("app", app)
 			text, _ := json.Marshal(file) // JSON is YAML
 			if err := os.WriteFile(filepath.Join(dir, "covey.yaml"), text, 0o644); err != nil {
 				t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +20,7 @@ func releaseCommand(sess *session) *cobra.Command {
 	cmd := group("release", "List the deploys and rollbacks of an app", &cobra.Command{
 		Use: "list", Short: "List an app's last ten releases", Example: "  covey release list --app shop", Args: exactly(0, "no arguments"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			if err := sess.appHere(cmd, ""); err != nil {
+			if _, err := sess.appHere(cmd, ""); err != nil {
 				return err
 			}
 			all, err := c.Releases(cmd.Context(), sess.appName)
@@ -38,7 +37,7 @@ func releaseCommand(sess *session) *cobra.Command {
 	}, &cobra.Command{
 		Use: "show [APP/]RELEASE", Short: "Show who made a release, and what it changed", Example: "  covey release show shop/12", Args: exactly(1, "RELEASE"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			if err := sess.appHere(cmd, ""); err != nil && !strings.Contains(args[0], "/") {
+			if _, err := sess.appHere(cmd, ""); err != nil && !strings.Contains(args[0], "/") {
 				return err
 			}
 			app, number, err := sess.parseName(args[0])
@@ -138,22 +137,26 @@ Another rollback goes further back.`,
 }
 
 // appHere makes the app of ./covey.yaml the session's, if there is such a file. In a hurry, --app works in any directory.
-func (s *session) appHere(cmd *cobra.Command, environment string) error {
+// named is false if the app is only the default.
+func (s *session) appHere(cmd *cobra.Command, environment string) (named bool, err error) {
 	if environment == "" && cmd.Flags().Changed("app") {
-		return nil
+		return true, nil
 	}
 	file, _, err := new(functionFlags).load(".", environment)
 	if err != nil {
-		return err
+		return false, err
 	}
-	return s.chooseApp(cmd, file)
+	named = file.Name != "" || flagGiven(cmd, "app")
+	return named, s.chooseApp(cmd, file)
 }
 
 func rollbackApp(sess *session, cmd *cobra.Command, c *client.Client, environment string, in wire.AppRollback) error {
-	if _, err := os.Stat(manifest.FileName); err != nil && !flagGiven(cmd, "app") {
-		return usagef("there is no %s here; name a function, or an app with --app", manifest.FileName)
-	} else if err := sess.appHere(cmd, environment); err != nil {
+	named, err := sess.appHere(cmd, environment)
+	if err != nil {
 		return err
+	}
+	if !named {
+		return usagef("there is no %s here that names an app; name a function, or an app with --app", manifest.FileName)
 	}
 	plan, err := c.RollbackApp(cmd.Context(), sess.appName, wire.AppRollback{To: in.To, DryRun: true})
 	if err == nil {
