@@ -53,6 +53,10 @@ use_dev() { eval "$(printed '^export COVEY_ADDR.*' && printed '^export COVEY_TOK
 # wheels NAME takes the place of PyPI, with a directory from scripts/install-test-deps.
 wheels() { export PIP_NO_INDEX=1 UV_OFFLINE=1 {PIP,UV}_FIND_LINKS=/usr/local/share/covey-test/$1; }
 
+# offline_modules lets `go mod tidy` do without the modules that only the tests of dependencies need.
+# The module cache has all others.
+offline_modules() { go() { if [ "$*" = "mod tidy" ]; then command go mod tidy -e; else command go "$@"; fi; }; }
+
 # machine N moves to another machine, with its own address and data directory.
 machine() {
 	unset COVEY_ADDR COVEY_TOKEN

@@ -132,7 +132,7 @@ func copyModule(ctx context.Context, dir, to string) error {
 	// The SDK's path is recorded in the binary, so it must be the same for each build.
 	source := sha256.New()
 	errs = append(errs, archive.Pack(source, plugins.GoSDK(), archive.Options{}))
-	sdk, err := cached([]string{string(source.Sum(nil))}, func(dir string) error { return WriteSDK(dir, manifest.Go) })
+	sdk, err := cached([]string{string(source.Sum(nil)), sdkModule}, func(dir string) error { return WriteSDK(dir, manifest.Go) })
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return err
 	}

@@ -16,6 +16,30 @@ import (
 // SDKDir is where a project keeps its copy of the SDK. It is never packaged.
 const SDKDir = ".covey/sdk"
 
+// sdkModule is the Go SDK's go.mod. Only gRPC plugins use its requirements; without them, Go would
+// choose go-plugin's older gRPC, which cannot compile our stubs. A test compares them with our own.
+const sdkModule = "module " + coveyModule + `
+
+go 1.26.0
+
+require (
+	github.com/fatih/color v1.19.0
+	github.com/golang/protobuf v1.5.4
+	github.com/hashicorp/go-hclog v1.6.3
+	github.com/hashicorp/go-plugin v1.8.0
+	github.com/hashicorp/yamux v0.1.2
+	github.com/mattn/go-colorable v0.1.15
+	github.com/mattn/go-isatty v0.0.22
+	github.com/oklog/run v1.1.0
+	golang.org/x/net v0.60.0
+	golang.org/x/sys v0.49.0
+	golang.org/x/text v0.43.0
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1
+	google.golang.org/grpc v1.85.0
+	google.golang.org/protobuf v1.36.12
+)
+`
+
 // WriteSDK replaces dir with this binary's SDK for a language: a Go module, or a directory
 // that contains the package "covey".
 func WriteSDK(dir, language string) error {
@@ -31,7 +55,7 @@ func WriteSDK(dir, language string) error {
 	}
 	return errors.Join(
 		os.CopyFS(filepath.Join(dir, "plugins"), files),
-		os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module "+coveyModule+"\n\ngo 1.26.0\n"), 0o644),
+		os.WriteFile(filepath.Join(dir, "go.mod"), []byte(sdkModule), 0o644),
 		filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			if strings.HasSuffix(path, "_test.go") { // they import the rest of Covey
 				return os.Remove(path)
