@@ -2535,6 +2535,25 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Has the leader order a certificate with ACME
       tags: [domains]
+  /v1/endpoints:
+    get:
+      description: It omits nodes that may never vote, which are not trusted with tokens.
+      operationId: endpoints
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Endpoint'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the URLs at which a client can reach the cluster, those of voters first
+      tags: [cluster]
   /v1/explain/{request}:
     get:
       operationId: explain
@@ -3503,7 +3522,7 @@ components:
           type: array
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default up to 256 for Go, Node.js, Python and gRPC plugins, 80 for http, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default up to 256 for Go, gRPC plugins and Workers modules, 80 for http, otherwise 1.
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -4066,7 +4085,7 @@ components:
           type: array
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default up to 256 for Go, Node.js, Python and gRPC plugins, 80 for http, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default up to 256 for Go, gRPC plugins and Workers modules, 80 for http, otherwise 1.
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -4226,6 +4245,14 @@ components:
       properties: {"on": {type: boolean}}
       required: ["on"]
       type: object
+    Endpoint:
+      description: Endpoint is the API of one node.
+      properties:
+        url:
+          description: '`url` has the node''s advertised address, which not every client may be able to reach.'
+          type: string
+      required: [url]
+      type: object
     Execution:
       description: Execution is one run of a durable function.
       properties:
@@ -4367,7 +4394,7 @@ components:
           type: array
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default up to 256 for Go, Node.js, Python and gRPC plugins, 80 for http, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default up to 256 for Go, gRPC plugins and Workers modules, 80 for http, otherwise 1.
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -35,7 +36,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("configure client: %w", err)
 	}
 	c := &Client{cfg: cfg}
-	for _, a := range cfg.Addresses {
+	for _, a := range slices.Concat(cfg.Addresses, cfg.Fallbacks) {
 		base, err := parseAddress(a)
 		if err != nil {
 			return nil, fmt.Errorf("configure client: %w", err)
@@ -60,7 +61,7 @@ func (c *Client) Close() {
 	}
 }
 
-// Addresses returns the base URLs that the client uses.
+// Addresses returns the base URLs that the client uses, with the fallbacks last.
 func (c *Client) Addresses() []string {
 	all := make([]string, len(c.endpoints))
 	for i, e := range c.endpoints {
@@ -69,29 +70,28 @@ func (c *Client) Addresses() []string {
 	return all
 }
 
-// pick chooses an endpoint round-robin, preferring healthy ones. It returns last only
-// if there is no other.
-func (c *Client) pick(last *endpoint) *endpoint {
-	n := uint32(len(c.endpoints))
+// pick chooses an endpoint round-robin, preferring healthy ones. It skips those in
+// tried, which must not hold all of them.
+func (c *Client) pick(tried []*endpoint) *endpoint {
+	n := uint32(len(c.cfg.Addresses))
 	start := c.next.Add(1)
 	now := time.Now().UnixNano()
-	var fallback *endpoint
-	for i := range n {
-		e := c.endpoints[(start+i)%n]
-		if e == last {
+	var oldest *endpoint
+	for i, e := range c.endpoints {
+		if uint32(i) < n { // fallbacks keep their order
+			e = c.endpoints[(start+uint32(i))%n]
+		}
+		if slices.Contains(tried, e) {
 			continue
 		}
 		if failed := e.failed.Load(); failed == 0 || now-failed > int64(avoidFor) {
 			return e
 		}
-		if fallback == nil || e.failed.Load() < fallback.failed.Load() {
-			fallback = e
+		if oldest == nil || e.failed.Load() < oldest.failed.Load() {
+			oldest = e
 		}
 	}
-	if fallback == nil {
-		return last
-	}
-	return fallback
+	return oldest
 }
 
 // markFailed and markWorking record whether the endpoint is reachable.

@@ -516,3 +516,25 @@ func TestValidRequestID(t *testing.T) {
 		}
 	}
 }
+
+func TestFallbacksServeOnlyWhileTheAddressesFail(t *testing.T) {
+	t.Parallel()
+	var fallbackCalls atomic.Int32
+	first := serve(t, func(w http.ResponseWriter, r *http.Request, nth int) {
+		if nth > 5 {
+			problem(http.StatusServiceUnavailable, wire.CodeNoQuorum, wire.ResendSafe)(w, r, nth)
+			return
+		}
+		ok(w, r, nth)
+	})
+	last := serve(t, func(w http.ResponseWriter, r *http.Request, nth int) {
+		fallbackCalls.Add(1)
+		ok(w, r, nth)
+	})
+	c := connect(t, func(c *client.Config) { c.Fallbacks = []string{"127.0.0.1:1", last.URL} }, first.URL)
+	for i := range 6 {
+		if _, err := c.Invoke(t.Context(), call()); err != nil || int(fallbackCalls.Load()) != i/5 {
+			t.Fatalf("after call %d, the fallback has had %d: %v", i+1, fallbackCalls.Load(), err)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,10 +20,15 @@ type Config struct {
 	// is enough; with several the client survives the loss of a node. Without a
 	// scheme, the client uses HTTP for loopback addresses and HTTPS for all others.
 	Addresses []string
+	// Fallbacks are more addresses, which the client tries in order while all of Addresses fail.
+	Fallbacks []string
 	// Token is sent as the bearer token.
 	Token string
 	// Roots holds the CAs to trust. Nil means the CA whose hash is in Token, and the system's.
 	Roots *x509.CertPool
+	// ClusterCAOnly rejects every certificate that is not from a cluster's own CA, even one that
+	// is valid for its host. Set it for HTTPS addresses that may not belong to the token's cluster.
+	ClusterCAOnly bool
 	// TLS, if set, replaces the client's own verification.
 	TLS *tls.Config
 	// MaxAttempts limits the attempts per request, including the first. The default is
@@ -58,7 +64,7 @@ func DefaultConfig() Config {
 func (c *Config) Validate() error {
 	var errs errdefs.Problems
 	errs.Check(len(c.Addresses) != 0, "Addresses: at least one is needed")
-	for _, a := range c.Addresses {
+	for _, a := range slices.Concat(c.Addresses, c.Fallbacks) {
 		if _, err := parseAddress(a); err != nil {
 			errs = append(errs, fmt.Errorf("Addresses: %w", err))
 		}

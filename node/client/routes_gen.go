@@ -146,6 +146,14 @@ func (c *Client) Nodes(ctx context.Context) ([]wire.NodeStatus, error) {
 	return out.Items, err
 }
 
+// Endpoints lists the URLs at which a client can reach the cluster, those of voters first. It omits nodes
+// that may never vote, which are not trusted with tokens.
+func (c *Client) Endpoints(ctx context.Context) ([]wire.Endpoint, error) {
+	var out wire.List[wire.Endpoint]
+	err := c.fetch(ctx, "GET", "/v1/endpoints", nil, &out, true)
+	return out.Items, err
+}
+
 // UpdateNode changes a node's labels, or whether it may vote. Barring a voter returns once it has lost its votes.
 func (c *Client) UpdateNode(ctx context.Context, node string, in wire.NodeUpdate) error {
 	return c.fetch(ctx, "PATCH", "/v1/nodes/"+url.PathEscape(node), in, nil, true)

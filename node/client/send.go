@@ -52,14 +52,16 @@ func (e *sendError) Unwrap() error { return e.err }
 // consume reads a successful response and may be called once per attempt. Its failure
 // counts as a lost response.
 func (c *Client) do(ctx context.Context, req *request, consume func(*http.Response) error) error {
-	var last *endpoint
-	var lost error // first lost response; if set, the request may have run
+	var tried []*endpoint // in this round over all endpoints
+	var lost error        // first lost response; if set, the request may have run
 	for attempt := 1; ; attempt++ {
-		ep := c.pick(last)
-		last = ep
+		ep := c.pick(tried)
 		err := c.attempt(ctx, ep, req, lost != nil, consume)
 		if err == nil {
 			return nil
+		}
+		if tried = append(tried, ep); len(tried) == len(c.endpoints) {
+			tried = nil
 		}
 		var wait time.Duration
 		again := false

@@ -43,13 +43,12 @@ func (c *Config) tlsFor(host string) *tls.Config {
 	if c.TLS != nil {
 		return c.TLS
 	}
-	roots, caHash := c.Roots, wire.CAHash(c.Token)
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
 		InsecureSkipVerify: true, // VerifyConnection does it, before any request is sent.
 		VerifyConnection: func(s tls.ConnectionState) error {
 			// ServerName may be a proxy's. It is empty for an IP address.
-			if err := verify(s.PeerCertificates, roots, caHash, cmp.Or(s.ServerName, host)); err != nil {
+			if err := c.verify(s.PeerCertificates, cmp.Or(s.ServerName, host)); err != nil {
 				return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
 			}
 			return nil
@@ -57,10 +56,11 @@ func (c *Config) tlsFor(host string) *tls.Config {
 	}
 }
 
-// verify checks a server's chain against roots. Without them it trusts the CA with the given
-// hash, or else the system's.
-func verify(chain []*x509.Certificate, roots *x509.CertPool, caHash, host string) error {
-	leaf, opts := chain[0], x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+// verify checks a server's chain against Roots. Without them it trusts the CA whose hash is in
+// the token, or else the system's.
+func (c *Config) verify(chain []*x509.Certificate, host string) error {
+	caHash := wire.CAHash(c.Token)
+	leaf, opts := chain[0], x509.VerifyOptions{Roots: c.Roots, Intermediates: x509.NewCertPool()}
 	for _, cert := range chain[1:] {
 		if sum := sha256.Sum256(cert.Raw); opts.Roots == nil && hex.EncodeToString(sum[:]) == caHash {
 			opts.Roots = x509.NewCertPool()
@@ -76,6 +76,8 @@ func verify(chain []*x509.Certificate, roots *x509.CertPool, caHash, host string
 	// does not matter, and tunnels and NAT need no configuration.
 	root := chains[0][len(chains[0])-1]
 	switch ofCluster := opts.Roots != nil && len(root.URIs) == 1 && root.URIs[0].Scheme == "covey"; {
+	case !ofCluster && c.ClusterCAOnly:
+		return errors.New("the certificate is not from the cluster's CA")
 	case !ofCluster:
 		return leaf.VerifyHostname(host)
 	case len(leaf.URIs) > 0:

@@ -48,6 +48,7 @@ func TestTokenIsSentOnlyToAVerifiedNode(t *testing.T) {
 		chain   [][]byte // nil for another CA's certificate that names 127.0.0.1
 		root    *pki.Authority
 		host    string
+		only    bool // ClusterCAOnly
 		trusted bool
 	}{
 		{name: "the token's CA", chain: [][]byte{api(ours, now), ours.Certificate()}, trusted: true},
@@ -58,6 +59,8 @@ func TestTokenIsSentOnlyToAVerifiedNode(t *testing.T) {
 		{name: "explicit CA", chain: [][]byte{api(theirs, now)}, root: theirs, trusted: true},
 		{name: "explicit CA overrides the token's", chain: [][]byte{api(ours, now), ours.Certificate()}, root: theirs},
 		{name: "ordinary CA", host: "127.0.0.1", trusted: true},
+		{name: "ordinary CA where only the cluster's will do", host: "127.0.0.1", only: true},
+		{name: "the token's CA where only the cluster's will do", chain: [][]byte{api(ours, now), ours.Certificate()}, only: true, trusted: true},
 		{name: "ordinary CA and another name", host: "localhost"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -81,6 +84,7 @@ func TestTokenIsSentOnlyToAVerifiedNode(t *testing.T) {
 			}
 			_, err := connect(t, func(c *client.Config) {
 				c.Token, c.DialTimeout = "covey_secret_"+ours.Hash(), time.Minute
+				c.ClusterCAOnly = tc.only
 				if root != nil {
 					c.Roots = x509.NewCertPool()
 					c.Roots.AddCert(root)

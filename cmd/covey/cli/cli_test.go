@@ -135,7 +135,7 @@ func fakeCluster() http.Handler {
 		Node: "n1", Name: "rack-1", Sandbox: "limited", Load: wire.Load{App: "default", Function: "hello", Version: 2, Instances: 1},
 	}}
 
-	mux.HandleFunc("GET /v1/apps", func(w http.ResponseWriter, _ *http.Request) { fail(w, 403, wire.CodeDenied) })
+	mux.HandleFunc("GET /v1/endpoints", func(w http.ResponseWriter, _ *http.Request) { fail(w, 403, wire.CodeDenied) })
 	mux.HandleFunc("GET /v1/ca", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
 	})

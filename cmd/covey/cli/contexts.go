@@ -19,9 +19,36 @@ import (
 // clusterContext is what `covey login` stores about a cluster.
 type clusterContext struct {
 	Addresses []string `yaml:"addresses"`
+	// Fallbacks are the other nodes, as they advertised themselves at the login.
+	Fallbacks []string `yaml:"fallbacks,omitempty"`
 	// CA is in PEM. It is empty if the system's CAs verify the addresses.
 	CA    string `yaml:"ca,omitempty"`
 	Token string `yaml:"token"`
+
+	unknown bool // the addresses must first prove that they belong to the cluster
+}
+
+// knows reports whether the context has an address with the host and port of an HTTPS URL.
+func (to clusterContext) knows(url string) bool {
+	plain := strings.Replace(url, "https://", "http://", 1)
+	return slices.Contains(to.Addresses, url) || slices.Contains(to.Addresses, plain) || slices.Contains(to.Fallbacks, url)
+}
+
+// at returns the context with other addresses. Its token reaches them only over TLS, and only if
+// the context knows them or the cluster's CA has certified them.
+func (to clusterContext) at(addresses []string) clusterContext {
+	moved := clusterContext{CA: to.CA, Token: to.Token}
+	for _, address := range addresses {
+		if !strings.Contains(address, "://") {
+			address = "https://" + address
+		}
+		if !strings.HasPrefix(address, "https://") {
+			return clusterContext{Addresses: addresses}
+		}
+		moved.Addresses = append(moved.Addresses, address)
+		moved.unknown = moved.unknown || !to.knows(address)
+	}
+	return moved
 }
 
 // contextFile is a user's file of contexts.
@@ -75,8 +102,8 @@ func (f *contextFile) find(name string) (*clusterContext, error) {
 	return &c, nil
 }
 
-// selectedContext returns the context that applies to a command, or nil. A context's token
-// goes to another address only if both --context and --addr are on the command line.
+// selectedContext returns the context that applies to a command as it is, or nil. With --addr, that
+// takes --context on the command line; otherwise see [clusterContext.at].
 func (s *session) selectedContext(cmd *cobra.Command) (*clusterContext, error) {
 	flags := cmd.Flags()
 	switch {
@@ -95,6 +122,11 @@ func (s *session) selectedContext(cmd *cobra.Command) (*clusterContext, error) {
 	case len(s.addr) > 0, flags.Changed("data-dir"), s.context == "" && flagGiven(cmd, "data-dir"):
 		return nil, nil
 	}
+	return s.currentContext()
+}
+
+// currentContext returns the context that the user chose by name or last switched to, or nil.
+func (s *session) currentContext() (*clusterContext, error) {
 	f, err := s.readContexts()
 	switch {
 	case s.context == "" && errors.Is(err, fs.ErrPermission): // HOME is another user's, as after su
@@ -181,7 +213,7 @@ func (s *session) listContexts() error {
 	}
 	t, items := newTable("NAME", "CURRENT", "ADDRESSES"), []item{}
 	for _, name := range f.names() {
-		it := item{name, name == f.Current, f.Contexts[name].Addresses}
+		it := item{name, name == f.Current, slices.Concat(f.Contexts[name].Addresses, f.Contexts[name].Fallbacks)}
 		t.row(it.Name, it.Current, strings.Join(it.Addresses, ","))
 		items = append(items, it)
 	}

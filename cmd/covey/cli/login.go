@@ -23,8 +23,8 @@ func loginCommand(sess *session) *cobra.Command {
 		Use:   "login ADDRESS...",
 		Short: "Store a cluster's address, CA and token for later commands",
 		Long: `Check a token with a cluster, and store both as the current context. The context is named
-after the first host, unless you pass --context. With several addresses, commands keep
-working while a node is down.
+after the first host, unless you pass --context. It also stores the addresses of the
+other nodes, which commands use while the given ones are down.
 
 The token comes from --token-file, COVEY_TOKEN or standard input. It includes the hash of
 the cluster's CA, so covey verifies the node before it sends the token. If another private
@@ -67,12 +67,20 @@ func (s *session) login(cmd *cobra.Command, addresses []string) error {
 		return fmt.Errorf("log in: %w", err)
 	}
 	// A token without the read scope is denied, which shows that it is valid.
-	_, err = c.Apps(cmd.Context())
+	endpoints, err := c.Endpoints(cmd.Context())
 	if refusal, ok := errors.AsType[*client.Error](err); err != nil && (!ok || refusal.Code != wire.CodeDenied) {
 		return fmt.Errorf("log in: %w", err)
 	}
+	if err != nil && len(addresses) == 1 {
+		s.say("note: this token may not list the other nodes; pass several addresses to keep working while one is down")
+	}
 	if stored.Addresses = c.Addresses(); inUse {
 		stored.CA = string(ca)
+	}
+	for _, e := range endpoints {
+		if !stored.knows(e.URL) {
+			stored.Fallbacks = append(stored.Fallbacks, e.URL)
+		}
 	}
 	first, _ := url.Parse(stored.Addresses[0]) // the client has parsed it
 	contexts.Current = cmp.Or(s.context, first.Hostname())
@@ -84,6 +92,9 @@ func (s *session) login(cmd *cobra.Command, addresses []string) error {
 		return err
 	}
 	s.say("logged in to %s; the current context is %s", first, contexts.Current)
+	if len(stored.Fallbacks) > 0 {
+		s.say("if it is down, commands use the other nodes; log in again after you replace them")
+	}
 	s.warnOfOverride()
 	return nil
 }

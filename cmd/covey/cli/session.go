@@ -118,7 +118,7 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 	switch {
 	case stored != nil:
 		if to = *stored; len(s.addr) > 0 {
-			to.Addresses = s.addr
+			to.Addresses, to.Fallbacks = s.addr, nil
 		}
 	case len(s.addr) == 0:
 		if _, err := os.Stat(s.dataDir); errors.Is(err, fs.ErrNotExist) && flagGiven(cmd, "data-dir") {
@@ -134,6 +134,14 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 		if len(s.addr) == 1 && strings.TrimPrefix(s.addr[0], "http://") == s.localAddress() {
 			tokenFiles = []string{node.LocalTokenFile, node.AdminTokenFile}
 		}
+	case s.token == "" && s.tokenFile == "" && s.ca == "":
+		current, err := s.currentContext()
+		if err != nil {
+			return nil, err
+		}
+		if current != nil {
+			to = current.at(s.addr)
+		}
 	}
 	token, tokenErr := s.secret(tokenFiles)
 	ca, err := s.readCA()
@@ -148,6 +156,7 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 func (to clusterContext) connect(secure *tls.Config, warn func(string)) (*client.Client, error) {
 	cfg := client.DefaultConfig()
 	cfg.Addresses, cfg.Token, cfg.TLS, cfg.Warn = to.Addresses, to.Token, secure, warn
+	cfg.Fallbacks, cfg.ClusterCAOnly = to.Fallbacks, to.unknown
 	if to.CA != "" {
 		cfg.Roots = x509.NewCertPool()
 		cfg.Roots.AppendCertsFromPEM([]byte(to.CA)) // an empty pool rejects every server

@@ -4,6 +4,12 @@ package wire
 
 import "time"
 
+// Endpoint is the API of one node.
+type Endpoint struct {
+	// URL has the node's advertised address, which not every client may be able to reach.
+	URL string `json:"url"`
+}
+
 // Connection is a server outside the cluster, as the answering node has last seen it.
 type Connection struct {
 	App  string `json:"app"`
