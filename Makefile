@@ -11,7 +11,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build release examples test test-integration cover check audit releasable generate demo bench sim validate chaos soak clean
+.PHONY: help build release examples test test-integration test-vm cover check audit releasable generate demo bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -35,6 +35,9 @@ test: ## run the tests that need only Go (RACE=1 adds the race detector, which n
 
 test-integration: ## run the tests that need root or other programs (run scripts/install-test-deps first)
 	@scripts/test integration
+
+test-vm: build ## install the .deb on emulated Debian servers, reboot them and cut their power (root; ARM64=1 adds arm64)
+	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' scripts/test-vm
 
 cover: ## run the tests of `make test`, and print their coverage per top-level folder
 	@scripts/cover

@@ -1,0 +1,46 @@
+package vm
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// The guest has no Go toolchain, so it gets the test binaries and their programs.
+func TestVMExecutorAndDemo(t *testing.T) {
+	g := newGuests(t, 1)[0]
+	g.mib = 4096
+	g.powerOn()
+	built, dir := filepath.Dir(given(t, "COVEY_TEST_PROGRAMS")), t.TempDir()
+	shell(t, `tar -cf "$1/covey.tar" -C "$2" executor plugins test/fixtures scripts/demo -C "$3" programs tests`, dir, root, built)
+	g.awaitLogin()
+	g.run(`sudo install -d -o admin /opt/covey; cd /opt/covey; curl -fsS ` + publish(t, dir) + `covey.tar | tar -x
+		mkdir -p bin build/functions; ln programs/cmd/covey/covey bin; ln programs/plugins/examples/thumbnail/thumbnail build/functions`)
+
+	for _, as := range []struct{ name, before, sudo, skip string }{
+		{name: "root", sudo: "sudo", skip: "^TestSoak"},
+		{name: "user", skip: "^Test(Soak|Integration)"},
+		{name: "user without user namespaces", before: "sudo sysctl user.max_user_namespaces=0", skip: "^Test(Soak|Integration)"},
+	} {
+		t.Run(as.name, func(t *testing.T) {
+			_, err := g.try(as.before)
+			check(t, err)
+			for _, pkg := range strings.Fields(shell(t, `cd "$1"; find executor -name '*_test.go' -printf '%h\n' | sort -u`, root)) {
+				t.Run(filepath.Base(pkg), func(t *testing.T) {
+					out, err := g.try("cd /opt/covey/" + pkg + "; " + as.sudo + " env COVEY_TEST_PROGRAMS=/opt/covey/programs /opt/covey/tests/" +
+						filepath.Base(pkg) + ".test -test.v -test.parallel 2 -test.skip '" + as.skip + "'")
+					check(t, err)
+					t.Logf("%d tests and subtests passed, and %d were skipped, among them %s", strings.Count(out, "--- PASS"), strings.Count(out, "--- SKIP"),
+						regexp.MustCompile(`(?m)^--- SKIP: \w+`).FindAllString(out, -1))
+				})
+			}
+			if as.sudo == "" {
+				t.Run("demo", func(t *testing.T) {
+					_, err := g.try("/opt/covey/scripts/demo")
+					check(t, err)
+				})
+			}
+		})
+	}
+}
