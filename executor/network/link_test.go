@@ -238,6 +238,7 @@ func testStalls(t *testing.T, _ *testnet.Net) {
 	serve(t, ":29", func(*net.TCPConn) { <-t.Context().Done() })
 	for range 3 * maxSplices {
 		conn := in.reaches(testnet.Public+":29", "")
+		check(conn.SetWriteBuffer(64 << 10)) // all of TCP gets 84 MiB on a machine with 1 GiB
 		check(conn.SetWriteDeadline(time.Now().Add(10 * time.Millisecond)))
 		_, _ = conn.Write(data) // as much as fits
 	}

@@ -116,8 +116,9 @@ func TestTrimKeepsCodeInUse(t *testing.T) {
 		if held[d], err = ts.acquire(t.Context(), d); err != nil {
 			t.Fatal(err)
 		}
-		held[d].size = maxUnusedBytes // each one fills the cache on its own
+		held[d].size = maxUnusedBytes // it fills the cache on its own
 	}
+	held["b"].size = minRoom // it must fit on any disk
 	ts.release(held["a"])
 	ts.release(held["b"])
 	for d, want := range map[string]bool{"a": false, "b": true, "c": true} {

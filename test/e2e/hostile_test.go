@@ -150,7 +150,7 @@ func TestFunctionSeesNothingOfTheNodeOrOfOthers(t *testing.T) {
 		t.Fatalf("the spy does not find what is there: %+v", got)
 	}
 	got.Found = slices.DeleteFunc(got.Found, func(path string) bool { return path == ownLedger })
-	namespaces := got.Processes <= 3
+	namespaces := got.Processes > 0 && got.Processes <= 3 // under landlock, it cannot list /proc at all
 	for _, path := range got.Reached {
 		if path == open || onlyLeadsHome(path, &got) {
 			continue
@@ -166,7 +166,7 @@ func TestFunctionSeesNothingOfTheNodeOrOfOthers(t *testing.T) {
 	if len(got.Found) > 0 {
 		t.Errorf("the spy found secrets in %v", got.Found)
 	}
-	if got.Files == 0 || got.Processes == 0 || got.Execution.Instance == victim.Instance {
+	if got.Files == 0 || got.Execution.Instance == victim.Instance {
 		t.Errorf("the spy did not look around: %+v", got)
 	}
 	if os.Geteuid() == 0 && (got.UID == 0 || !namespaces) {
