@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
@@ -220,7 +219,7 @@ func (c *Cluster) servers() []raftgroup.Server {
 		}
 		servers = append(servers, raftgroup.Server{
 			ID: raftgroup.NodeID(m.ID), Addr: addr, Avoid: m.Draining || m.NeverVote || addr == "", NeverVote: m.NeverVote,
-			Prefer: m.Role == clusterpb.Role_ROLE_VOTER, WrongClock: c.clock.suspect(m.ID), Zone: m.Labels["zone"],
+			Recorded: groupRole(m.Role), WrongClock: c.clock.suspect(m.ID), Zone: m.Labels["zone"],
 		})
 	}
 	c.book.Store(&addressBook{view: view, gossip: generation, clocks: clocks, servers: servers})

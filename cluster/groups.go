@@ -30,7 +30,7 @@ func (c *Cluster) seeds() []raftgroup.Server {
 }
 
 // GroupConfig returns the configuration for an additional Raft group on this node. The
-// group shares the peer port and the members, and prefers the control group's voters.
+// group shares the peer port and the members, and mirrors the control group's roles.
 // The caller supplies the state machine and may change timings and limits. Close the
 // group before the cluster.
 func (c *Cluster) GroupConfig(name string) raftgroup.Config {
@@ -41,6 +41,7 @@ func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	cfg.Mux, cfg.Servers, cfg.ShareDiskWith = c.mux, c.servers, c.group
 	cfg.Exit, cfg.Timings, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Disk
 	cfg.Logger, cfg.Registerer = c.cfg.Logger, c.cfg.Registerer
+	cfg.Mirror = name != ControlGroup
 	cfg.Voters = func() int { return c.View().Voters() }
 	cfg.Alive = func(id raftgroup.NodeID) bool { return c.Alive(state.NodeID(id)) }
 	cfg.Ask = func(ctx context.Context, id raftgroup.NodeID) (raftgroup.Sighting, error) {

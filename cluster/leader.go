@@ -103,6 +103,17 @@ func roleOf(r raftgroup.Role) clusterpb.Role {
 	}
 }
 
+func groupRole(r clusterpb.Role) raftgroup.Role {
+	switch r {
+	case clusterpb.Role_ROLE_VOTER:
+		return raftgroup.Voter
+	case clusterpb.Role_ROLE_STANDBY:
+		return raftgroup.Standby
+	default:
+		return raftgroup.Observer
+	}
+}
+
 // reconcileKeys ensures that every voter has the CA keys.
 func (c *Cluster) reconcileKeys(ctx context.Context, keyed map[state.NodeID]bool) {
 	for _, m := range c.group.Members() {

@@ -141,17 +141,12 @@ func TestLostDataIsNamedAndDiscardedOnlyOnceNoNodeMayHaveIt(t *testing.T) {
 
 	// A recovery lists the same without a cluster.
 	awaitHealthy(t, c)
-	voter, leads := c.Leader(), roles()
-	stopped := slices.DeleteFunc(running(c), func(n *nodetest.Node) bool { return n != voter && !leads["events leader"](n) })
-	for _, n := range stopped { // each group has kept its leader as its only voter
-		n.Stop()
-	}
+	voter := c.Leader()
+	voter.Stop()
 	recovered, err := node.Recover(ctx, voter.Config, backup.RecoverOptions{DryRun: true})
 	must(nil, err)
 	wantLost(t, "in a recovery", &recovered.Lost, nil, all...)
-	for _, n := range stopped {
-		n.Start()
-	}
+	voter.Start()
 
 	awaitStatus(t, cl, "report lost data again", func(s *wire.Status) bool { return s.Data.Lost == 3 })
 	report, err = cl.DiscardLost(ctx)

@@ -16,7 +16,7 @@ import (
 const maxTrailing = 250
 
 // manager assigns roles for the duration of one leadership. Autopilot monitors health
-// and carries out the promotions, demotions and removals planned in votes.go. It never
+// and carries out the promotions, demotions and removals planned in votes.go or mirror.go. It never
 // adds servers, so manager has its own loop for standbys.
 type manager struct {
 	g     *Group
@@ -36,6 +36,9 @@ var (
 // has stopped.
 func (g *Group) manageMembers(ctx context.Context) {
 	t := g.cfg.Timings
+	if g.cfg.Mirror {
+		t.Reconcile /= 4 // the group that chose the roles has waited already
+	}
 	m := &manager{g: g, ctx: ctx, probe: newProber(g)}
 	defer m.probe.close()
 	g.prober.Store(m.probe)
@@ -65,8 +68,7 @@ func (m *manager) changeContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(m.ctx, 3*m.g.cfg.Timings.RPC)
 }
 
-// reconcileStandbys makes at most one change: an address update, a removal or an
-// addition.
+// reconcileStandbys updates one address, or else removes and adds at most one standby.
 func (m *manager) reconcileStandbys() {
 	all := m.candidates(m.pilot.GetState())
 	if all == nil {
@@ -77,20 +79,28 @@ func (m *manager) reconcileStandbys() {
 	if m.updateAddress(ctx, all) {
 		return
 	}
-	for i := range all {
-		all[i].healthy = all[i].healthy || all[i].role == Observer
-	}
-	if remove, add := planStandbys(all, m.g.cfg.Timings.Replace); remove == "" && add == "" {
-		return // nothing to do even if every observer is reachable
-	}
-	m.pingObservers(ctx, all)
-	remove, add := planStandbys(all, m.g.cfg.Timings.Replace)
+	remove, add := m.nextStandbys(ctx, all)
 	if remove != "" {
 		m.report(m.g.Remove(ctx, remove), remove)
 	}
 	if add != "" {
 		m.report(m.g.AddStandby(ctx, m.g.server(add)), add)
 	}
+}
+
+// nextStandbys returns a standby to remove and one to add. Either may be "".
+func (m *manager) nextStandbys(ctx context.Context, all []candidate) (remove, add NodeID) {
+	if m.g.cfg.Mirror {
+		return mirrorStandbys(all)
+	}
+	for i := range all {
+		all[i].healthy = all[i].healthy || all[i].role == Observer
+	}
+	if remove, add := planStandbys(all, m.g.cfg.Timings.Replace); remove == "" && add == "" {
+		return "", "" // nothing to do even if every observer is reachable
+	}
+	m.pingObservers(ctx, all)
+	return planStandbys(all, m.g.cfg.Timings.Replace)
 }
 
 // pingsPerRound is how many observers are pinged per round.
@@ -238,6 +248,10 @@ func (m *manager) IsPotentialVoter(t autopilot.NodeType) bool { return t == auto
 // CalculatePromotionsAndDemotions implements autopilot.Promoter.
 func (m *manager) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
 	all := m.candidates(s)
+	if m.g.cfg.Mirror {
+		promote, demote, leader := mirrorVotes(all)
+		return autopilot.RaftChanges{Promotions: serverIDs(promote), Demotions: serverIDs(demote), Leader: raft.ServerID(leader)}
+	}
 	chosen := 0
 	if m.g.cfg.Voters != nil {
 		chosen = m.g.cfg.Voters()

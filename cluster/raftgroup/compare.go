@@ -58,7 +58,10 @@ func (g *Group) compareLoop(ctx context.Context) error {
 func (g *Group) otherVoters() []Server {
 	voters, observer := g.voters(), g.RoleOf(g.cfg.ID) == Observer
 	return slices.DeleteFunc(slices.Clone(g.cfg.Servers()), func(s Server) bool {
-		return s.ID == g.cfg.ID || observer && !s.Prefer || !observer && !slices.Contains(voters, s.ID)
+		if observer {
+			return s.ID == g.cfg.ID || s.Recorded != Voter
+		}
+		return s.ID == g.cfg.ID || !slices.Contains(voters, s.ID)
 	})
 }
 

@@ -184,6 +184,8 @@ type Config struct {
 	// replicated state. It is called often and concurrently, and must not block. An
 	// empty result means unknown and causes no changes.
 	Servers func() []Server
+	// Mirror makes the leader give each server its Recorded role, instead of choosing roles.
+	Mirror bool
 	// Voters, if set, returns the number of voters to aim for, or 0 to derive it from the number
 	// of Servers. It must not block.
 	Voters func() int

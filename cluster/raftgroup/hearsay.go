@@ -107,7 +107,7 @@ func (g *Group) hearsayLoop(ctx context.Context) {
 func (g *Group) likelyVoters() (voters, rest []NodeID) {
 	known := g.voters()
 	for _, s := range g.cfg.others() {
-		if slices.Contains(known, s.ID) || s.Prefer {
+		if slices.Contains(known, s.ID) || s.Recorded == Voter {
 			voters = append(voters, s.ID)
 		} else {
 			rest = append(rest, s.ID)

@@ -53,8 +53,8 @@ type Server struct {
 	Avoid bool
 	// NeverVote goes with Avoid. The node does not count towards the number of voters either.
 	NeverVote bool
-	// Prefer gives the node priority when several could fill a role.
-	Prefer bool
+	// Recorded is the node's role in the replicated state. See Config.Mirror.
+	Recorded Role
 	// Zone names the nodes that may fail together. Votes spread over zones. A node without one
 	// may be in any of them.
 	Zone string

@@ -133,7 +133,7 @@ func rankVoters(all []candidate, replace time.Duration) (voters, standbys []cand
 	slices.SortFunc(voters, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.ID, b.ID))
 	})
-	slices.SortFunc(standbys, byPreference)
+	slices.SortFunc(standbys, byID)
 	return voters, standbys
 }
 
@@ -166,7 +166,7 @@ func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 	}
 	members := slices.Concat(voters, standbys)
 	slices.SortFunc(fresh, func(a, b candidate) int {
-		return cmp.Or(compareBool(spreads(b, voters), spreads(a, voters)), cmp.Compare(neighbors(a, members), neighbors(b, members)), byPreference(a, b))
+		return cmp.Or(compareBool(spreads(b, voters), spreads(a, voters)), cmp.Compare(neighbors(a, members), neighbors(b, members)), byID(a, b))
 	})
 	wanted := max(0, min(standbysMax, countKnown(all)-len(voters)))
 	// The least useful one is last.
@@ -219,10 +219,8 @@ func countKnown(all []candidate) int {
 	return n
 }
 
-// byPreference sorts preferred nodes first, then by ID for determinism.
-func byPreference(a, b candidate) int {
-	return cmp.Or(compareBool(b.Prefer, a.Prefer), cmp.Compare(a.ID, b.ID))
-}
+// byID makes a choice between equals deterministic.
+func byID(a, b candidate) int { return cmp.Compare(a.ID, b.ID) }
 
 // compareBool sorts false before true.
 func compareBool(a, b bool) int {

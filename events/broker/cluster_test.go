@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -89,7 +90,11 @@ func (c *testCluster) awaitVoters(want int) {
 	testenv.Eventually(c.t, "settle the events group", func() error {
 		voters := 0
 		for _, node := range c.Up() {
-			if c.broker(node).Role() == raftgroup.Voter {
+			votes := c.broker(node).Role() == raftgroup.Voter
+			if votes != slices.Contains(c.Voters(), node) {
+				return fmt.Errorf("node %d votes in only one group", node.Number)
+			}
+			if votes {
 				voters++
 			}
 		}

@@ -48,7 +48,7 @@ func TestBothGroupsOutliveTheRemovalOfTheirLeaders(t *testing.T) {
 }
 
 // removeLeader removes the leader of a group, after it has made sure that another node leads the
-// other group. Two nodes then each hold the only vote of one group.
+// other group. Each group would then keep a different voter, if it could choose.
 func (c *testCluster) removeLeader(group string) *clustertest.Node {
 	c.t.Helper()
 	leaders := map[string]*clustertest.Node{}
