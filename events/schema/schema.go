@@ -24,7 +24,7 @@ import (
 
 // Size limits in bytes.
 const (
-	MaxSchema = 256 << 10
+	MaxSchema = 64 << 10
 	MaxEvent  = 6 << 20
 	// maxCached limits the memory of a Validator's compiled schemas.
 	maxCached = 32 << 20
