@@ -144,7 +144,8 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		return report, nil
 	}
 	// The new epoch tells observers that their log indexes are no longer valid.
-	return report, errors.Join(dir.setPending(removals), dir.setEpoch(uuid.NewString()), os.RemoveAll(dir.file(copyDir)))
+	return report, errors.Join(dir.setPending(removals), dir.setEpoch(uuid.NewString()),
+		os.RemoveAll(dir.file(copyDir)), os.RemoveAll(dir.file(removedFile)))
 }
 
 // appliedView reads the local copy of the state by way of a scratch directory. It returns nil if

@@ -135,17 +135,12 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 		})
 		// A lost node returns. It must not revive the old cluster.
 		back := fleet.Nodes()[0]
-		back.Start()
-		testenv.Eventually(t, "be alone", func() error {
-			if leader := back.Cluster().Leader(); leader != "" {
-				return fmt.Errorf("retired node reports leader %s", leader)
-			}
-			return nil
-		})
+		if err := back.TryStart(); !errors.Is(err, cluster.ErrRemoved) {
+			t.Errorf("start of a retired node: %v, want ErrRemoved", err)
+		}
 		if _, err := survivor.Cluster().Dial(ctx, back.Cluster().ID(), "covey-rpc"); !errors.Is(err, cluster.ErrRemoved) {
 			t.Errorf("survivor connected to a retired node: %v", err)
 		}
-		back.Kill()
 		fleet.Join()
 		fleet.AwaitSettled()
 	})

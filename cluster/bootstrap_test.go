@@ -211,8 +211,7 @@ func TestWipedNodeIsANewNode(t *testing.T) {
 		if err := os.Rename(saved, victim.Dir()); err != nil {
 			t.Fatal(err)
 		}
-		victim.Start()
-		if err := victim.Err(); !errors.Is(err, cluster.ErrRemoved) {
+		if err := victim.TryStart(); !errors.Is(err, cluster.ErrRemoved) {
 			t.Errorf("removed node ran on: %v, want ErrRemoved", err)
 		}
 		if up.Cluster().View().Member(old) != nil {

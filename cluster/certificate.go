@@ -97,9 +97,9 @@ func (c *Cluster) renew(ctx context.Context) error {
 	return err
 }
 
-// renewAt asks a member for a certificate, and installs it if one is due. Only a voter, or the CA's
-// signature, can convince this node that it was removed.
-func (c *Cluster) renewAt(ctx context.Context, address string) error {
+// askMember asks the member at an address for a certificate, and reports whether it votes. Only a
+// voter, or the CA's signature, can convince this node that it was removed.
+func (c *Cluster) askMember(ctx context.Context, address string) (_ *clusterpb.RenewResponse, voter bool, _ error) {
 	var peer state.NodeID
 	res, err := c.cfg.askRenewal(ctx, c.creds, address, func(leaf *x509.Certificate) error {
 		id, err := c.identify(leaf)
@@ -107,21 +107,31 @@ func (c *Cluster) renewAt(ctx context.Context, address string) error {
 		return err
 	})
 	if err != nil {
-		return err
+		return nil, false, err
 	}
-	voter := c.HasRole(peer, query.Voter)
-	if removal := res.GetRemoval(); removal != nil {
-		if voter || c.Authority().VerifyRemoval(c.id.ID, removal) {
-			return fmt.Errorf("node %s: %w", c.id.ID, ErrRemoved)
-		}
-		return fmt.Errorf("node %s cannot prove that this node was removed: %w", peer, ErrTryAnother)
+	voter = c.HasRole(peer, query.Voter)
+	switch removal := res.GetRemoval(); {
+	case removal == nil:
+		return res, voter, nil
+	case voter || c.Authority().VerifyRemoval(c.id.ID, removal):
+		return nil, false, errors.Join(fmt.Errorf("node %s: %w", c.id.ID, ErrRemoved), c.dir.markRemoved())
+	default:
+		return nil, false, fmt.Errorf("node %s cannot prove that this node was removed: %w", peer, ErrTryAnother)
+	}
+}
+
+// renewAt asks a member for a certificate, and installs it if one is due.
+func (c *Cluster) renewAt(ctx context.Context, address string) error {
+	res, voter, err := c.askMember(ctx, address)
+	if err != nil {
+		return err
 	}
 	if voter { // this node may be too far behind to get the CA from the state
 		err = c.creds.SetAuthority(res.GetAuthority())
 	}
 	if err == nil && c.renewalDue() {
 		if err = installCertificate(c.creds, res.GetCertificate()); err == nil && c.renewalDue() {
-			err = fmt.Errorf("the certificate from node %s is out of date: %w", peer, ErrTryAnother)
+			err = fmt.Errorf("the certificate from %s is out of date: %w", address, ErrTryAnother)
 		}
 	}
 	return err

@@ -20,13 +20,14 @@ import (
 )
 
 // claimIdentity runs before this node takes part in gossip or Raft. It refuses to start if
-// a copy of the data directory is running, and otherwise takes the next boot number. It
+// it was removed or a copy of the data directory is running, and otherwise takes the next boot number. It
 // asks only the nodes that are reachable now; syncMember notices a copy later.
 func (c *Cluster) claimIdentity() (func() error, error) {
 	peers := c.seeds()
 	var (
-		twins []raftgroup.Server
-		seen  uint64
+		twins  []raftgroup.Server
+		seen   uint64
+		silent []string
 	)
 	suspect := func(address string) {
 		s := raftgroup.Server{ID: raftgroup.NodeID(c.id.ID), Addr: address}
@@ -38,12 +39,18 @@ func (c *Cluster) claimIdentity() (func() error, error) {
 		suspect(m.PeerAddress)
 		c.moved = m.PeerAddress != c.peerAddress
 	}
-	for _, res := range c.hello(context.Background(), nil, peers[:min(len(peers), maxSeedMembers)]...) {
+	for i, res := range c.hello(context.Background(), nil, peers[:min(len(peers), maxSeedMembers)]...) {
+		if res == nil {
+			silent = append(silent, peers[i].Addr)
+		}
 		// Only this node's own signature can show that it has started since this copy was made.
 		if authentic(c.id.ID, res.GetCallerBoot(), res.GetCallerMeta()) {
 			suspect(res.GetCallerMeta().GetPeerAddress())
 			seen = max(seen, res.GetCallerBoot())
 		}
+	}
+	if err := c.checkRetired(context.Background(), silent); err != nil {
+		return nil, err
 	}
 	// This process does not serve RPCs yet, so any response comes from another one.
 	for i, res := range c.hello(context.Background(), nil, twins...) {

@@ -127,6 +127,9 @@ func (c *Cluster) openDir() (func() error, error) {
 	if c.id, err = dir.identity(); err != nil {
 		return fail(err)
 	}
+	if err := dir.checkNotRemoved(); err != nil {
+		return fail(err)
+	}
 	if c.creds, err = pki.OpenCredentials(dir.file(keysDir)); err != nil {
 		return fail(err)
 	}
@@ -310,7 +313,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	for _, task := range []func(context.Context) error{
 		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.syncMember,
 		c.wipeCAKeys, c.renewLoop, c.watchClock, c.watchClones, c.relay,
-		c.endIntroductions, c.expel, c.followGossipKey,
+		c.endIntroductions, c.expel, c.followGossipKey, c.watchRetired,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}

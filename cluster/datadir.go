@@ -56,10 +56,15 @@ type identity struct {
 }
 
 // IDIn returns the ID of the cluster that a data directory belongs to. It returns
-// ErrNotInitialized if no Init, Join or Restore has completed there. It takes no lock.
+// ErrNotInitialized if no Init, Join or Restore has completed there, and ErrRemoved if a member has
+// told the node so. It takes no lock.
 func IDIn(path string) (state.ClusterID, error) {
-	id, err := (&dataDir{path: path}).identity()
-	return id.Cluster, err
+	dir := &dataDir{path: path}
+	id, err := dir.identity()
+	if err != nil {
+		return "", err
+	}
+	return id.Cluster, dir.checkNotRemoved()
 }
 
 // PeersIn returns the last known peer addresses of the other members. It takes no lock.

@@ -57,8 +57,15 @@ func (c *Cluster) authorize(ctx context.Context, method string) error {
 
 // HasRole reports whether this node knows a member to have a role. It does not block.
 func (c *Cluster) HasRole(node state.NodeID, role query.Role) bool {
+	if c.group != nil && c.group.Trusts(raftgroup.NodeID(node)) { // Open asks before it starts Raft
+		return true
+	}
 	m := c.View().Member(node)
-	return c.group.Trusts(raftgroup.NodeID(node)) || m != nil && (role == query.Member || role == query.EventsVoter && m.EventsVoter)
+	if m == nil {
+		return false
+	}
+	votesInEvents := role == query.EventsVoter && m.EventsVoter
+	return role == query.Member || m.Role == clusterpb.Role_ROLE_VOTER || votesInEvents
 }
 
 // votesIn returns raftgroup.Config.Votes for a group.

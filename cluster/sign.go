@@ -133,7 +133,7 @@ func (c *Cluster) signRenewal(req *clusterpb.RenewRequest) (*clusterpb.SignRespo
 	switch view := c.View(); {
 	case err != nil:
 		err = fmt.Errorf("renew: %w: %w", ErrBadCredential, err)
-	case view.Removed(node):
+	case errors.Is(c.admit(node), ErrRemoved):
 		res.Removal, err = c.Authority().SignRemoval(node)
 	case view.Member(node) == nil:
 		err = fmt.Errorf("renew: node %s is not a member: %w", node, ErrTryAnother)

@@ -332,6 +332,9 @@ func (t loot) failToUseTheCopy(nodes []*nodetest.Node, joinToken string) {
 	}
 	cfg.DataDir = t.dir
 	copied, err := cluster.Open(cfg)
+	if errors.Is(err, cluster.ErrRemoved) {
+		return // unless the members are slow to answer, it does not even start
+	}
 	t.must(nil, err)
 	defer copied.Close()
 	index := copied.View().Index()
