@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
 	"github.com/covey-dev/covey/test/testenv"
@@ -13,11 +12,11 @@ import (
 
 func TestStatusNamesASilentNodeAndMissingVoters(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 2, func(c *node.Config) {
-		if c.Name == "node-2" {
-			c.Peer = strings.Replace(c.Peer, "127.0.0.1", "127.0.0.2", 1) // not the address that it advertises
-		}
-	})
+	c := nodetest.Start(t, 2)
+	silent := c.Nodes[1]
+	silent.Stop()
+	silent.Config.Peer = strings.Replace(silent.Config.Peer, "127.0.0.1", "127.0.0.2", 1) // not the address that it advertises
+	silent.Start()
 	cl := c.Client(c.Nodes[0])
 	defer cl.Close()
 	if err := cl.SetVoters(t.Context(), wire.VotersRequest{Voters: 4}); err == nil || !strings.Contains(err.Error(), "choose 3 or 5") {
