@@ -44,8 +44,12 @@ type Cluster struct {
 	applied *query.Query[state.Index, struct{}]
 	sighted *query.Query[string, raftgroup.Sighting]
 	roles   map[string]query.Role // By gRPC method. Read-only once Run has started.
-	members *grpc.Server          // Serves cluster members.
-	joiners *grpc.Server          // Serves joining machines.
+
+	stopQuery   *query.Query[uint64, struct{}]
+	stopping    atomic.Bool
+	stopNotices sync.Map     // state.NodeID → stopNotice
+	members     *grpc.Server // Serves cluster members.
+	joiners     *grpc.Server // Serves joining machines.
 
 	groups sync.Map                      // Every *raftgroup.Group on this node, by name.
 	moved  bool                          // The state had another address for this node at the start.
@@ -263,6 +267,7 @@ func (c *Cluster) openRPC() (func() error, error) {
 		clusterpb.ControlService_Follow_FullMethodName, clusterpb.ControlService_Sign_FullMethodName,
 		clusterpb.ControlService_Check_FullMethodName, clusterpb.ControlService_Hello_FullMethodName)
 	c.applied = query.New(c, "Applied", query.Member, AppliedTimeout, c.answerApplied)
+	c.stopQuery = query.New(c, "Stopping", query.Member, query.Timeout, c.answerStop)
 	c.sighted = query.New(c, "Sighting", query.Member, query.Timeout, c.answerSighting)
 	c.gossipKey = query.New(c, "GossipKey", query.Member, query.Timeout, c.answerGossipKey)
 	clusterpb.RegisterJoinServiceServer(c.joiners, &joinServer{c: c})

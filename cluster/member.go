@@ -155,7 +155,7 @@ func (c *Cluster) Peers() []Peer {
 	for _, m := range members {
 		p := Peer{
 			ID: m.ID, Name: m.Name, APIAddress: m.APIAddress, PeerAddress: m.PeerAddress,
-			Role: m.Role, Draining: m.Draining, FeatureLevel: m.FeatureLevel,
+			Role: m.Role, Draining: c.Draining(m.ID), FeatureLevel: m.FeatureLevel,
 		}
 		if m.ID == c.id.ID {
 			p.Self, p.Alive, p.Boot = true, true, c.boot

@@ -390,6 +390,15 @@ func (e *Executor) PrepareSDK(ctx context.Context, digest string) error {
 	return e.hosts.PrepareSDK(ctx, digest)
 }
 
+// Running returns the number of calls that run or wait on this node's instances.
+func (e *Executor) Running() (calls int) {
+	for _, p := range *e.pools.Load() {
+		l := p.load()
+		calls += l.InFlight + l.Queued
+	}
+	return calls
+}
+
 // Drain refuses new calls, waits for running and queued calls, and then stops all
 // instances. If ctx is done first, it kills them and returns ctx's error. Drain is
 // idempotent and cannot be undone.

@@ -31,7 +31,7 @@ func (n *Node) watchFleet(ctx context.Context) error {
 		view := n.cluster.View()
 		n.applyFleet(view)
 		var again <-chan time.Time
-		if self := view.Member(n.cluster.ID()); self != nil && self.Draining {
+		if n.cluster.Draining(n.cluster.ID()) {
 			again = late.C
 		}
 		select {
@@ -52,7 +52,8 @@ func (n *Node) applyFleet(view *state.View) {
 	members := view.Members()
 	nodes := make([]scheduler.Node, 0, len(members))
 	for _, m := range members {
-		nodes = append(nodes, scheduler.Node{Member: m, Usable: m.ID == n.cluster.ID() || n.cluster.Alive(m.ID) && !m.Draining})
+		// A stopping node stays usable to itself, because it may be the only one for a nested call.
+		nodes = append(nodes, scheduler.Node{Member: m, Usable: m.ID == n.cluster.ID() || n.cluster.Alive(m.ID) && !n.cluster.Draining(m.ID)})
 	}
 	n.sched.SetNodes(nodes)
 	for _, gone := range view.Tombstones() {
@@ -67,7 +68,7 @@ func (n *Node) applyFleet(view *state.View) {
 // instances stop after their last call.
 func (n *Node) specs(view *state.View) []executor.Spec {
 	var specs []executor.Spec
-	if self := view.Member(n.cluster.ID()); self == nil || self.Draining {
+	if n.cluster.Draining(n.cluster.ID()) {
 		return nil
 	}
 	for _, f := range view.StoredFunctions("") {
@@ -81,8 +82,14 @@ func (n *Node) specs(view *state.View) []executor.Spec {
 }
 
 // onPeers is called by the cluster after any peer changed.
-func (n *Node) onPeers([]cluster.Peer) {
+func (n *Node) onPeers(peers []cluster.Peer) {
+	for _, p := range peers {
+		if p.Alive && !p.Draining {
+			n.link.Wake(p.ID) // a node that has restarted may soon hold a function's only share
+		}
+	}
 	wake.Up(n.changed)
+	n.planner.Wake()
 	n.blobs.Wake()
 }
 

@@ -130,7 +130,6 @@ type Node struct {
 
 	blobStoreTested bool
 
-	draining  atomic.Bool
 	closeOnce sync.Once
 	closeErr  error
 	// cleanup holds the steps that undo Start. They run in reverse order.
@@ -417,8 +416,8 @@ func (n *Node) openLink(context.Context) error {
 	}
 	n.path, err = invoke.NewPath(invoke.Config{
 		Self: n.cluster.ID(), View: n.cluster.View, Consistent: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
-		Draining: func() bool { return n.draining.Load() || n.retirer.Closed() },
-		Records:  n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp, Durable: n.invokeDurable,
+		Fleet: n.cluster, Closed: func() bool { return n.retirer.Closed() },
+		Records: n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp, Durable: n.invokeDurable,
 		Status: func(err error) int { return rest.FailureOf(err).Status },
 		Logs:   func(key state.FunctionKey, requestID string) []byte { return inspect.LogTail(n.exec, key, requestID) },
 	})
@@ -456,13 +455,13 @@ func (n *Node) openBlobs(ctx context.Context) (err error) {
 func (n *Node) openInspector(context.Context) error {
 	n.inspector = inspect.New(inspect.Config{
 		Name: n.cfg.Name, Build: n.cfg.Build, DataDir: n.cfg.DataDir, BlobCache: n.cfg.BlobCache,
-		Network: n.networkMode(), ACME: n.domains.acme != nil, Draining: n.draining.Load, Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote,
+		Network: n.networkMode(), ACME: n.domains.acme != nil, Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote,
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Connections: n.connected.Manager, Certificates: n.domains.certificates,
 		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(), Durable: n.durable,
 		Records: n.records, History: n.history, Journal: n.journal, Access: n.access, Logger: n.log,
 	})
 	n.instances = deploy.NewInstances(deploy.Config{
-		Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, Nodes: n.inspector.Nodes, Draining: n.draining.Load, Lend: n.keys.vault.Lend, Logger: n.log,
+		Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, Nodes: n.inspector.Nodes, Lend: n.keys.vault.Lend, Logger: n.log,
 	})
 	return nil
 }
@@ -470,7 +469,7 @@ func (n *Node) openInspector(context.Context) error {
 func (n *Node) openRetirer(context.Context) error {
 	n.lost = &lost.Data{Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Record: n.scanner.Record}
 	n.retirer = retire.New(retire.Config{
-		Cluster: n.cluster, Blobs: n.blobs, Describe: n.lost.Describe, Running: n.inspector.Running,
+		Cluster: n.cluster, Blobs: n.blobs, Describe: n.lost.Describe, Running: n.exec.Running,
 		Entered: func() int {
 			if n.dispatch.Busy() {
 				return max(n.path.Entered(), 1)

@@ -56,9 +56,9 @@ func (l *layer) end() error {
 //
 // The shutdown order is:
 //   - fail the readiness check, and give load balancers time to notice
-//   - refuse new work, so that clients and peers go elsewhere
-//   - finish the calls in flight, up to the drain timeout
-//   - stop the instances
+//   - refuse new work and tell the peers, so that calls and shares go elsewhere
+//   - finish the calls in flight and those that they make, up to the drain timeout
+//   - stop the instances, and wait until the shares have moved
 //   - hand over both leaderships and leave gossip, which spares the peers a timeout
 //   - close Raft and the stores
 func (n *Node) Run(ctx context.Context) error {
@@ -105,7 +105,8 @@ func (n *Node) Run(ctx context.Context) error {
 		n.log.Info().Stringer("delay", n.cfg.ShutdownDelay).Msg("waiting for load balancers to notice")
 		<-time.After(n.cfg.ShutdownDelay)
 	}
-	err := errors.Join(n.drain(), front.end(), work.end(), events.end(), ground.end(), n.Close())
+	n.drain()
+	err := errors.Join(front.end(), work.end(), events.end(), ground.end(), n.Close())
 	if cause != nil && !errors.Is(cause, context.Canceled) {
 		err = errors.Join(cause, err)
 	}
@@ -118,7 +119,7 @@ func (n *Node) lead(ctx context.Context) {
 	budgets := &quota.Budgets{Cluster: n.cluster, Usage: n.inspector.Usage, Publisher: n.services.publisher, Interval: n.bookkeeping(), Logger: n.log}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { n.contacts.Run(ctx) })
+	wg.Go(func() { n.contacts.Run(ctx, n.planner.Wake) })
 	wg.Go(func() { n.fireSchedules(ctx) })
 	wg.Go(func() { n.followTriggers(ctx) })
 	wg.Go(func() { n.scanner.Watch(ctx, n.cluster, n.services.publisher) })
@@ -149,28 +150,6 @@ func (n *Node) whenReady(task func(context.Context) error) func(context.Context)
 			return task(ctx)
 		}
 	}
-}
-
-// drain refuses new work and waits for the calls in flight.
-func (n *Node) drain() error {
-	n.draining.Store(true)
-	n.api.Drain()
-	n.link.Drain(true)
-	n.dispatch.Drain()
-	n.durable.Drain()
-	n.connected.Manager.Drain()
-	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.DrainTimeout)
-	defer cancel()
-	if jobs := n.dispatch.Jobs(); len(jobs) > 0 {
-		n.log.Info().Strs("jobs", jobs).Stringer("timeout", n.cfg.DrainTimeout).Msg("waiting for jobs; those that outlast --drain-timeout are stopped and retried elsewhere")
-	}
-	if err := n.exec.Drain(ctx); err != nil {
-		// Continue the shutdown. The remaining calls die with their instances.
-		n.log.Warn().Err(err).Msg("calls were still running at the end of the drain timeout")
-	}
-	n.dispatch.AwaitCalls(ctx)
-	n.connected.Manager.AwaitDrain(ctx)
-	return nil
 }
 
 // dialLink opens a connection of the peer link.

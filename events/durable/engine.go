@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -80,6 +81,8 @@ type Engine struct {
 	// draining is done once callers should wait for their executions elsewhere.
 	draining context.Context
 	drain    context.CancelFunc
+	// callers counts the calls of Invoke in progress.
+	callers atomic.Int64
 }
 
 // New returns an Engine and registers its metrics.
@@ -96,8 +99,13 @@ func New(cfg Config) (*Engine, error) {
 	return e, nil
 }
 
-// Drain ends the synchronous calls that wait for an execution. Their executions go on. It does not block.
-func (e *Engine) Drain() { e.drain() }
+// Drain waits until no synchronous call is waiting for an execution, and ends those that still are when
+// ctx is done. Their executions go on.
+func (e *Engine) Drain(ctx context.Context) {
+	for e.callers.Load() > 0 && backoff.Sleep(ctx, 10*time.Millisecond) {
+	}
+	e.drain()
+}
 
 // Checkpoint applies a batch of updates, wholly or not at all. It returns the operations that the
 // function has not seen, and its next token. Without a token, the invocation must end. The error

@@ -28,6 +28,8 @@ import (
 // execution has ended, ctx is done or the call's deadline has passed; the execution goes on regardless.
 // It returns ErrNameTaken, events.ErrQuota, or a *plugins.BusyError at the limit of open executions.
 func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Call) (*plugins.Result, error) {
+	e.callers.Add(1)
+	defer e.callers.Add(-1)
 	name := cmp.Or(call.Execution, call.RequestID)
 	switch _, notULID := ulid.ParseStrict(name); {
 	case call.Execution == "" && call.Queue != "": // a redelivery might be batched differently

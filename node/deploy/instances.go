@@ -21,8 +21,6 @@ type Config struct {
 	Scheduler *scheduler.Scheduler
 	// Nodes returns the members, with the instances of those that respond.
 	Nodes func(context.Context) []wire.NodeStatus
-	// Draining reports whether this node is stopping.
-	Draining func() bool
 	// Lend is keys.Vault.Lend.
 	Lend   func(state.NodeID, *state.Version) (end func())
 	Logger zerolog.Logger

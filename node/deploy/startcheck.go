@@ -51,7 +51,8 @@ func (s *Instances) CheckStart(ctx context.Context, ver *state.Version, able []*
 	home := s.imageHome(ver, able)
 	rank := func(m *state.Member) int { // this node probably has the code already
 		alive := s.Cluster.Alive(m.ID)
-		return slices.Index([]bool{m.ID == home, m.ID == s.Cluster.ID() && !m.Draining, alive && !m.Draining, alive, true}, true)
+		stays := !s.Cluster.Draining(m.ID)
+		return slices.Index([]bool{m.ID == home, m.ID == s.Cluster.ID() && stays, alive && stays, alive, true}, true)
 	}
 	able = slices.SortedStableFunc(slices.Values(able), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) })
 	able = able[:min(len(able), checkNodes)]
@@ -69,7 +70,7 @@ func (s *Instances) CheckStart(ctx context.Context, ver *state.Version, able []*
 			return nil
 		}
 	}
-	if s.Draining() {
+	if s.Cluster.Stopping(s.Cluster.ID()) {
 		return plugins.ErrDraining // the client tries another node
 	}
 	return rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode,
@@ -84,7 +85,7 @@ func (s *Instances) imageHome(ver *state.Version, able []*state.Member) state.No
 	}
 	var ids []state.NodeID
 	for _, m := range able {
-		if !m.Draining {
+		if !s.Cluster.Draining(m.ID) {
 			ids = append(ids, m.ID)
 		}
 	}

@@ -139,9 +139,3 @@ func (in *Inspector) checkCopies(ctx context.Context, r *report) {
 		r.add("data", s.Data.String(), false, "", "")
 	}
 }
-
-// Running returns the number of calls that run or wait on this node's instances.
-func (in *Inspector) Running() int {
-	s := in.ownStatus()
-	return s.InFlight + s.Queued
-}

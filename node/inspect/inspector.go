@@ -42,8 +42,6 @@ type Config struct {
 	// Labels and NeverVote are those of the node's own configuration.
 	Labels    map[string]string
 	NeverVote bool
-	// Draining reports whether the node is stopping.
-	Draining func() bool
 
 	Cluster      *cluster.Cluster
 	Events       *broker.Broker

@@ -185,8 +185,8 @@ func (in *Inspector) sandboxWarnings() []string {
 
 // Ready returns this node's readiness checks. It does not use the network.
 func (in *Inspector) Ready(context.Context) []wire.Check {
-	checks := []wire.Check{{Name: "draining", OK: !in.cfg.Draining(), Detail: "this node accepts new work"}}
-	if in.cfg.Draining() {
+	checks := []wire.Check{{Name: "draining", OK: !in.cluster.Stopping(in.cluster.ID()), Detail: "this node accepts new work"}}
+	if in.cluster.Stopping(in.cluster.ID()) {
 		checks[0].Detail = "this node is stopping"
 	}
 	member := in.cluster.View().Member(in.cluster.ID())

@@ -34,10 +34,14 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 	var exclude, crowded []state.NodeID
 	var last error
 	hops, number := 0, uint32(1)
-	for range maxSends {
+	for len(exclude)+len(crowded) < maxSends {
 		d, err := r.place(hops, exclude, crowded)
 		if err != nil {
-			return r.wait(ctx, last, number)
+			if !r.awaitShare(ctx, last) {
+				break
+			}
+			hops, exclude, crowded, last = 0, nil, nil, nil
+			continue
 		}
 		if d.Prestart != "" {
 			r.prestart(ctx, d.Prestart)
@@ -93,11 +97,11 @@ func (r *run) wait(ctx context.Context, last error, number uint32) (*plugins.Res
 
 // job runs a job. It stays on the node that holds its lease, so that it depends on no other
 // node and stops when the lease is lost.
-func (r *run) job(ctx context.Context, view *state.View) (*plugins.Result, error) {
-	switch self := view.Member(r.path.cfg.Self); {
+func (r *run) job(ctx context.Context) (*plugins.Result, error) {
+	switch {
 	case !r.call.Exclusive:
 		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the events leader does not know yet that the function is a job")
-	case self == nil || self.Draining:
+	case r.path.cfg.Fleet.Draining(r.path.cfg.Self):
 		return nil, plugins.ErrDraining
 	}
 	if r.target.version.Config.GetRuntime() == "exec" {

@@ -50,7 +50,7 @@ func (p *Path) track(c *connection) (forget func()) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.open[c] = struct{}{}
-	c.setDrainingLocked(c.outdated(p.cfg.View(), p.cfg.Self))
+	c.setDrainingLocked(p.outdated(p.cfg.View(), c))
 	return func() {
 		all.mu.Lock()
 		defer all.mu.Unlock()
@@ -66,16 +66,16 @@ func (p *Path) DrainConnections() {
 	defer p.connections.mu.Unlock()
 	view := p.cfg.View()
 	for c := range p.connections.open {
-		c.setDrainingLocked(c.outdated(view, p.cfg.Self))
+		c.setDrainingLocked(p.outdated(view, c))
 	}
 }
 
 // outdated reports whether a new request could no longer reach the connection's instance.
-func (c *connection) outdated(view *state.View, entry state.NodeID) bool {
-	if m := view.Member(entry); m != nil && m.Leaving {
+func (p *Path) outdated(view *state.View, c *connection) bool {
+	if m := view.Member(p.cfg.Self); m != nil && m.Leaving {
 		return true
 	}
-	if m := view.Member(c.node); m == nil || m.Draining {
+	if p.cfg.Closed() || p.cfg.Fleet.Draining(c.node) {
 		return true
 	}
 	key := c.version.Key

@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
+	"github.com/covey-dev/covey/scheduler/assign"
 )
 
 // maxWait is the time allowed for queuing, cold starts and retries if the caller sets
@@ -71,8 +72,9 @@ type Config struct {
 	Remote     Remote
 	// Durable serves the calls of durable versions, except those within an execution.
 	Durable func(context.Context, *state.Version, *plugins.Call) (*plugins.Result, error)
-	// Draining reports whether this node refuses new calls from clients.
-	Draining func() bool
+	Fleet   assign.Fleet
+	// Closed reports whether this node takes no new work, because it is about to stop or be deleted.
+	Closed func() bool
 	// Records receives a record of each invocation that entered here.
 	Records *Records
 	// Notable also receives the records of failed and slow calls. It must not block.
@@ -112,7 +114,8 @@ func NewPath(cfg Config) (*Path, error) {
 	need("Placer", cfg.Placer != nil)
 	need("Local", cfg.Local != nil)
 	need("Remote", cfg.Remote != nil)
-	need("Draining", cfg.Draining != nil)
+	need("Fleet", cfg.Fleet != nil)
+	need("Closed", cfg.Closed != nil)
 	need("Records", cfg.Records != nil)
 	need("Clock", cfg.Clock != nil)
 	if err := errors.Join(errs...); err != nil {
@@ -154,7 +157,7 @@ func (p *Path) Deliver(ctx context.Context, call *plugins.Call, avoid string) (r
 
 // run makes an invocation and records it.
 func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
-	p.entered.Add(1) // before invoke asks whether the node is draining
+	p.entered.Add(1) // before invoke asks whether the node is closed
 	resp, err := r.invoke(ctx)
 	if resp != nil && resp.Stream != nil {
 		resp.OnRelease(func() { p.entered.Add(-1) })
@@ -208,6 +211,8 @@ type run struct {
 	// refused the event because enough calls are waiting there.
 	avoid     state.NodeID
 	saturated bool
+	// shareWait is nil until the call has had to wait for a share.
+	shareWait *shareWait
 
 	// query is a field so that it needs no allocation of its own.
 	query scheduler.Query
@@ -215,7 +220,8 @@ type run struct {
 
 func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	p := r.path
-	if p.cfg.Draining() {
+	// A nested call is part of work that this node has already accepted.
+	if nested := r.call.Depth > 0 && r.call.Queue == ""; !nested && p.cfg.Closed() {
 		return nil, plugins.ErrDraining
 	}
 	if r.call.Depth > plugins.MaxDepth {
@@ -250,7 +256,7 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	case r.call.Proxied:
 		resp, err = r.proxy(ctx)
 	case ver.Config.GetJob():
-		resp, err = r.job(ctx, view)
+		resp, err = r.job(ctx)
 	default:
 		resp, err = r.attempt(ctx)
 	}

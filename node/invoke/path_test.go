@@ -40,7 +40,7 @@ type fixture struct {
 	load     capacity.Load
 	asked    []string // the nodes asked, in order, with the attempt
 	warmed   []int    // the instances that Warm was asked for
-	draining bool
+	stopping state.NodeID
 	behind   *state.View // what this node knows, if it is not the newest
 	noQuorum error
 }
@@ -78,8 +78,8 @@ func newFixture(t *testing.T, config *clusterpb.VersionConfig) *fixture {
 	w.sched = sched
 	w.path, err = NewPath(Config{
 		Self: self, View: w.view, Consistent: func(context.Context) (*state.View, error) { return w.store.View(), w.noQuorum }, Placer: sched, Local: w, Remote: w, Records: NewRecords(8), Clock: clock.System{},
-		Draining: func() bool { return w.draining },
-		Logs:     func(state.FunctionKey, string) []byte { return []byte("log line\n") },
+		Fleet: w, Closed: func() bool { return w.stopping == self },
+		Logs: func(state.FunctionKey, string) []byte { return []byte("log line\n") },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -90,6 +90,12 @@ func newFixture(t *testing.T, config *clusterpb.VersionConfig) *fixture {
 func answer(body string) *plugins.Result {
 	return &plugins.Result{Body: []byte(body), Steps: []plugins.Step{{Name: plugins.StepRun, Took: time.Millisecond}}}
 }
+
+// Alive implements assign.Fleet.
+func (*fixture) Alive(state.NodeID) bool { return true }
+
+// Draining implements assign.Fleet.
+func (w *fixture) Draining(node state.NodeID) bool { return node == w.stopping }
 
 // Invoke implements Local.
 func (w *fixture) Invoke(_ context.Context, _ *executor.Spec, req *plugins.Call) (*plugins.Result, error) {
@@ -427,7 +433,7 @@ func TestRefusalsBeforePlacement(t *testing.T) {
 	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Depth: plugins.MaxDepth + 1}}); !errors.Is(err, plugins.ErrTooDeep) {
 		t.Errorf("too deep: %v", err)
 	}
-	w.draining = true
+	w.stopping = self
 	if _, err := w.invoke(&plugins.Call{}); !errors.Is(err, plugins.ErrDraining) {
 		t.Errorf("draining: %v", err)
 	}

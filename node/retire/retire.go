@@ -93,8 +93,8 @@ func New(cfg Config) *Retirer {
 	return r
 }
 
-// Closed reports whether this node must refuse calls because its deletion is imminent. It does not block.
-func (r *Retirer) Closed() bool { return r.closed.Load() }
+// Closed reports whether this node must refuse calls because its stop or its deletion is imminent. It does not block.
+func (r *Retirer) Closed() bool { return r.closed.Load() || r.cfg.Cluster.Stopping(r.cfg.Cluster.ID()) }
 
 // Admit refuses to commit an object on a node whose deletion is imminent. The first pieces of a long
 // upload may be on this node alone, and no census sees them before the commit.

@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -17,6 +18,8 @@ const (
 	// after 15 s without a response, which allows for a few lost pings.
 	pingInterval   = 3 * time.Second
 	contactTimeout = 3 * time.Second
+	// releasePing replaces it for a draining node that is releasing a share, because calls wait for that.
+	releasePing = 100 * time.Millisecond
 	// maxConcurrentPings limits the pings in flight.
 	maxConcurrentPings = 32
 )
@@ -66,28 +69,53 @@ func (c *Contacts) Snapshot() map[state.NodeID]time.Time {
 	return maps.Clone(c.last)
 }
 
-// Run pings every member in rounds until ctx is done.
-func (c *Contacts) Run(ctx context.Context) {
+// Run pings every member in rounds until ctx is done. It calls released when a draining node may have
+// confirmed the release of a share.
+func (c *Contacts) Run(ctx context.Context, released func()) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { c.followReleases(ctx, released) })
 	tick := time.NewTicker(pingInterval)
 	defer tick.Stop()
 	for {
-		var wg sync.WaitGroup
-		slots := make(chan struct{}, maxConcurrentPings) // bounds the goroutines below
-		for _, m := range c.cluster.View().Members() {
-			slots <- struct{}{}
-			wg.Go(func() {
-				defer func() { <-slots }()
-				// Any error counts as no response. The planner decides when a node is unreachable.
-				if settled, err := c.ping.Ask(ctx, m.ID, struct{}{}); err == nil {
-					c.heard(m.ID, settled)
-				}
-			})
-		}
-		wg.Wait()
+		c.pingAll(ctx, c.cluster.View().Members())
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
 	}
+}
+
+// followReleases pings the draining nodes that are releasing shares, until ctx is done.
+func (c *Contacts) followReleases(ctx context.Context, pinged func()) {
+	for backoff.Sleep(ctx, releasePing) {
+		changed, view := c.cluster.Changed(), c.cluster.View()
+		releasing := slices.DeleteFunc(view.Members(), func(m *state.Member) bool {
+			releases := func(r *state.Reservation) bool { return r.Of(m.ID).Releasing > 0 }
+			return !c.cluster.Draining(m.ID) || !c.cluster.Alive(m.ID) || !slices.ContainsFunc(view.Reservations(), releases)
+		})
+		if len(releasing) == 0 {
+			backoff.SleepOrWake(ctx, pingInterval, changed)
+			continue
+		}
+		c.pingAll(ctx, releasing)
+		pinged()
+	}
+}
+
+func (c *Contacts) pingAll(ctx context.Context, members []*state.Member) {
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, maxConcurrentPings) // bounds the goroutines below
+	for _, m := range members {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			// Any error counts as no response. The planner decides when a node is unreachable.
+			if settled, err := c.ping.Ask(ctx, m.ID, struct{}{}); err == nil {
+				c.heard(m.ID, settled)
+			}
+		})
+	}
+	wg.Wait()
 }

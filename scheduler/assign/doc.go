@@ -19,8 +19,8 @@
 //   - A concurrency limit is split evenly among the live members that may run the
 //     function. Capacity taken from a node is reassigned once the node confirms its
 //     release, or once its calls must have finished; see ReserveLease.
-//   - A member that the leader has not heard from for 15s loses its shares, unless no
-//     other member could take them.
+//   - A member that the leader has not heard from for 15s, or that is stopping, loses
+//     its shares, unless no other member could take them.
 //
 // # Limitations
 //

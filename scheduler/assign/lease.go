@@ -20,9 +20,9 @@ const (
 	leaseTimeout = 3 * time.Second
 )
 
-// errNoLease refuses a call with a concurrency limit on a node whose shares may be
+// ErrNoLease refuses a call with a concurrency limit on a node whose shares may be
 // stale.
-var errNoLease = fmt.Errorf("this node has not heard from the cluster's leader for %v, and the function has a concurrency limit: %w",
+var ErrNoLease = fmt.Errorf("this node has not heard from the cluster's leader for %v, and the function has a concurrency limit: %w",
 	ReserveLease, plugins.ErrNotStarted)
 
 // Lease tracks how long this node may rely on its shares of the concurrency limit. Each
@@ -98,7 +98,7 @@ func (l *Lease) Run(ctx context.Context) error {
 // the view, so the view is at least as new as the one that the lease confirmed.
 func (l *Lease) Share(app, function string) (int, error) {
 	if !l.valid() {
-		return 0, errNoLease
+		return 0, ErrNoLease
 	}
 	key := state.FunctionKey{App: state.AppName(app), Name: state.FunctionName(function)}
 	return l.cluster.View().Reservation(key).Of(l.cluster.ID()).Share, nil

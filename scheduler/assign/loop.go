@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/wake"
 )
 
 const (
@@ -35,12 +36,14 @@ type Cluster interface {
 	// Changed returns a channel that closes when a newer view appears.
 	Changed() <-chan struct{}
 	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error)
+	// Stopping reports whether a node has announced its stop and has not returned since.
+	Stopping(state.NodeID) bool
 }
 
 // Config configures a Loop. Only Settled and Registerer are optional.
 type Config struct {
 	Cluster Cluster
-	// Self is the node running the loop. It always counts as reachable.
+	// Self is the node running the loop. It counts as reachable until it stops.
 	Self state.NodeID
 	// Contacts returns the local time at which this node last heard directly from each
 	// member. It may omit members and must not block.
@@ -67,6 +70,7 @@ type Loop struct {
 	cfg     Config
 	log     zerolog.Logger
 	metrics *metrics
+	woken   chan struct{}
 }
 
 // New validates cfg and returns a Loop. Call Run to start it.
@@ -81,8 +85,11 @@ func New(cfg Config) (*Loop, error) {
 	if cfg.Settled == nil {
 		cfg.Settled = func(state.FunctionKey, state.NodeID, state.Index) bool { return false }
 	}
-	return &Loop{cfg: cfg, log: cfg.Logger.With().Str("component", "assign").Logger(), metrics: m}, nil
+	return &Loop{cfg: cfg, log: cfg.Logger.With().Str("component", "assign").Logger(), metrics: m, woken: make(chan struct{}, 1)}, nil
 }
+
+// Wake makes the loop check the members before its next tick. It does not block.
+func (l *Loop) Wake() { wake.Up(l.woken) }
 
 // Run plans until ctx is done, which should coincide with losing leadership. It may be
 // called again afterward. A new leader has no contact history, so each run gives every
@@ -119,6 +126,7 @@ func (l *Loop) Run(ctx context.Context) {
 		case <-timer.C:
 			continue
 		case <-changed:
+		case <-l.woken:
 		}
 		if !backoff.Sleep(ctx, rest) {
 			return
@@ -221,6 +229,9 @@ func (r *run) liveness(view *state.View, now time.Time) map[state.NodeID]Livenes
 		}
 		if m.ID == r.cfg.Self {
 			last = now
+		}
+		if r.cfg.Cluster.Stopping(m.ID) {
+			last = time.Time{} // there is nothing to wait for
 		}
 		live[m.ID] = Liveness{LastContact: last}
 	}

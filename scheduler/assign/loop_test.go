@@ -26,6 +26,7 @@ type fakeCluster struct {
 	err       error
 	before    func()
 	proposals int
+	stopping  sync.Map // by state.NodeID
 	contacts  map[state.NodeID]time.Time
 }
 
@@ -40,6 +41,11 @@ func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
 }
 
 func (c *fakeCluster) View() *state.View { return c.scenario.store.View() }
+
+func (c *fakeCluster) Stopping(node state.NodeID) bool {
+	_, ok := c.stopping.Load(node)
+	return ok
+}
 
 func (c *fakeCluster) Changed() <-chan struct{} {
 	c.mu.Lock()
@@ -149,6 +155,21 @@ func TestLoopPlansAfterADeployAndThenIsQuiet(t *testing.T) {
 		time.Sleep(time.Hour)
 		if c.count() != 1 {
 			t.Fatalf("%d proposals for one change", c.count())
+		}
+	})
+}
+
+func TestLoopMovesSharesOfStoppingNodesUnlessAllStop(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newFakeCluster(t, "n1", "n2")
+		c.change(t, func() error { return c.scenario.deploy("f", "", 4, 8, 0) })
+		defer lead(t, c)()
+		for _, node := range []state.NodeID{"n1", "n2"} {
+			c.stopping.Store(node, true)
+			time.Sleep(2 * tick)
+			synctest.Wait()
+			expect(t, c, "shop/f:1: n2(max 4 queue 8 warm 0)")
 		}
 	})
 }

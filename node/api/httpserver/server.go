@@ -128,7 +128,10 @@ func (s *Server) Register(reg prometheus.Registerer) error {
 	return errors.Join(reg.Register(s.metrics.connections), reg.Register(s.metrics.refused))
 }
 
-// Run serves until ctx is done. It then drains for up to DrainTimeout, closes the
+// lastResponses is the time for answering the calls that the node ended at its drain timeout.
+const lastResponses = 5 * time.Second
+
+// Run serves until ctx is done. It then waits until draining has lasted DrainTimeout at most, closes the
 // remaining connections and returns nil. It may be called only once.
 func (s *Server) Run(ctx context.Context) error {
 	if s.cfg.Listener == nil {
@@ -155,7 +158,8 @@ func (s *Server) Run(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	s.drain.Start()
-	shutdown, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.DrainTimeout)
+	left := s.cfg.DrainTimeout - time.Since(*s.drain.since.Load())
+	shutdown, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(left, min(s.cfg.DrainTimeout, lastResponses)))
 	defer cancel()
 	s.linger(shutdown, listener)
 	ended := make(chan struct{})

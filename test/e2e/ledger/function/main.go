@@ -63,6 +63,14 @@ func (f *function) note(ctx context.Context) (ledger.Execution, error) {
 }
 
 func (f *function) handle(ctx context.Context, in ledger.Order) (any, error) {
+	out, err := f.operate(ctx, in)
+	if err == nil && in.Then != "" {
+		_, err = covey.Invoke(ctx, in.Then, fmt.Appendf(nil, `{"op":%q}`, ledger.OpNote))
+	}
+	return out, err
+}
+
+func (f *function) operate(ctx context.Context, in ledger.Order) (any, error) {
 	e, err := f.note(ctx)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,55 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/scheduler/assign"
+)
+
+const (
+	// handOverTimeout is how long an idle, stopping node waits for the rest of the cluster. It allows for an election.
+	handOverTimeout = 5 * time.Second
+	// drainPoll is how often a stopping node checks its progress.
+	drainPoll = 10 * time.Millisecond
+)
+
+// drain refuses new work where it enters, and waits until the accepted work is done and other
+// nodes have taken over. See docs/adr/0069-graceful-stop.md.
+func (n *Node) drain() {
+	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.DrainTimeout)
+	defer cancel()
+	n.api.Drain()
+	n.link.Drain(true)
+	n.dispatch.Drain()
+	n.connected.Manager.Drain()
+	n.cluster.AnnounceStop(ctx)
+	if jobs := n.dispatch.Jobs(); len(jobs) > 0 {
+		n.log.Info().Strs("jobs", jobs).Stringer("timeout", n.cfg.DrainTimeout).Msg("waiting for jobs; those that outlast --drain-timeout are stopped and retried elsewhere")
+	}
+	// The executor stays open meanwhile, because a running call may need another to finish.
+	for n.exec.Running()+n.path.Entered() > 0 && backoff.Sleep(ctx, drainPoll) {
+	}
+	if err := n.exec.Drain(ctx); err != nil {
+		// Continue the shutdown. The remaining calls die with their instances.
+		n.log.Warn().Err(err).Msg("calls were still running at the end of the drain timeout")
+	}
+	n.dispatch.AwaitCalls(ctx)
+	n.connected.Manager.AwaitDrain(ctx)
+	n.handOver()
+}
+
+// handOver waits until this node's shares have moved, which may need its vote and its confirmation.
+// Meanwhile other nodes can finish the durable executions that its callers are waiting for.
+func (n *Node) handOver() {
+	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
+	defer cancel()
+	defer n.durable.Drain(ctx)
+	for !assign.HandedOver(n.cluster.View(), n.cluster, n.cluster.ID()) {
+		if !backoff.Sleep(ctx, drainPoll) {
+			n.log.Warn().Msg("stopping before the leader has moved this node's shares")
+			return
+		}
+	}
+}
