@@ -82,16 +82,18 @@ func TestScheduledBackupsThroughFailuresAndARestore(t *testing.T) {
 	wantFiles := func(want ...string) {
 		t.Helper()
 		slices.Sort(want)
-		if got, _ := filepath.Glob(dir + "/*"); !slices.Equal(got, want) {
+		if got, _ := filepath.Glob(dir + "/[^.]*"); !slices.Equal(got, want) {
 			t.Fatalf("the directory has %v, want %v", got, want)
 		}
 	}
 
 	// While the directory is not mounted, the backup fails and becomes overdue.
 	s.must(os.Rename(dir, dir+"-away"))
+	s.must(os.Mkdir(dir, 0o700))
 	n.Clock.Skew(2 * time.Hour)
-	awaitText(t, c, "/v1/status", "the scheduled backup failed on node-1", "backup is overdue", first.Location)
+	awaitText(t, c, "/v1/status", "the scheduled backup failed on node-1", "not mounted", "backup is overdue", first.Location)
 	awaitText(t, c, "/metrics", "covey_backup_failing 1", "covey_backup_overdue 1", "covey_backup_age_seconds 7")
+	s.must(os.Remove(dir)) // fails unless it is still empty
 	s.must(os.Rename(dir+"-away", dir))
 	n.Clock.Skew(4 * time.Hour)
 	good := awaitBackups(t, s.Client, 1, first.Started)[0]

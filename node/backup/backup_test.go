@@ -174,8 +174,11 @@ func TestGuardAbandonsWorkThatHangs(t *testing.T) {
 func TestDirectoryLeavesTheNodeItsDisk(t *testing.T) {
 	t.Parallel()
 	d := directory{path: t.TempDir(), dataDir: t.TempDir(), lowOnSpace: func() bool { return true }}
+	if err := markDirectory(d.path); err != nil {
+		t.Fatal(err)
+	}
 	err := d.put(t.Context(), "backup", func(w io.Writer) error { _, err := w.Write(make([]byte, syncEvery)); return err })
-	if left, _ := os.ReadDir(d.path); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), makeRoom) || len(left) > 0 {
+	if left, _ := os.ReadDir(d.path); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), makeRoom) || len(left) != 1 { // the marker
 		t.Errorf("got %v, and the files %v", err, left)
 	}
 }

@@ -76,6 +76,8 @@ func (b bucket) remove(ctx context.Context, name string) error { return b.store.
 func (b bucket) close() { b.store.Close() }
 
 const (
+	// marker names the file that tells a schedule's directory from the empty mount point beneath it.
+	marker = ".covey-backups"
 	// partial ends the name of a file until it is complete.
 	partial = ".partial"
 	// syncEvery is the number of bytes between syncs. One large sync would stall a Raft log on the same disk.
@@ -84,14 +86,34 @@ const (
 	makeRoom = "free some space there, or lower --keep with `covey backup schedule create`"
 )
 
-// directory never creates its path, which may be on a file system that is not mounted.
+// directory may be on a file system that is not mounted, so it changes nothing without its marker.
 type directory struct {
 	path, dataDir string
 	// lowOnSpace reports on the disk of dataDir.
 	lowOnSpace func() bool
 }
 
+// markDirectory creates a directory and its marker, unless they exist.
+func markDirectory(path string) error {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return err
+	}
+	return fsync.WriteFile(filepath.Join(path, marker), []byte("Covey writes scheduled backups here only while this file exists.\n"))
+}
+
+func (d directory) checkMarker() error {
+	_, err := os.Stat(filepath.Join(d.path, marker))
+	if errors.Is(err, fs.ErrNotExist) {
+		return errdefs.WithRemedy(fmt.Errorf("%s lacks the file %s, so it is probably not mounted", d.path, marker),
+			"mount it; if you have replaced or emptied it, "+createAgain)
+	}
+	return err
+}
+
 func (d directory) put(_ context.Context, name string, write func(io.Writer) error) error {
+	if err := d.checkMarker(); err != nil {
+		return err
+	}
 	path := filepath.Join(d.path, name)
 	f, err := os.OpenFile(path+partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -127,12 +149,15 @@ func (d directory) get(_ context.Context, name string) (io.ReadCloser, error) {
 }
 
 func (d directory) remove(_ context.Context, name string) error {
+	if err := d.checkMarker(); err != nil {
+		return err
+	}
 	for _, name := range []string{name + partial, name} {
 		if err := os.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return fsync.SyncDir(d.path) // fails if the directory is gone, and then its files may come back
+	return fsync.SyncDir(d.path)
 }
 
 func (directory) close() {}

@@ -145,13 +145,13 @@ func (s *Scheduler) testWriters(ctx context.Context, in wire.BackupSchedule) err
 	return tests.Wait()
 }
 
-// testHere writes, opens and deletes a small file. It creates a directory that is missing.
+// testHere writes, opens and deletes a small file. It first marks a directory as a destination.
 func (s *Scheduler) testHere(ctx context.Context, text string) error {
 	if !strings.HasPrefix(text, s3store.Scheme) {
 		if within, err := filepath.Rel(s.writer.Dir, text); err == nil && filepath.IsLocal(within) {
 			return errors.New("it is inside the data directory, and would be lost with it; choose another disk")
 		}
-		if err := os.MkdirAll(text, 0o700); err != nil {
+		if err := markDirectory(text); err != nil {
 			return err
 		}
 	}
