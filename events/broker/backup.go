@@ -30,8 +30,8 @@ const (
 )
 
 // Backup writes a snapshot of all queues, streams and items for use with Restore. It
-// includes every write acknowledged before the call. On error, w may hold partial
-// output.
+// includes every write acknowledged before the call, and nothing that they deleted.
+// On error, w may hold partial output.
 func (b *Broker) Backup(ctx context.Context, w io.Writer) error {
 	for s := b.finder.search(); ; {
 		written := &countingWriter{w: w}
@@ -95,6 +95,9 @@ func (b *Broker) copyLocal(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	if err := l.proposer.readBarrier(ctx); err != nil {
+		return err
+	}
+	if err := l.sweep(ctx); err != nil {
 		return err
 	}
 	_, r, err := b.group.OpenSnapshot(ctx, true)

@@ -21,7 +21,6 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
-	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -205,21 +204,6 @@ func (b *Broker) Run(ctx context.Context) error {
 		return fmt.Errorf("run event broker: %w", err)
 	}
 	return nil
-}
-
-// reclaimLoop frees the space of deleted data while the disk is near its watermark.
-func (b *Broker) reclaimLoop(ctx context.Context) {
-	for pause := time.Second; backoff.Sleep(ctx, pause); {
-		if !b.group.NearWatermark() {
-			continue
-		}
-		start := time.Now()
-		err := b.store.Reclaim(ctx)
-		if pause = min(max(time.Second, 4*time.Since(start)), time.Minute); err != nil {
-			b.log.Warn().Err(err).Msg("failed to free the space of deleted events")
-			pause = time.Minute
-		}
-	}
 }
 
 // bootstrap creates the group if this node was chosen to. It is idempotent.

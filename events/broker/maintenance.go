@@ -63,6 +63,18 @@ func (l *leader) expireItems(ctx context.Context) error {
 	return nil
 }
 
+// sweep commits empty transactions until the store has deleted the data that was discarded before the call.
+func (l *leader) sweep(ctx context.Context) error {
+	next, last, err := l.store.Garbage()
+	for err == nil && next != 0 && next <= last {
+		if _, err := l.writer.commit(ctx, &eventspb.Txn{}); err != nil {
+			return err
+		}
+		next, _, err = l.store.Garbage()
+	}
+	return err
+}
+
 // cleanUp trims streams and saves the replicated clock, so that a restart loses little
 // of the time that an idle group has run.
 func (l *leader) cleanUp(ctx context.Context) error {

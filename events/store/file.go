@@ -86,6 +86,12 @@ func (f *file) beginWrite() *writeTxn {
 	return begin(tx)
 }
 
+// used returns the bytes in pages that are not free. tx must have begun after the last commit.
+func (f *file) used(tx *bbolt.Tx) int64 {
+	stats := f.Stats()
+	return tx.Size() - int64(stats.FreePageN+stats.PendingPageN)*int64(f.Info().PageSize)
+}
+
 // acquire keeps the file open until release is called. The caller must hold Store.mu.
 func (f *file) acquire() {
 	f.mu.Lock()

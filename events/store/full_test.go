@@ -82,9 +82,13 @@ func TestReclaimFreesOnlyDeletedData(t *testing.T) {
 	t.Parallel()
 	l := newFixture(t)
 	l.file.NoSync = true
+	write := func() bool { // so that each batch runs beside an open transaction
+		l.do(&eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "table/a/kept", Key: "0", Value: []byte("z")}}})
+		return true
+	}
 	reclaim := func() int64 {
 		var info syscall.Stat_t
-		if err := errors.Join(l.Reclaim(t.Context()), l.Verify(t.Context()), syscall.Stat(l.path, &info)); errors.Is(err, errors.ErrUnsupported) {
+		if err := errors.Join(l.Sync(), l.Reclaim(write), l.Verify(t.Context()), syscall.Stat(l.path, &info)); errors.Is(err, errors.ErrUnsupported) {
 			t.Skip("the file system cannot punch holes")
 		} else if err != nil {
 			t.Fatal(err)

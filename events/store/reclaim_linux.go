@@ -1,25 +1,38 @@
 package store
 
 import (
-	"context"
 	"errors"
 	"os"
 
 	"golang.org/x/sys/unix"
 )
 
-const (
-	// reclaimBatch is how many pages Reclaim examines while it holds the store's lock.
-	reclaimBatch = 256
-	// minReclaim is the least unused space that is worth a scan.
-	minReclaim = 1 << 20
-)
+// reclaimBatch is how many pages Reclaim examines while it holds the store's lock.
+const reclaimBatch = 64
+
+// Space syncs the store, and returns how much of its disk space holds data and how much Reclaim could free now.
+func (st *Store) Space() (used, unused int64, err error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.halted != nil || st.file.Stats().OpenTxN > 0 {
+		return 0, 0, nil
+	}
+	if err := st.guard(st.sync); err != nil { // only a commit frees pages
+		return 0, 0, err
+	}
+	var info unix.Stat_t
+	if err := unix.Stat(st.path, &info); err != nil {
+		return 0, 0, err
+	}
+	used = st.file.used(st.pending.tx)
+	return used, info.Blocks*512 - used, nil
+}
 
 // Reclaim returns the file's free pages to the file system by punching holes. Unlike
-// compaction, that needs no disk space. It stops early while a snapshot is open, because
-// the snapshot may still read those pages.
-func (st *Store) Reclaim(ctx context.Context) (err error) {
-	for page := 0; page >= 0 && err == nil && ctx.Err() == nil; {
+// compaction, that needs no disk space. Before each batch it calls proceed, without the store's
+// lock. It stops early while a snapshot is open, because the snapshot may still read those pages.
+func (st *Store) Reclaim(proceed func() bool) (err error) {
+	for page := 0; page >= 0 && err == nil && proceed(); {
 		st.mu.Lock()
 		err = st.guard(func() error {
 			page, err = st.reclaim(page)
@@ -30,13 +43,11 @@ func (st *Store) Reclaim(ctx context.Context) (err error) {
 	return err
 }
 
-// reclaim handles one batch of pages. It returns the next page, or -1 at the end.
+// reclaim handles one batch of pages. It returns the next page, or -1 at the end. The open
+// transaction does not interfere, because it frees and takes pages only when it commits.
 func (st *Store) reclaim(from int) (next int, err error) {
 	if st.halted != nil || st.file.Stats().OpenTxN > 0 {
 		return -1, nil
-	}
-	if err := st.sync(); err != nil { // only a commit frees pages
-		return -1, err
 	}
 	f, err := os.OpenFile(st.path, os.O_WRONLY, 0)
 	if err != nil {
@@ -44,15 +55,8 @@ func (st *Store) reclaim(from int) (next int, err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	fd, tx, size := int(f.Fd()), st.pending.tx, int64(st.file.Info().PageSize)
-	var info unix.Stat_t
-	if err := unix.Fstat(fd, &info); err != nil {
-		return -1, err
-	}
-	stats := st.file.Stats()
-	live := tx.Size() - int64(stats.FreePageN+stats.PendingPageN)*size
-	if from == 0 && info.Blocks*512-live < max(minReclaim, live/1000) {
-		return -1, nil
-	}
+	var start, end int64 // of the current run of free pages, which becomes one hole
+	defer func() { err = errors.Join(err, punch(fd, start, end)) }()
 	for range reclaimBatch {
 		// Skip holes. On tmpfs, reading one through the memory map would fill it.
 		offset, err := unix.Seek(fd, int64(from)*size, unix.SEEK_DATA)
@@ -65,12 +69,23 @@ func (st *Store) reclaim(from int) (next int, err error) {
 		if page == nil {
 			return -1, err
 		}
-		if page.Type == "free" {
-			if err := unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(page.ID)*size, size); err != nil {
+		if from = page.ID + 1; page.Type != "free" {
+			continue
+		}
+		if offset = int64(page.ID) * size; offset != end {
+			if err := punch(fd, start, end); err != nil {
 				return -1, err
 			}
+			start = offset
 		}
-		from = page.ID + 1
+		end = offset + size
 	}
 	return from, nil
+}
+
+func punch(fd int, start, end int64) error {
+	if start == end {
+		return nil
+	}
+	return unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, start, end-start)
 }

@@ -18,6 +18,7 @@ type Snapshot struct {
 	// Index is the last log entry that the snapshot includes.
 	Index uint64
 
+	size     int64
 	tx       *bbolt.Tx
 	file     *file
 	store    *Store
@@ -52,21 +53,24 @@ func (st *Store) snapshot(sync bool) (*Snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot event store: %w", err)
 	}
-	c.file = st.file
+	c.file, c.size = st.file, st.file.used(c.tx)
 	c.file.acquire()
 	return c, nil
 }
 
 // Size returns the number of bytes that WriteTo writes.
-func (s *Snapshot) Size() int64 { return s.tx.Size() }
+func (s *Snapshot) Size() int64 { return s.size }
 
 // WriteTo writes the state in the format that Replace reads. It verifies the state first,
-// so that damage does not spread to other nodes or to backups.
+// so that damage does not spread to other nodes or to backups. It leaves out the free pages.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	if err := s.verify(context.Background()); err != nil {
 		return 0, err
 	}
-	return s.tx.WriteTo(w)
+	if err := s.verifier.Copy(w, s.size); err != nil {
+		return 0, err
+	}
+	return s.size, nil
 }
 
 func (s *Snapshot) verify(ctx context.Context) error {

@@ -27,3 +27,28 @@ func TestLargeSnapshotIsCopiedCompletely(t *testing.T) {
 		t.Errorf("%d of 9 messages arrived, applied %d of %d: %v", len(waiting), to.Applied(), from.Applied(), err)
 	}
 }
+
+func TestSnapshotHoldsNoDeletedData(t *testing.T) {
+	t.Parallel()
+	from, to := newFixture(t), newFixture(t)
+	secret := []byte("card-4111")
+	for i := range filledItems { // small values share pages with those that stay, and large ones overflow
+		txn := putOf(i)
+		txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: "t", Key: itemKey(i) + string(secret), Value: bytes.Repeat(secret, i*i/20), TtlMs: 1000})
+		from.do(txn)
+	}
+	check(t, from.Sync())
+	from.ms += 1000
+	from.do(&eventspb.Txn{})
+	var state bytes.Buffer
+	size, err := from.WriteTo(&state)
+	check(t, err)
+	if left := bytes.Count(state.Bytes(), secret); left > 0 || size > 512<<10 || size != int64(state.Len()) {
+		t.Errorf("the snapshot has %d of %d bytes, with %d deleted values", state.Len(), size, left)
+	}
+	check(t, to.Replace(from.Applied(), &state))
+	want, _ := from.Hash(from.Applied())
+	if got, ok := to.Hash(from.Applied()); !ok || got != want {
+		t.Errorf("the copy has the hash %x, want %x", got, want)
+	}
+}

@@ -11,6 +11,19 @@ import (
 // maxSweep limits how many expired or discarded keys each log entry cleans up.
 const maxSweep = 1000
 
+// Garbage returns the lowest and the highest ID of the discarded data that is still stored, or
+// zeros. Each log entry sweeps some of the lowest.
+func (st *Store) Garbage() (first, last uint64, err error) {
+	err = st.read(func(v *view) {
+		key, _ := v.seek(garbage, nil)
+		if first, _ = cutNumber(key); first != 0 {
+			key, _ = v.cursors[garbage].Last()
+			last, _ = cutNumber(key)
+		}
+	})
+	return first, last, err
+}
+
 // expire removes expired items and dedup entries.
 func (w *writeTxn) expire() {
 	var gone [][]byte

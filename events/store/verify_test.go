@@ -40,7 +40,7 @@ func filled(t *testing.T) (*fixture, []byte) {
 	c, err := l.Snapshot()
 	check(t, err)
 	content, err := os.ReadFile(l.path)
-	content = content[:c.Size()]
+	content = content[:c.tx.Size()]
 	check(t, errors.Join(err, c.Close()))
 	return l, content
 }

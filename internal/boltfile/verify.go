@@ -62,6 +62,7 @@ type Verifier struct {
 	file                  *os.File
 	offset                int64
 	pageSize, pages, root uint64
+	meta                  []byte // the start of the newer meta page
 
 	visit Visitor
 	seen  []bool   // by page
@@ -113,7 +114,7 @@ func (v *Verifier) read(b []byte, page uint64) error {
 // older one and lose a commit. A power cut cannot tear one, since it fits in a sector.
 func (v *Verifier) readMeta() error {
 	var newest uint64
-	for id := range uint64(2) {
+	for id := range uint64(metaPages) {
 		page := make([]byte, pageHeader+metaSize)
 		if err := v.read(page, id); err != nil {
 			return err
@@ -125,6 +126,7 @@ func (v *Verifier) readMeta() error {
 		}
 		if txid := u64(meta[48:]); txid >= newest {
 			newest, v.pageSize, v.root, v.pages = txid, u32(meta[8:]), u64(meta[16:]), u64(meta[40:])
+			v.meta = page
 		}
 	}
 	info, err := v.file.Stat()
@@ -155,27 +157,33 @@ func (v *Verifier) walk(id uint64, in subtree) error {
 	if len(v.spare) == 0 {
 		v.spare = append(v.spare, make([]byte, v.pageSize))
 	}
-	page := v.spare[len(v.spare)-1][:v.pageSize]
-	v.spare = v.spare[:len(v.spare)-1]
-	defer func() { v.spare = append(v.spare, page) }()
-	if err := v.read(page, id); err != nil {
+	page, err := v.readPage(v.spare[len(v.spare)-1], id)
+	if err != nil {
 		return err
 	}
-	overflow := u32(page[12:])
-	if u64(page) != id || id+overflow >= v.pages || overflow*v.pageSize > maxPageBytes {
-		return v.invalid(id, "header")
-	}
-	for i := id; i <= id+overflow; i++ {
+	v.spare = v.spare[:len(v.spare)-1]
+	defer func() { v.spare = append(v.spare, page) }()
+	for i := id; i <= id+u32(page[12:]); i++ {
 		if v.seen[i] {
 			return v.invalid(i, "second reference")
 		}
 		v.seen[i] = true
 	}
-	page = append(page, make([]byte, overflow*v.pageSize)...)
-	if err := v.read(page[v.pageSize:], id+1); err != nil {
-		return err
-	}
 	return v.walkElements(id, page, in)
+}
+
+// readPage reads a page with its overflow pages. It reuses buffer, which must hold one page.
+func (v *Verifier) readPage(buffer []byte, id uint64) ([]byte, error) {
+	page := buffer[:v.pageSize]
+	if err := v.read(page, id); err != nil {
+		return nil, err
+	}
+	overflow := u32(page[12:])
+	if u64(page) != id || id+overflow >= v.pages || overflow*v.pageSize > maxPageBytes {
+		return nil, v.invalid(id, "header")
+	}
+	page = append(page, make([]byte, overflow*v.pageSize)...)
+	return page, v.read(page[v.pageSize:], id+1)
 }
 
 // walkElements checks a page, or a small bucket that is stored inline in page id.

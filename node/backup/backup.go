@@ -110,20 +110,22 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 	if key != nil && view.SealingKey().GetRevision() != before {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, "the sealing key was rotated during the backup; try again")
 	}
-	pinned := map[blob.Digest]bool{}
+	pinned := map[blob.Digest]bool{} // true for those that the backup references
 	defer func() {
 		for d := range pinned {
 			b.Blobs.Unpin(d)
 		}
 	}()
-	include := func(digest string) {
-		if d, err := blob.ParseDigest(digest); err == nil && !pinned[d] {
-			b.Blobs.Pin(d)
-			pinned[d] = true
+	pin := func(digest string, referenced bool) {
+		if d, err := blob.ParseDigest(digest); err == nil {
+			if _, ok := pinned[d]; !ok {
+				b.Blobs.Pin(d)
+			}
+			pinned[d] = pinned[d] || referenced
 		}
 	}
 	for digest := range view.Digests() {
-		include(digest)
+		pin(digest, true)
 	}
 	sum := crc32.NewIEEE()
 	out := tar.NewWriter(io.MultiWriter(w, sum))
@@ -135,10 +137,11 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 			return err
 		}
 	}
-	if err := b.writeEvents(ctx, out, include); err != nil {
+	if err := b.writeEvents(ctx, out, pin); err != nil {
 		return err
 	}
 	digests := slices.SortedFunc(maps.Keys(pinned), func(a, b blob.Digest) int { return bytes.Compare(a[:], b[:]) })
+	digests = slices.DeleteFunc(digests, func(d blob.Digest) bool { return !pinned[d] })
 	ahead := readAhead
 	if b.Blobs.Status() != nil {
 		ahead = 1 // opening a blob in an S3 store takes room in the cache
@@ -253,8 +256,8 @@ func (o openBlob) write(out *tar.Writer, d blob.Digest) error {
 	return nil
 }
 
-// writeEvents writes the event store and reports the blobs that it references.
-func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, include func(digest string)) error {
+// writeEvents writes the event store and pins the blobs that it references.
+func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, pin func(digest string, referenced bool)) error {
 	if b.Cluster.View().EventsBootstrapNode() == "" {
 		return nil
 	}
@@ -263,18 +266,18 @@ func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, include func(
 		return fmt.Errorf("back up events: %w", err)
 	}
 	defer func() { _ = errors.Join(scratch.Close(), os.Remove(scratch.Name())) }()
-	// Report the current blobs first, which protects them while the copy is made.
+	// Pin the current blobs first, which protects them while the copy is made.
 	for hex, err := range b.Events.Blobs(ctx) {
 		if err != nil {
 			return err
 		}
-		include(blob.DigestPrefix + hex)
+		pin(blob.DigestPrefix+hex, false)
 	}
 	if err := b.Events.Backup(ctx, scratch); err != nil {
 		return err
 	}
 	// Only the copy knows exactly what it references.
-	if err := store.FileBlobs(scratch.Name(), raftgroup.HeaderSize, func(hex string) { include(blob.DigestPrefix + hex) }); err != nil {
+	if err := store.FileBlobs(scratch.Name(), raftgroup.HeaderSize, func(hex string) { pin(blob.DigestPrefix+hex, true) }); err != nil {
 		return fmt.Errorf("back up events: %w", err)
 	}
 	return addFile(out, entryEvents, scratch)
