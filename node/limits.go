@@ -62,6 +62,11 @@ const (
 	minQuota = 16 << 20
 )
 
+// diskWatermark returns the free space below which the first writes, those of blobs, are refused.
+func (n *Node) diskWatermark() int64 {
+	return n.cluster.GroupConfig(broker.GroupName).Disk.Low + eventsHeadroom
+}
+
 // openQuotas sets the default quota to a quarter of the disk space that apps can use.
 func (n *Node) openQuotas(context.Context) (err error) {
 	var fs syscall.Statfs_t

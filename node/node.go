@@ -442,7 +442,7 @@ func (n *Node) testFirstBlobStore(ctx context.Context) error {
 func (n *Node) openBlobs(ctx context.Context) (err error) {
 	cfg := n.cfg.forBlobs()
 	cfg.Tested, cfg.EventBlobs, cfg.Registerer = n.blobStoreTested, n.events.Blobs, n.registry
-	cfg.Watermark = n.cluster.GroupConfig(broker.GroupName).Disk.Low + eventsHeadroom
+	cfg.Watermark = n.diskWatermark()
 	if n.blobs, err = clusterstore.Open(ctx, n.cluster, cfg); err != nil {
 		return err
 	}
@@ -454,7 +454,7 @@ func (n *Node) openBlobs(ctx context.Context) (err error) {
 // openInspector runs once all that it reads is open.
 func (n *Node) openInspector(context.Context) error {
 	n.inspector = inspect.New(inspect.Config{
-		Name: n.cfg.Name, Build: n.cfg.Build, DataDir: n.cfg.DataDir, BlobCache: n.cfg.BlobCache,
+		Name: n.cfg.Name, Build: n.cfg.Build, DataDir: n.cfg.DataDir, BlobCache: n.cfg.BlobCache, DiskWatermark: n.diskWatermark(),
 		Network: n.networkMode(), ACME: n.domains.acme != nil, Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote,
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Connections: n.connected.Manager, Certificates: n.domains.certificates,
 		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(), Durable: n.durable,

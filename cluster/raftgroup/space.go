@@ -101,6 +101,9 @@ func (s *diskSpace) poll() {
 	}
 }
 
+// DiskFree returns the free bytes on the disk, as of the last second. It does not block.
+func (g *Group) DiskFree() int64 { return g.space.free.Load() }
+
 // NearWatermark reports whether less than twice DiskConfig.Low is free.
 func (g *Group) NearWatermark() bool { return g.space.free.Load() < 2*g.space.cfg.Low }
 

@@ -34,6 +34,8 @@ import (
 // Config has the parts of a node that an [Inspector] reads. All fields are required.
 type Config struct {
 	Name, Build, DataDir string
+	// DiskWatermark is the free space below which the node refuses writes, in bytes.
+	DiskWatermark int64
 	// BlobCache is the size of the S3 store's cache, in bytes.
 	BlobCache int64
 	Network   clusterpb.NetworkMode
@@ -69,7 +71,7 @@ type Inspector struct {
 	booted  time.Time // has a monotonic reading
 
 	status   *query.Query[string, nodeStatus]
-	findings *query.Query[struct{}, []wire.Finding]
+	ports    *query.Query[struct{}, checks]
 	traffic  *query.Query[trafficRequest, traffic]
 	usage    *query.Query[string, []usage.Row]
 	history  *query.Query[wire.HistoryQuery, history.Part]
@@ -88,7 +90,7 @@ func New(cfg Config) *Inspector {
 	c := cfg.Cluster
 	in := &Inspector{cfg: cfg, cluster: c, started: c.Clock().Now(), booted: time.Now()}
 	in.status = query.New(c, "Status", query.Member, query.Timeout, in.answerStatus)
-	in.findings = query.New(c, "Diagnose", query.Member, 3*query.Timeout, in.diagnose)
+	in.ports = query.New(c, "Diagnose", query.Member, 3*query.Timeout, in.checkPorts)
 	in.traffic = query.New(c, "Traffic", query.Member, query.Timeout, always(in.ownTraffic))
 	in.usage = query.New(c, "Usage", query.Member, query.Timeout, always(cfg.Journal.Rows))
 	in.history = query.New(c, "History", query.Member, query.Timeout, always(cfg.History.Query))

@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -17,8 +16,9 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// clockWarning is the clock skew that triggers a warning.
-const clockWarning = 500 * time.Millisecond
+// padding makes a status query and its reply fill a packet, so that they fail with a wrong MTU as
+// writes do.
+func padding() string { return strings.Repeat(" ", raftgroup.FullPacket) }
 
 // Nodes returns every member by name, with live figures from the reachable ones.
 func (in *Inspector) Nodes(ctx context.Context) []wire.NodeStatus {
@@ -26,6 +26,7 @@ func (in *Inspector) Nodes(ctx context.Context) []wire.NodeStatus {
 	for _, r := range in.status.All(ctx, padding()) {
 		m, s := r.Member, memberStatus(r.Member)
 		s.Leader, s.Alive = m.ID == in.cluster.Leader(), in.cluster.Alive(m.ID)
+		s.Draining = m.Draining || s.Alive && in.cluster.Stopping(m.ID)
 		if r.Err == nil {
 			r.Reply.addTo(&s)
 		} else {
@@ -65,8 +66,7 @@ type nodeStatus struct {
 	Build                       string
 	Functions                   []wire.Load
 	SandboxWarnings             []string
-	// Problems concern its replicas of the Raft groups, the S3 store, and what it has run out of.
-	Problems []wire.Alert
+	Checks                      checks
 	// Padding is a copy of the request.
 	Padding string
 	// BlobStore is nil unless the cluster has an S3 store.
@@ -80,19 +80,18 @@ func (own nodeStatus) addTo(s *wire.NodeStatus) {
 	s.Index, s.Build, s.Warnings = own.Index, own.Build, own.SandboxWarnings
 }
 
+func (in *Inspector) answerStatus(ctx context.Context, padding string) (nodeStatus, error) {
+	s, facts := in.ownStatus(), in.nodeFacts(ctx)
+	s.Padding, s.Checks, s.SandboxWarnings = padding, checkNode(&in.cfg, facts), slices.Concat(facts.sandbox.Warnings, in.cfg.Runtimes.Warnings())
+	return s, nil
+}
+
 // ownStatus returns this node's live figures.
 func (in *Inspector) ownStatus() nodeStatus {
-	s := nodeStatus{
-		Memory: in.cfg.Executor.Memory(), Index: uint64(in.cluster.View().Index()), Build: in.cfg.Build,
-		SandboxWarnings: in.sandboxWarnings(), Problems: in.replicaProblems(),
-	}
+	s := nodeStatus{Memory: in.cfg.Executor.Memory(), Index: uint64(in.cluster.View().Index()), Build: in.cfg.Build}
 	if store := in.cfg.Blobs.Status(); store != nil {
 		s.BlobStore = &wire.BlobStoreStatus{CachedBytes: store.Bytes, Pending: store.Pending, PendingBytes: store.PendingBytes}
-		s.Problems = slices.Concat(s.Problems, alerts(wire.Critical, seeLog, store.Err), alerts(wire.Warning, seeLog, store.Conflict))
 	}
-	s.Problems = append(s.Problems, alerts(wire.Warning, seeLog, in.cfg.Executor.Shortages()...)...)
-	s.Problems = append(s.Problems, alerts(wire.Warning, seeLog, in.cfg.Blobs.IgnoredFlag(), in.ignoredFlags())...)
-	s.Problems = append(s.Problems, alerts(wire.Critical, seeLog, in.missingKeys())...)
 	at := map[executor.Key]int{}
 	of := func(key executor.Key) *wire.Load {
 		if _, ok := at[key]; !ok {
@@ -114,9 +113,8 @@ func (in *Inspector) ownStatus() nodeStatus {
 	return s
 }
 
-// Status summarizes the cluster as this node sees it.
-func (in *Inspector) Status(ctx context.Context) wire.Status {
-	view := in.cluster.View()
+// summary returns the part of the status that this node knows without asking others.
+func (in *Inspector) summary(view *state.View) wire.Status {
 	s := wire.Status{
 		ClusterID: string(in.cluster.ClusterID()), Node: string(in.cluster.ID()), Name: in.cfg.Name,
 		Leader: string(in.cluster.Leader()), Index: uint64(view.Index()), FeatureLevel: view.FeatureLevel(),
@@ -139,26 +137,6 @@ func (in *Inspector) Status(ctx context.Context) wire.Status {
 			s.Role = roleName(m.Role)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, query.Timeout)
-	defer cancel()
-	var nodes []query.Result[nodeStatus]
-	var connections, failing, stalled []wire.Alert
-	var asking sync.WaitGroup
-	asking.Go(func() { in.quorums(ctx, &s) })
-	asking.Go(func() { nodes = in.status.Live(ctx, padding()) })
-	var blobs copies
-	asking.Go(func() { blobs = in.copies(ctx) })
-	asking.Go(func() { connections = in.connectionProblems(ctx) })
-	asking.Go(func() { failing = in.failingVersions(ctx) })
-	asking.Go(func() { stalled, s.Notes = in.executionProblems(ctx) })
-	_, err := in.cluster.Consistent(ctx)
-	asking.Wait()
-	s.Quorum, s.BlobStore = err == nil, in.sumBlobStore(nodes)
-	s.Problems = in.problems(&s, slices.Concat(blobs.addTo(&s, view), in.silentNodes(nodes), nodeProblems(nodes), failing, connections, stalled))
-	slices.SortStableFunc(s.Problems, func(a, b wire.Alert) int { return strings.Compare(a.Severity, b.Severity) }) // critical first
-	for _, p := range s.Problems {
-		s.Warnings = append(s.Warnings, p.String())
-	}
 	return s
 }
 
@@ -177,35 +155,4 @@ func (in *Inspector) sumBlobStore(nodes []query.Result[nodeStatus]) *wire.BlobSt
 		}
 	}
 	return sum
-}
-
-func (in *Inspector) sandboxWarnings() []string {
-	return append(in.cfg.Sandbox.Describe().Warnings, in.cfg.Runtimes.Warnings()...)
-}
-
-// Ready returns this node's readiness checks. It does not use the network.
-func (in *Inspector) Ready(context.Context) []wire.Check {
-	checks := []wire.Check{{Name: "draining", OK: !in.cluster.Stopping(in.cluster.ID()), Detail: "this node accepts new work"}}
-	if in.cluster.Stopping(in.cluster.ID()) {
-		checks[0].Detail = "this node is stopping"
-	}
-	member := in.cluster.View().Member(in.cluster.ID())
-	checks = append(checks, wire.Check{Name: "member", OK: member != nil, Detail: "this node is a member of the cluster"})
-	if member != nil && member.Draining {
-		checks[0] = wire.Check{Name: "draining", OK: false, Detail: "an operator has drained this node"}
-	}
-	halted := wire.Check{Name: "state", OK: in.cluster.Halted() == nil, Detail: "this node follows the cluster's state"}
-	if err := in.cluster.Halted(); err != nil {
-		halted.Detail = err.Error()
-	}
-	// This check never fails, because deployed functions work without a quorum.
-	leader := wire.Check{Name: "leader", OK: true, Detail: "control writes are possible"}
-	if in.cluster.Leader() == "" {
-		leader.Detail = "no leader: deployed functions keep working, but changes fail"
-	}
-	replicas := wire.Check{Name: "replicas", OK: true, Detail: "this node's state matches the voters'"}
-	if err := in.mismatch(); err != nil {
-		replicas.OK, replicas.Detail = false, err.Error()
-	}
-	return append(checks, halted, replicas, leader)
 }

@@ -61,11 +61,13 @@ func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {
 	if s, err := c.status(n); err != nil || !s.Quorum {
 		t.Errorf("status on a full disk: %+v, %v", s, err)
 	}
+	c.awaitOutput(t, "critical problem: node-1: its disk is full", "status")
 	pid := n.pid()
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 	await(t, 30*time.Second, "changes are taken again", func() error { return refused(false) })
+	n.awaitGoodStatus()
 	if n.pid() != pid || n.running() == nil {
 		t.Error("the node was restarted")
 	}

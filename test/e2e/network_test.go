@@ -200,7 +200,7 @@ func testWithoutEnforcement(t *testing.T, python string) {
 	n.bin = launcher(t, "setpriv --bounding-set -net_raw")
 	n.start("--init", "--unrestricted-network=false")
 	o := operator{t, n.dir}
-	o.expect(true, "weak cannot enforce network rules", "status -o json")
+	o.expect(false, "weak: it cannot enforce network rules", "status -o json")
 	o.expect(false, "without --unrestricted-network", "deploy f %s", python)
 	if !strings.Contains(string(tail(n.log, 1<<20)), "--unrestricted-network") {
 		t.Error("the start-up messages do not name the flag")

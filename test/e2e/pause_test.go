@@ -86,6 +86,7 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 		t.Fatalf("the restore says %s, %v", out, err)
 	}
 	restored.start()
+	restored.awaitGoodStatus()
 	r.expect(true, warning, "status")
 	r.expect(true, `"state": "paused"`, "connection list -o json")
 	r.expect(false, "covey connection resume default/bus", "queue send backed -d {}")
@@ -104,6 +105,7 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	r.expect(true, `"paused": false`, "connection resume --all -o json")
 	testenv.Until(t, "the events arrive", func() bool { return has("waiting") && has("held") })
 	r.do("connection pause bus")
+	restored.awaitGoodStatus()
 	r.expect(true, "connections are paused, so their events wait: default/bus", "status")
 	r.do("app delete default --yes")
 	r.expect(true, "resume", "audit")

@@ -197,6 +197,15 @@ func (n *node) awaitReady(p *process) {
 	})
 }
 
+// awaitGoodStatus waits until `covey status` finds nothing critical.
+func (n *node) awaitGoodStatus() {
+	n.t.Helper()
+	await(n.t, formTime, "nothing is critical", func() error {
+		_, err := covey("status", "--data-dir", n.dir)
+		return err
+	})
+}
+
 // get requires status 200.
 func get(url string) error {
 	c := http.Client{Timeout: 2 * time.Second}

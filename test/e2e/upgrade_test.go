@@ -69,7 +69,8 @@ func TestRollingUpgrade(t *testing.T) {
 	c.only(first, func() { c.checkCalls(last, first) })
 	c.only(last, func() { c.checkCalls(first, last) })
 	c.checkTogether()
-	if _, err := run(oldBin, "status", "--addr", first.api, "--token-file", filepath.Join(c.nodes[0].dir, "admin.token")); err != nil {
+	// The calls that have failed on purpose may make the status critical.
+	if out, err := run(oldBin, "status", "--addr", first.api, "--token-file", filepath.Join(c.nodes[0].dir, "admin.token")); !strings.Contains(out, "3 voters") {
 		t.Errorf("the old command line against a new node: %v", err)
 	}
 

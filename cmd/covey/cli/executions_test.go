@@ -183,8 +183,17 @@ func TestExecutionThatMakesNoProgressIsReportedAndCanBeStopped(t *testing.T) {
 	s.want(ExitOK, "execution list order --status failed", `TOOK\norder +bad .*\n$`)
 	s.want(ExitOK, "execution list --open", `TOOK\norder +stuck .*\n$`)
 	s.want(ExitFailure, "execution list --status gone", "must be one of")
-	s.await("status", "warning +execution stuck of shop/order:1 makes no progress.*`covey execution show shop/order stuck`")
-	s.await("status", `note +execution bad of shop/order:1 has failed: "no stock"`)
+	status := func(pattern string) {
+		testenv.Poll(t, func() error {
+			_, err := s.try(ExitOK, "status", pattern)
+			if err != nil { // after five failed invocations, the function counts as failing
+				_, err = s.try(ExitFailure, "status", pattern)
+			}
+			return err
+		})
+	}
+	status("warning +execution stuck of shop/order:1 makes no progress.*`covey execution show shop/order stuck`")
+	status(`note +execution bad of shop/order:1 has failed: "no stock"`)
 
 	s.want(ExitOK, "execution pause order stuck --reason lunch", "paus")
 	s.await("execution show order stuck", `invocation \w+ +failed.*\n.*execution +paused .* lunch`)

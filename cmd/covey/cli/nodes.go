@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,11 +26,12 @@ func (g nodeCommands) commands() []*cobra.Command {
 		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.updateCommand(), g.votersCommand())}
 }
 
-// statusCommand is `covey status`. It fails without a quorum, so scripts can poll it.
+// statusCommand is `covey status`. It fails if anything is critical, so scripts can poll it.
 func (g nodeCommands) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the cluster's status",
-		Long:    `Show the cluster's status as one node sees it. Without a quorum, the exit code is 6.`,
+		Long: `Show the cluster's status and its problems. The exit code is 6 without a quorum,
+and 1 if anything else is critical. Warnings do not change it.`,
 		Example: "  covey status\n  covey status -o json",
 		Args:    none,
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
@@ -42,10 +44,16 @@ func (g nodeCommands) statusCommand() *cobra.Command {
 			} else {
 				err = g.showStatus(s)
 			}
-			if err == nil && !s.Quorum {
+			if err != nil {
+				return err
+			}
+			if !s.Quorum {
 				return fmt.Errorf("the cluster has no quorum; deployed functions keep running, but changes fail: %w", client.ErrUnavailable)
 			}
-			return err
+			if len(s.Problems) > 0 && s.Problems[0].Severity == wire.Critical {
+				return fmt.Errorf("the cluster has a critical problem: %s", s.Problems[0])
+			}
+			return nil
 		}),
 	}
 }
@@ -396,7 +404,7 @@ func stillLeaving(c *client.Client, node string) bool {
 func doctorCommand(sess *session) *cobra.Command {
 	return &cobra.Command{
 		Use: "doctor", Short: "Check every node and say what to fix",
-		Long: `Check every node's clock, disk, sandbox and runtimes, and the ports between the nodes in
+		Long: `List every check behind "covey status", and also probe the ports between the nodes in
 both directions. It needs no quorum. If a check fails, the exit code is 1.`,
 		Example: "  covey doctor\n  covey doctor -o json",
 		Args:    none,
@@ -407,7 +415,7 @@ both directions. It needs no quorum. If a check fails, the exit code is 1.`,
 			}
 			t, failed := newTable("NODE", "CHECK", "RESULT", "DETAIL"), 0
 			for _, f := range findings {
-				t.row(f.Node, f.Check, f.Result, f.Detail)
+				t.row(cmp.Or(f.Node, "(cluster)"), f.Check, f.Result, f.Detail)
 				if f.Fix != "" {
 					t.row(" ", " ", "fix:", f.Fix)
 				}

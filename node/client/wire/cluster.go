@@ -173,9 +173,9 @@ const (
 	ResultFailed = "failed"
 )
 
-// Finding is the result of one of `covey doctor`'s checks on one node.
+// Finding is the result of one of `covey doctor`'s checks.
 type Finding struct {
-	// Node is the name of the node that ran the check.
+	// Node is the name of the node that ran the check. It is empty for a check of the whole cluster.
 	Node   string `json:"node"`
 	Check  string `json:"check"`
 	Result string `json:"result" enum:"ok,warning,failed"`

@@ -1,0 +1,190 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/node/backup"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// maxPortChecks limits how many peers each node contacts, since a full mesh grows quadratically.
+const maxPortChecks = 32
+
+// Status summarizes the cluster as this node sees it, with the checks that have not passed.
+func (in *Inspector) Status(ctx context.Context) wire.Status {
+	f := in.clusterFacts(ctx)
+	s := f.status
+	s.FaultTolerance, s.ZoneMayFail = min(s.FaultTolerance, f.census.Tolerance), s.ZoneMayFail && f.census.ZoneMayFail
+	s.Problems = checkCluster(f).problems()
+	for _, p := range s.Problems {
+		s.Warnings = append(s.Warnings, p.String())
+	}
+	return s
+}
+
+// Diagnose returns all checks of the status, including those that have passed. It also probes the ports
+// between the nodes, which is too costly for the status. Concurrent callers share one round of checks.
+func (in *Inspector) Diagnose(ctx context.Context) []wire.Finding {
+	all, _, _ := in.diagnosis.Do("", func() (any, error) {
+		ctx := context.WithoutCancel(ctx)
+		c := checkCluster(in.clusterFacts(ctx))
+		for _, r := range in.ports.All(ctx, struct{}{}) {
+			if r.Err != nil {
+				r.Reply.add("ports", wire.Critical, "it does not answer "+in.cfg.Name+" at "+r.Member.PeerAddress, "start it, or run `covey doctor` there")
+			}
+			c = append(c, r.Reply.of(r.Member.Name)...)
+		}
+		return c.findings(), nil
+	})
+	return all.([]wire.Finding)
+}
+
+// Ready returns the checks that this node must pass to get traffic. It does not block.
+func (in *Inspector) Ready(context.Context) (all []wire.Check) {
+	for _, c := range checkReadiness(in.readiness()) {
+		all = append(all, wire.Check{Name: c.Name, OK: c.Severity == "", Detail: c.Text})
+	}
+	return all
+}
+
+func (in *Inspector) readiness() readiness {
+	c := in.cluster
+	return readiness{
+		self: c.View().Member(c.ID()), stopping: c.Stopping(c.ID()), halted: c.Halted(),
+		controlMismatch: c.Group().Mismatch(), eventsMismatch: in.cfg.Events.Group().Mismatch(),
+	}
+}
+
+func (in *Inspector) nodeFacts(ctx context.Context) nodeFacts {
+	c, events := in.cluster, in.cfg.Events.Group()
+	f := nodeFacts{
+		readiness: in.readiness(), eventsHalted: events.Halted(), leadsWithoutKeys: c.IsLeader() && !c.Authority().CanSign(),
+		diskFree: c.Group().DiskFree(), slowDisk: c.Group().SlowDisk() || events.SlowDisk(),
+		clockOffset: c.ClockOffset(), detours: c.Detours(), blobStore: in.cfg.Blobs.Status(), ignoredStore: in.cfg.Blobs.IgnoredFlag(),
+		sandbox: in.cfg.Sandbox.Describe(), networkProblem: in.cfg.Sandbox.NetworkProblem(), shortages: in.cfg.Executor.Shortages(),
+	}
+	dir := cluster.GroupDir(in.cfg.DataDir, "")
+	if kept, _ := fs.Glob(os.DirFS(dir), "*.damaged-*"); len(kept) > 0 {
+		f.damagedIn = dir
+	}
+	for _, id := range []state.NodeID{c.Leader(), state.NodeID(events.FindLeader(""))} {
+		if m := c.View().Member(id); m != nil && c.CutOffFrom(ctx, id) {
+			f.cutOffFrom = m
+			break
+		}
+	}
+	return f
+}
+
+// clusterFacts asks all live nodes and both leaders.
+func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
+	ctx, cancel := context.WithTimeout(ctx, query.Timeout)
+	defer cancel()
+	view := in.cluster.View()
+	f := clusterFacts{view: view, now: in.cluster.Clock().Now(), status: in.summary(view)}
+	var nodes []query.Result[nodeStatus]
+	var connections, failing, stalled []wire.Alert
+	var asking sync.WaitGroup
+	asking.Go(func() { in.quorums(ctx, &f.status) })
+	asking.Go(func() { nodes = in.status.Live(ctx, padding()) })
+	asking.Go(func() { f.census, f.status.Data = in.census(ctx) })
+	asking.Go(func() { connections = in.connectionProblems(ctx) })
+	asking.Go(func() { failing = in.failingVersions(ctx) })
+	asking.Go(func() { stalled, f.status.Notes = in.executionProblems(ctx) })
+	_, err := in.cluster.Consistent(ctx)
+	asking.Wait()
+	f.view = in.cluster.View() // includes every acknowledged write, if there is a quorum
+	f.status.Quorum, f.status.BlobStore = err == nil, in.sumBlobStore(nodes)
+	for _, r := range nodes {
+		f.reported = append(f.reported, r.Reply.Checks.of(r.Member.Name)...)
+		if !in.cluster.Alive(r.Member.ID) { // it may have gone down during the query
+			f.down = append(f.down, string(r.Member.ID))
+		} else if r.Err != nil && !errors.Is(r.Err, query.ErrDown) {
+			f.silent = append(f.silent, string(r.Member.ID))
+		}
+	}
+	f.reported.include("functions", failing...)
+	f.reported.include("connections", connections...)
+	f.reported.include("executions", stalled...)
+	f.reported.include("domains", alerts(wire.Warning, "see `covey domain list`", in.cfg.Certificates.Warnings(in.cfg.ACME)...)...)
+	return f
+}
+
+// quorums asks both leaders about their voters, and records in s what may fail.
+func (in *Inspector) quorums(ctx context.Context, s *wire.Status) {
+	var control raftgroup.Quorum
+	var asking sync.WaitGroup
+	asking.Go(func() { control = in.cluster.Group().Quorum(ctx) })
+	events := in.cfg.Events.Group().Quorum(ctx)
+	asking.Wait()
+	s.Groups = []wire.GroupStatus{
+		{Name: "control", Leader: string(control.Leader), Voters: control.Voters, Healthy: control.Healthy},
+		{Name: broker.GroupName, Leader: string(events.Leader), Voters: events.Voters, Healthy: events.Healthy},
+	}
+	s.FaultTolerance = max(0, min(control.Spare(), events.Spare()))
+	s.Zones, s.ZoneMayFail = max(control.Zones, events.Zones), control.ZoneMayFail && events.ZoneMayFail
+}
+
+// connectionProblems describes the connections that are paused or do not work, and what cannot use them.
+func (in *Inspector) connectionProblems(ctx context.Context) (all []wire.Alert) {
+	for _, s := range in.cfg.Connections.Statuses(ctx, "") {
+		all = append(all, alerts(wire.Critical, "see `covey connection list`", s.Problems()...)...)
+	}
+	paused := map[bool][]string{} // by whether a restore did it
+	for _, c := range state.List[*clusterpb.Connection](in.cluster.View(), "") {
+		if c.GetPaused() {
+			paused[c.GetRestored()] = append(paused[c.GetRestored()], c.GetApp()+"/"+c.GetName())
+		}
+	}
+	if names := paused[true]; names != nil {
+		all = append(all, backup.PausedConnections(names))
+	}
+	if names := paused[false]; names != nil {
+		text := fmt.Sprintf("connections are paused, so their events wait: %.500s", strings.Join(names, ", "))
+		all = append(all, wire.Alert{Severity: wire.Warning, Text: text, Remedy: "run `covey connection resume NAME`"})
+	}
+	return all
+}
+
+// checkPorts contacts the members that follow this one, so that together the nodes check
+// each port in both directions.
+func (in *Inspector) checkPorts(ctx context.Context, _ struct{}) (found checks, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, query.Timeout)
+	defer cancel()
+	members := in.cluster.View().Members()
+	self := slices.IndexFunc(members, func(m *state.Member) bool { return m.ID == in.cluster.ID() })
+	peers := slices.Concat(members[self+1:], members[:max(self, 0)])
+	results := make([][]cluster.PortCheck, min(len(peers), maxPortChecks))
+	var wg sync.WaitGroup
+	for i := range results {
+		wg.Go(func() { results[i] = in.cluster.CheckPorts(ctx, peers[i]) })
+	}
+	wg.Wait()
+	for i, ports := range results {
+		var closed []string
+		for _, c := range ports {
+			if c.Err != nil {
+				closed = append(closed, c.Protocol+" "+c.Address)
+			}
+		}
+		if name := peers[i].Name; len(closed) > 0 {
+			found.add("ports", wire.Critical, "cannot reach "+name+" at "+strings.Join(closed, ", "),
+				fmt.Sprintf("if %s is running, allow that traffic from %s in both firewalls, and check its --advertise and the MTU", name, in.cfg.Name))
+		}
+	}
+	found.pass("ports", fmt.Sprintf("reaches %d of %[1]d peers", len(results)))
+	return found, nil
+}

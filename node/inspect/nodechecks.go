@@ -1,0 +1,178 @@
+package inspect
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/blob/clusterstore"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	// clockWarning is the clock skew that triggers a warning.
+	clockWarning = 500 * time.Millisecond
+	// diskWarning is the free space below which there is a warning.
+	diskWarning = 1 << 30
+)
+
+// readiness holds the facts that decide whether a node should get traffic. Gathering them takes no I/O.
+type readiness struct {
+	self                            *state.Member // nil unless it is a member
+	stopping                        bool
+	halted                          error
+	controlMismatch, eventsMismatch *raftgroup.Mismatch
+}
+
+// nodeFacts is what a node knows about its own health.
+type nodeFacts struct {
+	readiness
+	eventsHalted     error
+	damagedIn        string // the directory with replaced replicas, if any
+	leadsWithoutKeys bool
+	diskFree         int64
+	slowDisk         bool
+	clockOffset      time.Duration
+	detours          []*state.Member
+	cutOffFrom       *state.Member // a leader
+	blobStore        *clusterstore.Status
+	sandbox          sandbox.Description
+	networkProblem   string
+	shortages        []error
+	ignoredStore     error
+}
+
+// checkReadiness returns the checks that a ready node must pass. A full disk or a lost quorum is
+// not among them, because deployed functions keep working.
+func checkReadiness(f readiness) (c checks) {
+	switch {
+	case f.self == nil:
+		c.add("member", wire.Critical, "it is not a member of the cluster", seeLog)
+	case f.stopping:
+		c.add("draining", wire.Warning, "it is stopping", "wait until its calls have finished")
+	case f.self.Draining:
+		c.add("draining", wire.Warning, "it is drained", "to use it again, run `covey node resume "+f.self.Name+"`")
+	}
+	c.pass("member", "it is a member of the cluster")
+	if f.halted != nil {
+		c.add("replicas", wire.Critical, "it no longer follows the cluster's state: "+f.halted.Error(), seeLog)
+	}
+	mismatch := func(m *raftgroup.Mismatch, group, dirs string) {
+		if m != nil && m.Outvoted {
+			c.add("replicas", wire.Critical, fmt.Sprintf("state hash mismatch in the %s group at index %d", group, m.Index),
+				"stop this node, move "+dirs+" out of its data directory and start it again")
+		}
+	}
+	mismatch(f.controlMismatch, "control", "raft/control and state")
+	mismatch(f.eventsMismatch, "events", "raft/events")
+	c.pass("replicas", "its state matches the voters'")
+	return c
+}
+
+// checkNode returns all checks of one node. It is a pure function of the facts and the node's settings.
+func checkNode(cfg *Config, f nodeFacts) checks {
+	c := checkReadiness(f.readiness)
+	if f.eventsHalted != nil {
+		c.add("events", wire.Critical, "it no longer follows the events group: "+f.eventsHalted.Error(), seeLog)
+	}
+	if f.leadsWithoutKeys { // as after a recovery on a standby
+		c.add("keys", wire.Critical, "it lacks the cluster's keys, so it can neither open secrets nor admit nodes",
+			"copy keys/ca.key and keys/kek from a former voter and restart it, or restore a backup into a new cluster")
+	}
+	c.storage(cfg, f)
+	offset := fmt.Sprintf("its clock is %v from the voters' time", f.clockOffset.Abs().Round(time.Millisecond))
+	if f.clockOffset.Abs() > clockWarning {
+		c.add("clock", wire.Warning, offset, "synchronize it, for example with `timedatectl set-ntp true`")
+	}
+	c.pass("clock", offset)
+	for _, m := range f.detours {
+		c.add("links", wire.Warning, "reaches "+m.Name+" only through other nodes", checkNetwork)
+	}
+	if f.cutOffFrom != nil {
+		c.add("links", wire.Critical, "cannot write, because it cannot connect to the leader "+f.cutOffFrom.Name, checkNetwork)
+	}
+	c.errors("instances", wire.Warning, f.shortages...)
+	c.errors("settings", wire.Warning, f.ignoredStore)
+	if flags := ignoredFlags(cfg, f.self); flags != "" {
+		c.add("settings", wire.Warning, "it ignores"+flags+", because only an admin can change that after the join",
+			"run `covey node update "+f.self.Name+flags+"`, or correct the node's configuration")
+	}
+	if f.networkProblem != "" {
+		severity := wire.Critical
+		if cfg.Network == clusterpb.NetworkMode_NETWORK_MODE_UNRESTRICTED {
+			severity = wire.Warning
+		}
+		c.add("network", severity, "it "+NetworkWarning(cfg.Network), "fix the cause and restart the node: "+f.networkProblem)
+	}
+	for _, text := range f.sandbox.Warnings {
+		c.add("sandbox", wire.Warning, text, f.sandbox.Remedy)
+	}
+	c.pass("sandbox", "level "+f.sandbox.Level.String())
+	c.pass("runtimes", strings.Join(cfg.Runtimes.Names(), ", "))
+	for _, name := range slices.Sorted(maps.Keys(cfg.Runtimes.Missing)) {
+		err := cfg.Runtimes.Missing[name]
+		if !errors.Is(err, runtimes.ErrNotInstalled) {
+			c.add("runtime "+name, wire.Warning, fmt.Sprintf("runtime %s is not available: %v", name, err), "fix the cause and restart the node")
+		}
+		c.pass("runtime "+name, err.Error())
+	}
+	return c
+}
+
+// storage checks a node's disk, and the S3 store if there is one.
+func (c *checks) storage(cfg *Config, f nodeFacts) {
+	const makeRoom = "free some space; `covey app list` shows what each app stores"
+	free := fmt.Sprintf("%d MiB free in %s", f.diskFree>>20, cfg.DataDir)
+	if f.diskFree < cfg.DiskWatermark {
+		c.add("disk", wire.Critical, "its disk is full, so it refuses writes: "+free, makeRoom)
+	} else if f.diskFree < diskWarning {
+		c.add("disk", wire.Warning, "its disk has only "+free, makeRoom)
+	}
+	if f.slowDisk {
+		c.add("disk", wire.Warning, "its disk is slow or has paused within the last minute", "check the disk and what else uses it, or move the node to a faster one")
+	}
+	if f.damagedIn != "" {
+		c.add("disk", wire.Critical, "a damaged replica was replaced", "check the disk, then delete "+f.damagedIn+"/*.damaged-*")
+	}
+	c.pass("disk", free)
+	if s := f.blobStore; s != nil {
+		c.errors("blob store", wire.Critical, s.Err)
+		c.errors("blob store", wire.Warning, s.Conflict)
+		if s.Pending > 0 {
+			c.add("blob store", wire.Warning, fmt.Sprintf("%d blobs await migration", s.Pending), "keep this node's disk until they are done")
+		}
+		c.pass("blob store", fmt.Sprintf("%d of %d MiB cached", s.Bytes>>20, cfg.BlobCache>>20))
+	}
+}
+
+// ignoredFlags returns the labels and the bar on voting that a node was started with, but that the cluster does not have.
+func ignoredFlags(cfg *Config, self *state.Member) (flags string) {
+	if self == nil {
+		return ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(cfg.Labels)) {
+		if value, ok := self.Labels[name]; !ok || value != cfg.Labels[name] {
+			flags += " --node-label " + name + "=" + cfg.Labels[name]
+		}
+	}
+	if cfg.NeverVote && !self.NeverVote {
+		flags += " --never-vote"
+	}
+	return flags
+}
+
+// NetworkWarning completes a sentence about a node that does not enforce network rules.
+func NetworkWarning(mode clusterpb.NetworkMode) string {
+	if mode == clusterpb.NetworkMode_NETWORK_MODE_UNRESTRICTED {
+		return "cannot enforce network rules: with --unrestricted-network it runs only functions that have the default network, and they can reach all that it can"
+	}
+	return "cannot enforce network rules and runs no functions: --unrestricted-network lets it run those that have the default network, without restrictions"
+}
