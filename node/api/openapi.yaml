@@ -4339,12 +4339,14 @@ components:
       required: [items]
       type: object
     Finding:
-      description: Finding is the result of one of `covey doctor`'s checks on one node.
+      description: Finding is the result of one of `covey doctor`'s checks.
       properties:
         check: {type: string}
         detail: {type: string}
         fix: {description: '`fix` says what to do. It is empty if the check passed.', type: string}
-        node: {description: '`node` is the name of the node that ran the check.', type: string}
+        node:
+          description: '`node` is the name of the node that ran the check. It is empty for a check of the whole cluster.'
+          type: string
         result: {enum: [ok, warning, failed], type: string}
       required: [node, check, result, detail]
       type: object
