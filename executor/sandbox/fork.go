@@ -174,6 +174,9 @@ func (s *Sandbox) fork(p *Process, pl *plan) error {
 			p.shim, err = syscall.ForkExec(s.shimPath(), []string{shimFile}, attr)
 		}
 	})
+	if s.mode.userns && errors.Is(err, unix.ENOSPC) {
+		return fmt.Errorf("a sysctl such as user.max_user_namespaces allows no more namespaces (%w)", err)
+	}
 	if err != nil {
 		return os.NewSyscallError("fork", err)
 	}
