@@ -121,6 +121,7 @@ func TestLimitsHoldOnRealProcesses(t *testing.T) {
 	})
 	binary(t, "conformance")
 	spec := realSpec("conformance", func(s *Spec) { s.Max, s.Queue, s.IdleTTL = 8, 64, 2*time.Second })
+	spec.Timeout = time.Hour // the queue must refuse calls for its size, and none for their wait
 	ok, full := 0, 0
 	var wg sync.WaitGroup
 	for i := range 200 {
