@@ -40,12 +40,14 @@ func (n *Node) drain() {
 	n.handOver()
 }
 
-// handOver waits until this node's shares have moved, which may need its vote and its confirmation.
-// Meanwhile other nodes can finish the durable executions that its callers are waiting for.
+// handOver waits until the peers have their answers and this node's shares have moved, which may need
+// its vote and its confirmation. Meanwhile other nodes can finish the durable executions
+// that its callers are waiting for.
 func (n *Node) handOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 	defer cancel()
 	defer n.durable.Drain(ctx)
+	n.link.AwaitCallers(ctx)
 	for !assign.HandedOver(n.cluster.View(), n.cluster, n.cluster.ID()) {
 		if !backoff.Sleep(ctx, drainPoll) {
 			n.log.Warn().Msg("stopping before the leader has moved this node's shares")

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -75,7 +76,7 @@ func (p *peer) connect() (*conn, error) {
 	c := &conn{greeted: make(chan struct{}), ended: make(chan error, 1)}
 	c.Session = frame.NewSession(nc, frame.SessionConfig{
 		Control:     func(h frame.Header, payload []byte) error { return p.control(c, h, payload) },
-		Handler:     p.serveUpload,
+		Handler:     p.serve,
 		MaxIncoming: p.link.cfg.InFlightMax,
 		MaxBody:     p.link.cfg.BodyMax,
 		Pool:        &p.link.pool,
@@ -99,6 +100,23 @@ func (p *peer) connect() (*conn, error) {
 			err = ctx.Err()
 		}
 		return nil, fmt.Errorf("handshake: %w", err)
+	}
+}
+
+// serve answers a request from the node that this one calls.
+func (p *peer) serve(in *frame.Incoming) {
+	var request frame.HostRequest
+	if request.Parse(in.Head()) != nil {
+		return // the session replies with an error
+	}
+	switch request.Op {
+	case opUpload:
+		p.serveUpload(in, request.Target)
+	case opIdle:
+		// DRAIN came first, and a call is counted before it picks a connection, so none is missed.
+		for p.inFlight.Load() > 0 && backoff.Sleep(in.Context(), 5*time.Millisecond) {
+		}
+		_ = in.Reply(frame.HostReply, nil, nil) // a failure closes the session
 	}
 }
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -182,15 +184,33 @@ func (l *Link) Drain(on bool) {
 	if l.draining.Swap(on) == on {
 		return
 	}
-	l.mu.RLock()
-	sessions := make([]*frame.Session, 0, len(l.inbound))
-	for s := range l.inbound {
-		sessions = append(sessions, s)
-	}
-	l.mu.RUnlock()
-	for _, s := range sessions {
+	for _, s := range l.inboundSessions() {
 		_ = sendDraining(s, on) // a failure closes the session, which has the same effect
 	}
+}
+
+// opIdle is the host call that a peer answers once it has no call in flight to this node.
+const opIdle = "idle"
+
+// AwaitCallers blocks until the peers of a draining node have the answers to all their calls, or
+// ctx is done. Only they know: a call or its answer may still be on its way.
+func (l *Link) AwaitCallers(ctx context.Context) {
+	var asking sync.WaitGroup
+	for _, s := range l.inboundSessions() {
+		asking.Go(func() {
+			// A lane refuses the request, but the peer's other connections count its calls.
+			if answer, err := s.Call(ctx, frame.HostCallRequest, &frame.HostRequest{Op: opIdle}, nil); err == nil {
+				answer.Release()
+			}
+		})
+	}
+	asking.Wait()
+}
+
+func (l *Link) inboundSessions() []*frame.Session {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return slices.Collect(maps.Keys(l.inbound))
 }
 
 // sendDraining sends DRAIN to start draining and READY to stop.

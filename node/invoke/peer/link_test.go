@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -350,6 +351,35 @@ func TestDrainingIsToldAndTakenBack(t *testing.T) {
 	b.Drain(false)
 	st.wait(t, "b:true")
 	mustCall(t, a, "b")
+}
+
+func TestDrainingNodeClosesOnlyOnceItsCallersHaveTheirAnswers(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1, 2 << 20} { // a large call takes a lane
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			n, started := newNetwork(), make(chan struct{})
+			b := n.start(t, "b", func(context.Context, state.NodeID, *plugins.Call) (*plugins.Result, error) {
+				close(started)
+				time.Sleep(100 * time.Millisecond) // sleeps so that a node that does not wait closes first
+				return &plugins.Result{}, nil
+			})
+			a := n.start(t, "a", echo)
+			var stopping sync.WaitGroup
+			defer stopping.Wait()
+			stopping.Go(func() {
+				<-started
+				b.Drain(true)
+				b.AwaitCallers(t.Context())
+				for _, s := range b.inboundSessions() {
+					_ = s.Close()
+				}
+			})
+			reply, err := a.Call(t.Context(), "b", newCall(strings.Repeat("x", size)))
+			if reply.Release(); err != nil {
+				t.Errorf("a call of %d bytes: %v", size, err)
+			}
+		})
+	}
 }
 
 func mustCall(t testing.TB, l *Link, node state.NodeID) {

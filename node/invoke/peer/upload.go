@@ -68,12 +68,8 @@ func (p *peer) offer(u *plugins.Upload) (withdraw func()) {
 }
 
 // serveUpload streams an upload to the peer.
-func (p *peer) serveUpload(in *frame.Incoming) {
-	var request frame.HostRequest
-	if request.Parse(in.Head()) != nil || request.Op != opUpload {
-		return // the session replies with an error
-	}
-	found, ok := p.uploads.LoadAndDelete(request.Target)
+func (p *peer) serveUpload(in *frame.Incoming, id string) {
+	found, ok := p.uploads.LoadAndDelete(id)
 	if !ok {
 		return
 	}
