@@ -106,6 +106,16 @@ func (c *Cluster) Dial(ctx context.Context, node state.NodeID, proto string) (ne
 	return nil, fmt.Errorf("dial node %s: %w: %w", node, ErrUnreachable, errors.Join(errs...))
 }
 
+// DialLasting is Dial for a connection that cannot be replaced while it is in use. It takes longer
+// to settle for a relay, whose stop would break the connection.
+func (c *Cluster) DialLasting(ctx context.Context, node state.NodeID, proto string) (net.Conn, error) {
+	conn, err := c.Dial(ctx, node, proto)
+	if err != nil {
+		return nil, err
+	}
+	return c.mux.PreferDirect(ctx, conn, proto, raftgroup.NodeID(node)), nil
+}
+
 // relay routes around broken links until ctx is done. Gossip probes through third nodes, so it
 // knows a node to be alive as long as a relay could help.
 func (c *Cluster) relay(ctx context.Context) error {

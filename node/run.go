@@ -154,7 +154,7 @@ func (n *Node) whenReady(task func(context.Context) error) func(context.Context)
 
 // dialLink opens a connection of the peer link.
 func (n *Node) dialLink(ctx context.Context, node state.NodeID) (net.Conn, error) {
-	return n.cluster.Dial(ctx, node, linkProto)
+	return n.cluster.DialLasting(ctx, node, linkProto)
 }
 
 // errNoPeer rejects a peer link connection from a non-member.

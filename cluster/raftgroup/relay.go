@@ -47,6 +47,7 @@ func newRoutes() routes {
 
 // detour lasts while a node is reachable only through relays.
 type detour struct {
+	addr      string      // at which the direct dial failed
 	confirmed atomic.Bool // the direct route has failed a check
 	over      atomic.Bool
 }
@@ -153,10 +154,28 @@ func (m *Mux) Dial(ctx context.Context, addr, proto string, want NodeID) (PeerCo
 		return conn, nil
 	}
 	if m.routes.detours[want] == nil {
-		m.routes.detours[want] = new(detour)
+		m.routes.detours[want] = &detour{addr: addr}
 	}
 	relayed.detour = m.routes.detours[want]
 	return relayed, nil
+}
+
+// PreferDirect replaces a new connection from Dial with a direct one, if a relay has won only by
+// chance, as it can while the node starts. Otherwise it returns c, at the latest after two seconds.
+func (m *Mux) PreferDirect(ctx context.Context, c net.Conn, proto string, want NodeID) net.Conn {
+	relayed, ok := c.(*peerConn)
+	if !ok || relayed.detour == nil || relayed.detour.confirmed.Load() {
+		return c
+	}
+	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
+	defer cancel()
+	direct, err := m.dialDirect(ctx, relayed.detour.addr, proto, want)
+	if err != nil {
+		return c
+	}
+	m.log.Info().Str("peer", string(want)).Msg("replaced a relayed connection with a direct one")
+	_ = c.Close()
+	return direct
 }
 
 // dialRelayed asks a few random peers at once, and returns the first connection or nil.
