@@ -7,6 +7,9 @@ import (
 	"testing"
 )
 
+// reruns repeat the sandbox's suite in an image and as another user, which would triple the time.
+const reruns = "SuiteRunsInAnImage|UnprivilegedRunsTheSuite"
+
 // The guest has no Go toolchain, so it gets the test binaries and their programs.
 func TestVMExecutorAndDemo(t *testing.T) {
 	g := newGuests(t, 1)[0]
@@ -19,7 +22,7 @@ func TestVMExecutorAndDemo(t *testing.T) {
 		mkdir -p bin build/functions; ln programs/cmd/covey/covey bin; ln programs/plugins/examples/thumbnail/thumbnail build/functions`)
 
 	for _, as := range []struct{ name, before, sudo, skip string }{
-		{name: "root", sudo: "sudo", skip: "^TestSoak"},
+		{name: "root", sudo: "sudo", skip: "^TestSoak|" + reruns},
 		{name: "user", skip: "^Test(Soak|Integration)"},
 		{name: "user without user namespaces", before: "sudo sysctl user.max_user_namespaces=0", skip: "^Test(Soak|Integration)"},
 	} {

@@ -22,7 +22,7 @@ func TestVMOneServer(t *testing.T) {
 	expect(t, "systemd reports a node without a cluster as failed",
 		g.run("sudo systemctl start covey || systemctl show -P ExecMainStatus covey; sudo systemctl reset-failed covey"), "78")
 	expect(t, "the node serves as soon as systemd has started it",
-		g.run("{\n"+fromGuide(t, "Run it as a service", "systemctl enable")+"} >&2; curl -so /dev/null -w '%{http_code}' localhost:7070/healthz"), "200")
+		g.run("{\n"+fromGuide(t, "Run it as a service", "systemctl enable")+"} >&2; curl -so /dev/null -w '%{http_code}' localhost:7070/readyz"), "200")
 	l := logIn(g)
 	expectPart(t, "the service has the full sandbox", l.covey("nodes", "-o", "json"), `"sandbox": "limited"`)
 	runFunctions(g, l)

@@ -37,8 +37,10 @@ from_wrapper() {
 # As under docker run --privileged, the node sees no systemd, and shares the root of a cgroup
 # namespace with the container's first process.
 from_container() {
-	in_unit unshare --cgroup --pid --fork --mount-proc sh -ec "
-		mount -t tmpfs none /run; umount /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup; $node; exit"
+	in_unit -p DelegateSubgroup=engine unshare --pid --fork --mount-proc sh -ec "
+		cd /sys/fs/cgroup/system.slice/by-hand.service
+		echo +memory +pids +cpu >cgroup.subtree_control; mkdir container; echo 0 >container/cgroup.procs; cd /
+		exec unshare --cgroup sh -ec 'mount -t tmpfs none /run; umount /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup; $node; exit'"
 	sudo systemctl stop by-hand
 }
 
