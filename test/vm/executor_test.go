@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// reruns repeat the sandbox's suite in an image and as another user, which would triple the time.
-const reruns = "SuiteRunsInAnImage|UnprivilegedRunsTheSuite"
+// tooSlow would take most of an hour under emulation. Two of these tests only repeat the sandbox's
+// suite, and the third concerns the runtimes, not the machine. Node.js is left out for the same reason.
+const tooSlow = "SuiteRunsInAnImage|UnprivilegedRunsTheSuite|RuntimesConformance"
 
 // The guest has no Go toolchain, so it gets the test binaries and their programs.
 func TestVMExecutorAndDemo(t *testing.T) {
@@ -18,11 +19,11 @@ func TestVMExecutorAndDemo(t *testing.T) {
 	built, dir := filepath.Dir(given(t, "COVEY_TEST_PROGRAMS")), t.TempDir()
 	shell(t, `tar -cf "$1/covey.tar" -C "$2" executor plugins test/fixtures scripts/demo -C "$3" programs tests`, dir, root, built)
 	g.awaitLogin()
-	g.run(`sudo install -d -o admin /opt/covey; cd /opt/covey; curl -fsS ` + publish(t, dir) + `covey.tar | tar -x
+	g.run(`sudo rm /usr/bin/node /usr/bin/nodejs; sudo install -d -o admin /opt/covey; cd /opt/covey; curl -fsS ` + publish(t, dir) + `covey.tar | tar -x
 		mkdir -p bin build/functions; ln programs/cmd/covey/covey bin; ln programs/plugins/examples/thumbnail/thumbnail build/functions`)
 
 	for _, as := range []struct{ name, before, sudo, skip string }{
-		{name: "root", sudo: "sudo", skip: "^TestSoak|" + reruns},
+		{name: "root", sudo: "sudo", skip: "^TestSoak|" + tooSlow},
 		{name: "user", skip: "^Test(Soak|Integration)"},
 		{name: "user without user namespaces", before: "sudo sysctl user.max_user_namespaces=0", skip: "^Test(Soak|Integration)"},
 	} {
