@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/scheduler/assign"
 )
@@ -21,6 +23,9 @@ func (n *Node) drain() {
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.DrainTimeout)
 	defer cancel()
 	n.api.Drain()
+	if n.runsExecutionsAlone() {
+		n.awaitClients(ctx)
+	}
 	n.link.Drain(true)
 	n.dispatch.Drain()
 	n.connected.Manager.Drain()
@@ -38,6 +43,31 @@ func (n *Node) drain() {
 	n.dispatch.AwaitCalls(ctx)
 	n.connected.Manager.AwaitDrain(ctx)
 	n.handOver()
+}
+
+// runsExecutionsAlone reports whether a call could wait for a durable execution that no other node would run.
+func (n *Node) runsExecutionsAlone() bool {
+	stays := func(p cluster.Peer) bool { return !p.Self && p.Alive && !p.Draining }
+	if slices.ContainsFunc(n.cluster.Peers(), stays) {
+		return false
+	}
+	for _, f := range n.cluster.View().StoredFunctions("") {
+		for _, v := range f.Versions {
+			if v.Config.GetDurable() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// awaitClients waits for the calls of clients while the node still takes events, which drive
+// executions. It leaves half of the drain timeout for those events.
+func (n *Node) awaitClients(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.DrainTimeout/2)
+	defer cancel()
+	for n.path.Awaited() > 0 && backoff.Sleep(ctx, drainPoll) {
+	}
 }
 
 // handOver waits until the peers have their answers and this node's shares have moved, which may need

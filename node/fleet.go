@@ -64,11 +64,11 @@ func (n *Node) applyFleet(view *state.View) {
 	n.dispatch.Pause(n.retirer.Follow(view))
 }
 
-// specs returns the versions that may run here. A draining node has none, so its
-// instances stop after their last call.
+// specs returns the versions that may run here. A drained node has none, so its instances stop
+// after their last call. A stopping node keeps them for nested calls, until it drains the executor.
 func (n *Node) specs(view *state.View) []executor.Spec {
 	var specs []executor.Spec
-	if n.cluster.Draining(n.cluster.ID()) {
+	if self := view.Member(n.cluster.ID()); self == nil || self.Draining {
 		return nil
 	}
 	for _, f := range view.StoredFunctions("") {

@@ -98,6 +98,7 @@ type Path struct {
 	// refusals limits how many calls are refused without a delay.
 	refusals *rate.Limiter
 	entered  atomic.Int64
+	awaited  atomic.Int64
 }
 
 // NewPath returns a Path, or an error that names the missing fields.
@@ -138,10 +139,15 @@ func (p *Path) Traffic() *Traffic { return p.traffic }
 // Entered returns the number of unfinished calls that entered at this node.
 func (p *Path) Entered() int { return int(p.entered.Load()) }
 
+// Awaited returns how many of those have a caller that is still waiting for their result.
+func (p *Path) Awaited() int { return int(p.awaited.Load()) }
+
 // Invoke runs a call on the node that the scheduler chooses, and blocks until it
 // finishes or ctx is done. If the function fails, the result has a FunctionError. An
 // error always comes from the platform. The caller must release the result.
 func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
+	p.awaited.Add(1)
+	defer p.awaited.Add(-1)
 	return p.run(ctx, &run{path: p, call: *call, start: time.Now()})
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -20,21 +21,33 @@ import (
 
 func TestStoppingSingleNodeRunsNestedCalls(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1)
+	for name, deploy := range map[string]func(*cluster){
+		"limited": func(c *cluster) { c.deploy("inner", wire.FunctionSpec{Max: 1, MaxConcurrency: 1}) },
+		"durable": func(c *cluster) { c.deployDurable("inner", wire.FunctionSpec{}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, 1)
+			deploy(c)
+			stopDuringNestedCall(t, c)
+		})
+	}
+}
+
+// stopDuringNestedCall stops the only node during a call, which then calls the function "inner".
+func stopDuringNestedCall(t *testing.T, c *cluster) {
 	n, cl := c.nodes[0], c.once()
 	c.deploy("outer", wire.FunctionSpec{TimeoutMS: 120_000})
-	c.deploy("inner", wire.FunctionSpec{Max: 1, MaxConcurrency: 1})
 	var running sync.WaitGroup
 	defer running.Wait()
+	mustCall(t, cl, "inner", ledger.Order{Op: ledger.OpNote}, nil)
+	idle := len(n.instanceDirs())
 	running.Go(func() {
 		if _, err := call(t.Context(), cl, "outer", ledger.Order{Op: ledger.OpHold, Then: "inner"}, nil); err != nil {
 			t.Errorf("the call that was running at the stop: %v", err)
 		}
 	})
-	testenv.Until(t, "the call runs", func() bool {
-		nodes, err := c.list(n)
-		return err == nil && nodes[0].InFlight == 1
-	})
+	testenv.Until(t, "the call runs", func() bool { return len(n.instanceDirs()) > idle })
 	homes := n.instanceDirs()
 	running.Go(n.stop)
 	testenv.Until(t, "the node refuses clients", func() bool {
@@ -42,8 +55,14 @@ func TestStoppingSingleNodeRunsNestedCalls(t *testing.T) {
 		refusal, ok := errors.AsType[*client.Error](err)
 		return ok && refusal.Code == wire.CodeDraining
 	})
+	time.Sleep(time.Second) // sleeps, because nothing shows that the node has left an idle instance alone
 	for _, home := range homes {
-		_ = os.WriteFile(home+"/"+ledger.ReleaseFile, nil, 0o644) // an idle instance is gone by now
+		if _, err := os.Stat(home); err != nil {
+			t.Errorf("an instance was stopped while a call could still need it: %v", err)
+		}
+	}
+	for _, home := range homes {
+		_ = os.WriteFile(home+"/"+ledger.ReleaseFile, nil, 0o644) // only the waiting instance matters
 	}
 }
 
