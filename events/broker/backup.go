@@ -30,7 +30,7 @@ const (
 )
 
 // Backup writes a snapshot of all queues, streams and items for use with Restore. It
-// includes every write acknowledged before the call, and nothing that they deleted.
+// includes every write acknowledged before the call, and deleted data only in change records.
 // On error, w may hold partial output.
 func (b *Broker) Backup(ctx context.Context, w io.Writer) error {
 	for s := b.finder.search(); ; {

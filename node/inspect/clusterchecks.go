@@ -62,9 +62,9 @@ func (c *checks) availability(f clusterFacts) {
 	}
 	c.pass("quorum", "all voters are healthy")
 	if down := f.names(f.down...); len(f.down) == 1 {
-		c.add("nodes", wire.Critical, down+" is down", "start it, or run `covey node delete "+down+"`")
+		c.add("nodes", wire.Critical, down+" is down", "start it; if it is running, `covey doctor` finds closed ports; if it is gone, run `covey node delete "+down+"`")
 	} else if len(f.down) > 1 {
-		c.add("nodes", wire.Critical, fmt.Sprintf("%d nodes are down: %s", len(f.down), down), "start them, or see `covey nodes`")
+		c.add("nodes", wire.Critical, fmt.Sprintf("%d nodes are down: %s", len(f.down), down), "start them; if they are running, `covey doctor` finds closed ports")
 	}
 	if len(f.silent) > 0 {
 		c.add("nodes", wire.Critical, f.names(f.silent...)+": responds to gossip, but not to "+f.status.Name+" on the peer port, so writes through one of them may fail", checkNetwork)

@@ -140,7 +140,9 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 			return nil, err
 		}
 		if current != nil {
-			to = current.at(s.addr)
+			if to = current.at(s.addr); to.Token == "" {
+				s.say("note: the current context's token goes to this address only over https")
+			}
 		}
 	}
 	token, tokenErr := s.secret(tokenFiles)
