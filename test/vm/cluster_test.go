@@ -10,7 +10,7 @@ import (
 )
 
 func TestVMThreeServers(t *testing.T) {
-	guests := newGuests(t, 3)
+	guests := newGuests(t, 3, clusterSlowdown)
 	first := guests[0]
 	provision(first, "init: true")
 	awaitProvisioned(first)
@@ -66,13 +66,13 @@ func callThroughEach(l *laptop, guests []*guest) {
 	}
 }
 
-// keepCalling calls a function each second, as the login allows. stop returns the errors.
+// keepCalling calls a function every few seconds, as the login allows. stop returns the errors.
 func (l *laptop) keepCalling() (stop func() string) {
 	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
 	failures := make(chan string, 1)
 	go func() {
 		var all strings.Builder
-		for tick := time.Tick(time.Second); ctx.Err() == nil; <-tick {
+		for tick := time.Tick(3 * time.Second); ctx.Err() == nil; <-tick {
 			if _, err := l.try("invoke", "greeter", "-d", "{}"); err != nil {
 				fmt.Fprintln(&all, err)
 			}

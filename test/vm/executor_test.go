@@ -11,9 +11,12 @@ import (
 // suite, and the third concerns the runtimes, not the machine. Node.js is left out for the same reason.
 const tooSlow = "SuiteRunsInAnImage|UnprivilegedRunsTheSuite|RuntimesConformance"
 
-// The guest has no Go toolchain, so it gets the test binaries and their programs.
-func TestVMExecutorAndDemo(t *testing.T) {
-	g := newGuests(t, 1)[0]
+const noUserNamespaces = "sudo sysctl user.max_user_namespaces=0"
+
+// withCheckout returns a guest that has parts of the checkout in /opt/covey. It has no Go
+// toolchain, so it also gets the test binaries and their programs.
+func withCheckout(t *testing.T, slowdown int) *guest {
+	g := newGuests(t, 1, slowdown)[0]
 	g.mib = 4096
 	g.powerOn()
 	built, dir := filepath.Dir(given(t, "COVEY_TEST_PROGRAMS")), t.TempDir()
@@ -21,11 +24,22 @@ func TestVMExecutorAndDemo(t *testing.T) {
 	g.awaitLogin()
 	g.run(`sudo rm /usr/bin/node /usr/bin/nodejs; sudo install -d -o admin /opt/covey; cd /opt/covey; curl -fsS ` + publish(t, dir) + `covey.tar | tar -x
 		mkdir -p bin build/functions; ln programs/cmd/covey/covey bin; ln programs/plugins/examples/thumbnail/thumbnail build/functions`)
+	return g
+}
 
+func TestVMDemo(t *testing.T) {
+	g := withCheckout(t, 2*clusterSlowdown) // its nodes share one processor
+	expectPart(t, "the demo passes for an ordinary user", g.run("/opt/covey/scripts/demo"), "thumbnails: ")
+	g.run(noUserNamespaces)
+	expectPart(t, "also without user namespaces, which it says", g.run("/opt/covey/scripts/demo 2>&1"), "user.max_user_namespaces")
+}
+
+func TestVMExecutor(t *testing.T) {
+	g := withCheckout(t, realTime)
 	for _, as := range []struct{ name, before, sudo, skip string }{
 		{name: "root", sudo: "sudo", skip: "^TestSoak|" + tooSlow},
 		{name: "user", skip: "^Test(Soak|Integration)"},
-		{name: "user without user namespaces", before: "sudo sysctl user.max_user_namespaces=0", skip: "^Test(Soak|Integration)"},
+		{name: "user without user namespaces", before: noUserNamespaces, skip: "^Test(Soak|Integration)"},
 	} {
 		t.Run(as.name, func(t *testing.T) {
 			_, err := g.try(as.before)
@@ -37,12 +51,6 @@ func TestVMExecutorAndDemo(t *testing.T) {
 					check(t, err)
 					t.Logf("%d tests and subtests passed, and %d were skipped, among them %s", strings.Count(out, "--- PASS"), strings.Count(out, "--- SKIP"),
 						regexp.MustCompile(`(?m)^--- SKIP: \w+`).FindAllString(out, -1))
-				})
-			}
-			if as.sudo == "" {
-				t.Run("demo", func(t *testing.T) {
-					_, err := g.try("/opt/covey/scripts/demo")
-					check(t, err)
 				})
 			}
 		})

@@ -25,6 +25,9 @@ const (
 	gateway = subnet + ".1"
 	// patience only keeps a broken test from hanging.
 	patience = 10 * time.Minute
+	// An emulated processor is dozens of times slower than a real one, so the handshakes of a cluster
+	// would outlast Raft's timeouts. Its guests' clocks are therefore slowed down too.
+	realTime, clusterSlowdown = 1, 5
 	// kernelOptions save emulated work. With random addresses, QEMU would translate each library
 	// again for each process.
 	kernelOptions = "root=/dev/nvme0n1 rootwait rw quiet norandmaps mitigations=off no_timer_check tsc=reliable cryptomgr.notests rootflags=noinit_itable"
@@ -84,14 +87,17 @@ type guest struct {
 	mac        string
 	image, dir string
 	mib        int
+	// slowdown is how many times slower than real time the guest's clocks have run since epoch.
+	slowdown int
+	epoch    time.Time
 	// options are added to the kernel's command line.
 	options string
 	qemu    *exec.Cmd // nil while the power is off
 }
 
 // newGuests returns servers with new disks on one switch. Their power is off.
-func newGuests(t *testing.T, n int) []*guest {
-	image := given(t, "COVEY_VM_IMAGE")
+func newGuests(t *testing.T, n, slowdown int) []*guest {
+	image, epoch := given(t, "COVEY_VM_IMAGE"), time.Now()
 	if routes := shell(t, "ip route show table all | grep -vw lo || true"); routes != "" {
 		t.Fatalf("the guests need an empty network namespace, as make test-vm creates, but there are routes:\n%s", routes)
 	}
@@ -101,7 +107,7 @@ func newGuests(t *testing.T, n int) []*guest {
 	for i := 1; i <= n; i++ {
 		g := &guest{
 			t: t, name: fmt.Sprint("node-", i), ip: fmt.Sprint(subnet, ".", 10+i), mac: fmt.Sprintf("52:54:00:00:00:%02x", i),
-			image: image, dir: t.TempDir(), mib: 1024, options: "cloud-init=disabled",
+			image: image, dir: t.TempDir(), mib: 1024, slowdown: slowdown, epoch: epoch, options: "cloud-init=disabled",
 		}
 		shell(t, `qemu-img create -q -f qcow2 -F raw -b "$1/disk" "$2/disk"; ip tuntap add $3 mode tap; ip link set $3 master switch up`, image, g.dir, g.name)
 		t.Cleanup(g.discard)
@@ -118,6 +124,11 @@ func (g *guest) powerOn() {
 		"-drive", "if=none,id=disk,file="+g.dir+"/disk", "-device", "nvme,drive=disk,serial=disk", "-device", "virtio-rng-pci",
 		"-netdev", "tap,id=net,script=no,downscript=no,ifname="+g.name, "-device", "virtio-net-pci,netdev=net,romfile=,mac="+g.mac)
 	g.qemu.Stderr, g.qemu.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	now := g.epoch.Add(time.Since(g.epoch) / time.Duration(g.slowdown))
+	g.qemu.Env = []string{
+		"LD_PRELOAD=" + shell(g.t, "faketime -m now printenv LD_PRELOAD"), "TZ=UTC",
+		fmt.Sprintf("FAKETIME=@%s x%g", now.UTC().Format(time.DateTime), 1/float64(g.slowdown)),
+	}
 	check(g.t, g.qemu.Start())
 }
 

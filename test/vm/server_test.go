@@ -13,7 +13,7 @@ import (
 const runtimes = "runtimes: [go, python, exec]"
 
 func TestVMOneServer(t *testing.T) {
-	g := newGuests(t, 1)[0]
+	g := newGuests(t, 1, realTime)[0]
 	g.powerOn()
 	g.awaitLogin()
 	g.run("sudo sh -c '" + installCommand(t) + "'; echo '" + runtimes + "' | sudo tee -a /etc/covey/node.yaml")
