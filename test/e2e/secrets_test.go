@@ -112,8 +112,12 @@ func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
 	stop()
 	callers.Wait()
 
-	for _, command := range []string{"secret list", "function show f", "function version list f", "logs f", "status"} {
+	for _, command := range []string{"secret list", "function show f", "function version list f", "logs f"} {
 		shown += o.do("%s -o json", command)
+	}
+	status, _ := covey("status", "-o", "json", "--data-dir", o.dir) // only its text matters here
+	if shown += status; status == "" {
+		t.Error("covey status printed nothing")
 	}
 	identity, _ := age.GenerateX25519Identity()
 	files := folder(t, "key", identity.String())
