@@ -55,7 +55,7 @@ func stopDuringNestedCall(t *testing.T, c *cluster) {
 		refusal, ok := errors.AsType[*client.Error](err)
 		return ok && refusal.Code == wire.CodeDraining
 	})
-	time.Sleep(time.Second) // sleeps, because nothing shows that the node has left an idle instance alone
+	time.Sleep(time.Second) // sleeps because nothing shows that the node has left an idle instance alone
 	for _, home := range homes {
 		if _, err := os.Stat(home); err != nil {
 			t.Errorf("an instance was stopped while a call could still need it: %v", err)
