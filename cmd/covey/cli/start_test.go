@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -29,6 +30,8 @@ func TestDevPrintsWorkingExports(t *testing.T) {
 			t.Error("a script cannot find the data directory")
 		}
 		lines := regexp.MustCompile(`.*(sandbox|namespace).*`).FindAllString(stderr.String(), -1)
+		// With the race detector, this binary is linked dynamically and rightly warns that it cannot run in an image.
+		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(line, "probe: exec: no such file") })
 		if len(lines) > 1 || len(lines) == 1 && !strings.Contains(lines[0], "remedy") {
 			t.Errorf("want at most one line about the sandbox, with a remedy; got %q", lines)
 		}
