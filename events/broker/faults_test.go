@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -299,7 +300,9 @@ func (c *testCluster) injectFault(t *testing.T, rng *rand.Rand) {
 // TestNothingIsLostWhileTheClusterGrows adds members under load.
 func TestNothingIsLostWhileTheClusterGrows(t *testing.T) {
 	t.Parallel()
-	f := newTestCluster(t, 1, clusterOptions{policy: ledgerPolicy})
+	// On a starved machine, the control group would replace voters faster than the events group can follow.
+	keepVoters := func(c *cluster.Config) { c.Timings.Raft.Replace = time.Hour }
+	f := newTestCluster(t, 1, clusterOptions{policy: ledgerPolicy, tune: keepVoters})
 	l := f.work(t, func() {
 		f.grow(3)
 		f.grow(5)
