@@ -145,30 +145,28 @@ type instance struct {
 	peak      atomic.Int64  // highest memory reading
 
 	// Guarded by p.mu.
-	state         State
-	concurrency   int     // number of slots
-	busy          int     // slots in use
-	room          int     // free slots, as counted in pool.free
-	longLived     int     // calls that have no timeout
-	expired       int     // calls that only a kill can stop
-	payload       int64   // bytes of the running calls
-	spare         []*slot // for reuse
-	footprint     footprint
-	seen          reading   // the latest
-	observed      bool      // has shown what a call needs
-	dormant       bool      // is not being sampled
-	runnable      bool      // counts in pool.runnable
-	timeouts      int       // calls that have exceeded the version's timeout
-	calls         uint64    // total calls received
-	speculative   bool      // prewarmed for a predicted call that has not arrived
-	expectedUntil time.Time // end of the predicted arrival window
-	replacement   bool      // takes the place of an instance with old secrets
-	retirement    string    // why it stops when idle; see retireLocked
-	yielding      int64     // bytes that it will free for another version by stopping when idle
-	lastUsed      time.Time
-	clock         keepalive.Clock // at the last use
-	stopMode      stopMode
-	stopReason    string // set by the first stopLocked
+	state       State
+	concurrency int     // number of slots
+	busy        int     // slots in use
+	room        int     // free slots, as counted in pool.free
+	longLived   int     // calls that have no timeout
+	expired     int     // calls that only a kill can stop
+	payload     int64   // bytes of the running calls
+	spare       []*slot // for reuse
+	footprint   footprint
+	seen        reading // the latest
+	observed    bool    // has shown what a call needs
+	dormant     bool    // is not being sampled
+	runnable    bool    // counts in pool.runnable
+	timeouts    int     // calls that have exceeded the version's timeout
+	calls       uint64  // total calls received
+	replacement bool    // takes the place of an instance with old secrets
+	retirement  string  // why it stops when idle; see retireLocked
+	yielding    int64   // bytes that it will free for another version by stopping when idle
+	lastUsed    time.Time
+	clock       keepalive.Clock // at the last use
+	stopMode    stopMode
+	stopReason  string // set by the first stopLocked
 }
 
 // Exit describes how an instance exited. It is the Cause of a *plugins.ExitError.
@@ -362,7 +360,6 @@ func (in *instance) removeDead(cause error) {
 		p.failing.fail(time.Now(), in.requestedAt, "", in.exit.Error())
 	}
 	in.state = StateDead
-	p.countPrewarmLocked(in, false)
 	delete(p.all, in)
 	p.mu.Unlock()
 	if in.exit != nil {

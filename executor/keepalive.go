@@ -64,7 +64,6 @@ func (e *Executor) maintainOnce() {
 		p.shed(now)
 		p.replaceStale(now)
 		p.ensureMin()
-		p.prewarm(now)
 		p.addCPUUse(apps)
 		if p.dropIfUnused() {
 			unused = append(unused, p)
@@ -142,11 +141,6 @@ func (p *pool) reap(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	spec := p.spec.Load()
-	for in := range p.all {
-		if in.speculative && in.idleLocked() && now.After(in.expectedUntil) && int(p.ready.Load()) > spec.Min {
-			p.evictLocked(in, evictUnused)
-		}
-	}
 	// The range only bounds the number of iterations.
 	for range p.all {
 		in := p.idlestLocked()
@@ -168,7 +162,6 @@ type eviction struct {
 var (
 	evictIdle   = eviction{"idle", "idle", stopGraceful}
 	evictMemory = eviction{"memory", "memory was needed for another function", stopNow}
-	evictUnused = eviction{"unused", "prewarmed for a call that never came", stopGraceful}
 	evictShare  = eviction{"share", "memory was yielded to another function", stopNow}
 )
 

@@ -17,8 +17,8 @@ type metrics struct {
 	registerer prometheus.Registerer
 	e          *Executor
 
-	calls, refused, cold, starts, exits, evictions, prewarms *prometheus.CounterVec
-	duration, startSeconds, startSteps                       *prometheus.HistogramVec
+	calls, refused, cold, starts, exits, evictions *prometheus.CounterVec
+	duration, startSeconds, startSteps             *prometheus.HistogramVec
 
 	depth, limit, inFlight, instances, used, expected, budget, logLines *prometheus.Desc
 	share, entered, waiting                                             *prometheus.Desc
@@ -30,7 +30,7 @@ type poolMetrics struct {
 	drops, crashLoop, gone, noMemory, startFailed prometheus.Counter // refused calls by reason
 	ok, failed, timedOut, lost, cancelled         prometheus.Counter // calls by outcome
 	cold                                          prometheus.Counter
-	starts, exits, evictions, prewarms            *prometheus.CounterVec
+	starts, exits, evictions                      *prometheus.CounterVec
 	duration, startSeconds                        prometheus.Observer
 }
 
@@ -60,7 +60,6 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		starts:     counter("starts_total", "Instances started, by result.", "result"),
 		exits:      counter("exits_total", "Instances that exited after becoming ready, by reason.", "reason"),
 		evictions:  counter("evictions_total", "Healthy instances evicted by the node, by reason.", "reason"),
-		prewarms:   counter("prewarms_total", "Instances prewarmed for a predicted call, by whether they were used.", "result"),
 		duration: histogram("call_duration_seconds", "Time that calls spend running in an instance.",
 			prometheus.ExponentialBuckets(50e-6, 2.5, 16)),
 		startSeconds: histogram("start_duration_seconds", "Time from launching an instance until it is ready.",
@@ -93,7 +92,7 @@ func (m *metrics) unregister() { m.registerer.Unregister(m) }
 
 // vectors returns the counters and histograms.
 func (m *metrics) vectors() []prometheus.Collector {
-	return []prometheus.Collector{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.prewarms, m.duration, m.startSeconds, m.startSteps}
+	return []prometheus.Collector{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.duration, m.startSeconds, m.startSteps}
 }
 
 // pool looks up the metrics of a version's function.
@@ -117,7 +116,6 @@ func (m *metrics) pool(key Key) *poolMetrics {
 		starts:       curry(m.starts),
 		exits:        curry(m.exits),
 		evictions:    curry(m.evictions),
-		prewarms:     curry(m.prewarms),
 		duration:     m.duration.WithLabelValues(fn),
 		startSeconds: m.startSeconds.WithLabelValues(fn),
 	}
@@ -137,7 +135,7 @@ func (m *metrics) forget(key Key) {
 	labels := prometheus.Labels{"function": key.App + "/" + key.Function}
 	for _, v := range []interface {
 		DeletePartialMatch(prometheus.Labels) int
-	}{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.prewarms, m.duration, m.startSeconds, m.startSteps} {
+	}{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.duration, m.startSeconds, m.startSteps} {
 		v.DeletePartialMatch(labels)
 	}
 }

@@ -75,9 +75,8 @@ type pool struct {
 	forks             bool                   // guarded by mu; its instances have workers
 	runnable          int                    // guarded by mu; instances last seen wanting a CPU
 
-	sessions     sessions     // guarded by mu
-	arrivalStats arrivalStats // guarded by mu
-	waiters      waiters
+	sessions sessions // guarded by mu
+	waiters  waiters
 }
 
 // newPool returns an empty pool.
@@ -154,12 +153,6 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	}
 	s.addDemandLocked()
 	p.inFlight.Add(1)
-	if !p.arrivalStats.idleSince.IsZero() {
-		p.arrivalStats.began()
-	}
-	if in.speculative {
-		p.countPrewarmLocked(in, true)
-	}
 	p.retired = false // a call revives the pool
 	return s
 }
@@ -306,9 +299,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	s.dropDemandLocked()
 	in.lastUsed = now
 	in.clock = p.e.memory.clock()
-	if p.inFlight.Add(-1) == 0 {
-		p.arrivalStats.ended(now, took)
-	}
+	p.inFlight.Add(-1)
 	if took > 0 {
 		if in.secrets.Revision >= p.spec.Load().Revision { // old secrets prove nothing about a start
 			p.failing.succeed()

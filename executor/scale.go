@@ -181,7 +181,7 @@ func (p *pool) confirm(in *instance) bool {
 	spec := p.spec.Load()
 	pending := int(p.starting.Load()) - 1 // excluding this one
 	alone := p.ready.Load() == 0 && pending == 0
-	floor := int(p.ready.Load())+pending < p.minInstancesLocked(time.Now()) || in.speculative || in.replacement
+	floor := int(p.ready.Load())+pending < p.minInstancesLocked(time.Now()) || in.replacement
 	waiting := p.queue.n > pending*p.concurrency()
 	if !floor && waiting && !alone && p.queue.n <= spec.Queue+pending*p.concurrency() {
 		ask := p.scaleInputLocked(time.Now(), pending)
