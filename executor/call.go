@@ -136,7 +136,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	// Arm the timer before sending, so that the call is always bounded.
 	s.fill(req, began, remaining)
 	s.call.Worker = worker
-	in.log.begin(req.RequestID, req.Trace, req.Depth)
+	in.log.Begin(req.RequestID, req.Trace, req.Depth)
 	s.begun = true
 	s.arm(remaining)
 	resp, err := in.plane.Invoke(ctx, &s.call)
@@ -272,7 +272,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	switch {
 	case late, errors.Is(err, plugins.ErrTimeout):
 		timeout := timeoutError(in.spec, s.limit)
-		in.log.callError(s.call.RequestID, timeout.Error())
+		in.log.CallError(s.call.RequestID, timeout.Error())
 		if s.failsAlone() {
 			in.replaceIfHung()
 		}
@@ -284,7 +284,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		return timeout
 	case failed:
 		fnErr.Message += sdkAdvice(fnErr.Message)
-		in.log.failure(s.call.RequestID, fnErr)
+		in.log.Failure(s.call.RequestID, fnErr)
 		p.release(s, time.Now(), max(took, 1)) // a function error still counts as a completed call
 		return err
 	case ctx.Err() != nil:
@@ -326,7 +326,7 @@ func (s *slot) workerExited(worker *plugins.WorkerExitError) error {
 		in.crashed(state)
 		in.retire("a worker ran out of memory")
 	}
-	in.log.callError(s.call.RequestID, exit.Error())
+	in.log.CallError(s.call.RequestID, exit.Error())
 	in.p.release(s, time.Now(), 0)
 	return &plugins.ExitError{Cause: exit}
 }
@@ -338,7 +338,7 @@ func (s *slot) timeOut() error {
 	if s.expire() || !in.p.e.spawn(s.releaseWhenDead) {
 		s.releaseWhenDead()
 	}
-	in.log.callError(id, err.Error())
+	in.log.CallError(id, err.Error())
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/test/testenv"
@@ -128,7 +129,7 @@ func TestFunctionErrorLeavesTheInstanceWarm(t *testing.T) {
 			t.Errorf("%d instances, want 1", n)
 		}
 		key, said := testSpec().Key, 0
-		for line, err := range r.Logs(t.Context(), LogQuery{App: key.App, Function: key.Function, RequestID: "r"}) {
+		for line, err := range r.Logs(t.Context(), logs.Query{App: key.App, Function: key.Function, RequestID: "r"}) {
 			if err == nil && line.Message == "call failed: Bad: no" && line.Level == "error" {
 				said++
 			}

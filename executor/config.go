@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
@@ -66,7 +67,7 @@ type Config struct {
 	Created func(Key) int64
 	// OnLog receives each line that an instance adds to its log, with the traceparent of the
 	// line's call, if any. It must not block. Optional.
-	OnLog func(key Key, line LogLine, trace string)
+	OnLog func(source logs.Source, line logs.Line, trace string)
 
 	// Memory bounds what all instances use together, in bytes. The default is 80% of the machine's
 	// memory or of the daemon's cgroup limit. Too low a value evicts instances early and refuses
@@ -132,8 +133,8 @@ func (c *Config) Validate() error {
 	if c.Memory <= 0 || c.Starts <= 0 || c.StartTimeout <= 0 || c.MaxBody <= 0 {
 		bad("Memory, Starts, StartTimeout and MaxBody must be above 0")
 	}
-	if c.LogBytes < minLogBytes {
-		bad("LogBytes is %d, want at least %d", c.LogBytes, int64(minLogBytes))
+	if c.LogBytes < logs.MinBytes {
+		bad("LogBytes is %d, want at least %d", c.LogBytes, int64(logs.MinBytes))
 	}
 	if c.Registerer == nil || c.Clock == nil {
 		bad("Registerer and Clock must be set")

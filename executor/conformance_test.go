@@ -18,6 +18,7 @@ import (
 	"testing/fstest"
 	"time"
 
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/archive"
@@ -178,7 +179,7 @@ func (f *target) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Resul
 // Logs returns the stored lines of one request.
 func (f *target) Logs(id string) ([]plugins.LogLine, error) {
 	var out []plugins.LogLine
-	q := LogQuery{App: f.spec.App, Function: f.spec.Function, RequestID: id}
+	q := logs.Query{App: f.spec.App, Function: f.spec.Function, RequestID: id}
 	for line, err := range f.e.Logs(context.Background(), q) {
 		if err != nil {
 			return nil, err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
@@ -45,7 +46,7 @@ type Executor struct {
 	launch  launcher
 	hosts   *runtimes.Pool // nil with a test launcher
 	machine machine
-	logs    *logStore
+	logs    *logs.Store
 	m       *metrics
 	log     zerolog.Logger
 
@@ -110,7 +111,10 @@ func New(cfg Config) (*Executor, error) {
 // newExecutor is New with an injectable machine and launcher.
 func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error) {
 	cfg.Overcommit = cfg.Overcommit && launch.limitsMemory()
-	logs, err := openLogStore(cfg)
+	if cfg.Created == nil {
+		cfg.Created = func(Key) int64 { return 1 }
+	}
+	store, err := openLogs(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +122,7 @@ func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error
 		cfg:         cfg,
 		launch:      launch,
 		machine:     machine,
-		logs:        logs,
+		logs:        store,
 		log:         cfg.Logger.With().Str("component", "executor").Logger(),
 		memory:      &memoryBudget{budget: cfg.Memory, safe: budget.Memory(os.DirFS("/")) / 100 * 85, apps: map[string]int{}},
 		startSlots:  startLimiter{limit: startlimit.NewLimit(cfg.Starts)},
@@ -167,7 +171,7 @@ func (e *Executor) close() {
 	e.wg.Wait()
 	e.announce()
 	e.m.unregister()
-	if err := e.logs.close(); err != nil {
+	if err := e.logs.Close(); err != nil {
 		e.log.Warn().Err(err).Msg("close logs")
 	}
 }
@@ -278,7 +282,7 @@ func (e *Executor) addPool(spec *Spec) (*pool, error) {
 // forgetEarlierLocked deletes the series of a deleted function whose instances are still stopping,
 // before a new function with its name gets its first pool.
 func (e *Executor) forgetEarlierLocked(key Key) {
-	created := e.logs.created(Key{App: key.App, Function: key.Function})
+	created := e.cfg.Created(Key{App: key.App, Function: key.Function})
 	earlier := false
 	for _, p := range *e.pools.Load() {
 		if p.key.sameFunction(key) {
@@ -298,10 +302,10 @@ func (e *Executor) ForgetDeleted() error {
 	ls := &e.functionLimiters
 	ls.mu.Lock()
 	maps.DeleteFunc(ls.all, func(fn function, g *functionLimiter) bool {
-		return g.running.Load()+g.waiting.Load() == 0 && e.logs.created(Key{App: fn.app, Function: fn.name}) == 0
+		return g.running.Load()+g.waiting.Load() == 0 && e.cfg.Created(Key{App: fn.app, Function: fn.name}) == 0
 	})
 	ls.mu.Unlock()
-	return e.logs.sweep()
+	return e.logs.Sweep()
 }
 
 // dropPools removes closed pools.

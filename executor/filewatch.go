@@ -48,7 +48,7 @@ func (w *fileWatch) look() {
 			const remedy = "keep data in a table, a bucket or PostgreSQL"
 			err := fmt.Errorf("%s/%s writes the database file %.200q, which other instances do not see and which is lost when the instance stops", p.key.App, p.key.Function, path)
 			w.warning = errdefs.WithRemedy(err, remedy)
-			in.log.platform(fmt.Sprintf("warning: %v; %s", err, remedy))
+			in.log.Platform(fmt.Sprintf("warning: %v; %s", err, remedy))
 		}
 	}
 	if w.warning != nil {

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -99,7 +100,7 @@ func (r *pluginRig) awaitLog(want ...string) {
 	r.t.Helper()
 	testenv.Poll(r.t, func() error {
 		missing := slices.Clone(want)
-		for line, err := range r.Logs(r.t.Context(), LogQuery{App: r.spec.App, Function: r.spec.Function}) {
+		for line, err := range r.Logs(r.t.Context(), logs.Query{App: r.spec.App, Function: r.spec.Function}) {
 			if err != nil {
 				return err
 			}

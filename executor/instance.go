@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/network"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/setting"
@@ -125,7 +126,7 @@ type instance struct {
 	// The launcher takes these from the image, before it sends the process.
 	startPeriod time.Duration
 	volumes     []string
-	log         *instanceLog
+	log         *logs.Instance
 	attached    Attachment // supervisor only
 	secrets     Secrets    // set by the supervisor before the instance is ready
 
@@ -393,7 +394,7 @@ func (in *instance) report() {
 	event := in.p.e.log.Debug()
 	if reason != "ended" {
 		event = in.p.e.log.Info()
-		in.log.exited(in.exit.Error())
+		in.log.Exited(in.exit.Error())
 	}
 	event.Str("function", in.p.key.String()).Str("instance", in.id).Str("reason", in.exit.Error()).
 		Int64("peak_bytes", in.peak.Load()).Msg("instance exited")

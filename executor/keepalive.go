@@ -74,8 +74,7 @@ func (e *Executor) maintainOnce() {
 	e.pruneMemoryWaiters(now)
 	e.announce()
 	e.serveLimiters()
-	e.logs.reportDropped()
-	e.logs.closeIdle(now)
+	e.logs.Maintain(now)
 	if len(unused) > 0 {
 		e.dropPools(unused)
 	}

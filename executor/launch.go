@@ -12,12 +12,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/image"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
@@ -86,30 +86,27 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		return nil, err
 	}
 	var sp *spawned
-	var readers sync.WaitGroup
-	stdout, stderr := in.log.writer(StreamStdout), in.log.writer(StreamStderr)
+	stdout, stderr := in.log.Writer(logs.Stdout), in.log.Writer(logs.Stderr)
 	config := plugins.ClientConfig{
 		ConnConfig: plugins.ConnConfig{
 			Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers, Reserve: l.reserver(in.spec.App),
 			AdmitWorker: func() error { return in.p.e.lacks(l.sandbox.Shortage(0)) },
 		},
-		FlushOutput: in.log.flush, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
+		FlushOutput: in.log.Flush, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
 		Web: in.spec.Runtime == plugins.RuntimeHTTP,
 		Spawn: func(ctx context.Context, filter plugins.HandshakeFilter) (_ plugins.Spawned, err error) {
 			if sp, err = spawn(ctx, in, mounts, filter); err != nil {
 				return plugins.Spawned{}, err
 			}
 			in.spawned <- sp.process
-			for _, o := range in.log.outputs {
-				readers.Go(o.run)
-			}
+			in.log.Start()
 			return plugins.Spawned{Process: sp.process, Conn: sp.conn, Setup: sp.setup}, nil
 		},
 	}
-	guest := Guest{Spec: in.spec, Env: in.secrets.Env, Policy: in.policy, Call: in.log.calls.anonymous, Log: in.notice}
+	guest := Guest{Spec: in.spec, Env: in.secrets.Env, Policy: in.policy, Call: in.log.Anonymous, Log: in.log.Notice}
 	if l.host != nil {
 		config.Host = func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
-			call.Depth = in.log.calls.depth(call.RequestID)
+			call.Depth = in.log.Depth(call.RequestID)
 			return l.host(ctx, guest, call)
 		}
 	}
@@ -120,7 +117,8 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	if err != nil {
 		in.attached.release()
 		unstage()
-		return nil, errors.Join(err, in.log.abort())
+		in.log.Close()
+		return nil, err
 	}
 	return &launched{
 		process:  sp.process,
@@ -135,9 +133,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		close: func() {
 			in.attached.release()
 			unstage()
-			stdout.finish()
-			stderr.finish()
-			in.log.close(&readers)
+			in.log.Close()
 			if sp.release != nil {
 				sp.release()
 			}
@@ -170,12 +166,12 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, mounts []sa
 		return nil, fmt.Errorf("open data plane: %w", err)
 	}
 	defer theirs.Close() // the process has its own copy
-	stdout, err := in.log.open(StreamStdout, filter)
+	stdout, err := in.log.Pipe(logs.Stdout, filter)
 	if err != nil {
 		return nil, errors.Join(err, ours.Close())
 	}
 	defer stdout.Close()
-	stderr, err := in.log.open(StreamStderr, nil)
+	stderr, err := in.log.Pipe(logs.Stderr, nil)
 	if err != nil {
 		return nil, errors.Join(err, ours.Close())
 	}
@@ -220,7 +216,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		uid, gid := container.Owner(h.Image.User, h.Process.Open)
 		err = h.Process.GiveSecrets(mounts, uid, gid)
 	}
-	if err := errors.Join(err, in.log.adopt(StreamStdout, h.Stdout, filter), in.log.adopt(StreamStderr, h.Stderr, nil)); err != nil {
+	if err := errors.Join(err, in.log.Adopt(logs.Stdout, h.Stdout, filter), in.log.Adopt(logs.Stderr, h.Stderr, nil)); err != nil {
 		h.Process.Kill()
 		h.Release()
 		return nil, errors.Join(err, h.Conn.Close())

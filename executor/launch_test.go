@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
@@ -118,7 +119,7 @@ func TestLogsOutliveTheirRealInstance(t *testing.T) {
 
 func logged(t *testing.T, e *Executor, key Key, id string) (out []string) {
 	t.Helper()
-	for line, err := range e.Logs(t.Context(), LogQuery{App: key.App, Function: key.Function, RequestID: id}) {
+	for line, err := range e.Logs(t.Context(), logs.Query{App: key.App, Function: key.Function, RequestID: id}) {
 		if err != nil {
 			t.Fatal(err)
 		}

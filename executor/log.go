@@ -1,272 +1,51 @@
 package executor
 
 import (
-	"bufio"
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
-	"io/fs"
 	"iter"
-	"os"
-	"strings"
-	"time"
+	"path/filepath"
+
+	"github.com/covey-dev/covey/executor/logs"
 )
 
-// The values of LogLine.Stream.
-const (
-	StreamStdout   = "stdout"
-	StreamStderr   = "stderr"
-	StreamPlatform = "platform" // messages from the executor
-)
-
-// LogLine is one line of a function's log.
-type LogLine struct {
-	Time     time.Time `json:"time"`
-	Version  uint64    `json:"version"`
-	Instance string    `json:"instance"`
-	// RequestID is the call that the line belongs to, or empty.
-	RequestID string `json:"request_id,omitempty"`
-	Stream    string `json:"stream"`
-	// Level is set only for structured lines.
-	Level   string `json:"level,omitempty"`
-	Message string `json:"message"`
-	// Fields holds the remaining fields of a structured line as a JSON object.
-	Fields json.RawMessage `json:"fields,omitempty"`
+func openLogs(cfg Config) (*logs.Store, error) {
+	return logs.Open(logs.Config{
+		Dir: filepath.Join(cfg.DataDir, "logs"), Bytes: cfg.LogBytes, Clock: cfg.Clock, Logger: cfg.Logger, OnLine: cfg.OnLog,
+		Created: func(s logs.Source) int64 {
+			return cfg.Created(Key{App: s.App, Function: s.Function, Version: s.Version})
+		},
+	})
 }
 
-// LogQuery selects lines of one function's log on this node.
-type LogQuery struct {
-	App, Function string
-	// Version selects one version; 0 means all.
-	Version uint64
-	// RequestID selects the lines of one call; empty means all.
-	RequestID string
-	// Since, if set, excludes older lines.
-	Since time.Time
-	// Level is the lowest level to include, and Text what a line must contain, in any case. Both are optional.
-	Level, Text string
-	// Tail limits the existing lines to the last Tail matches; 0 means no limit.
-	Tail int
-	// Follow streams new lines until the context is done.
-	Follow bool
-}
-
-// match reports whether l satisfies the query.
-func (q *LogQuery) match(l *LogLine) bool {
-	return (q.Version == 0 || q.Version == l.Version) &&
-		(q.RequestID == "" || q.RequestID == l.RequestID) &&
-		!l.Time.Before(q.Since) &&
-		(q.Level == "" || severity(l.Level) >= severity(q.Level)) &&
-		(q.Text == "" || strings.Contains(strings.ToLower(l.Message+" "+string(l.Fields)), strings.ToLower(q.Text)))
-}
-
-// severity orders the levels of common logging libraries. A line without one counts as info.
-func severity(level string) int {
-	switch strings.ToLower(level) {
-	case "trace", "debug":
-		return -1
-	case "warn", "warning":
-		return 1
-	case "error", "critical", "fatal", "panic":
-		return 2
-	}
-	return 0
+func (k Key) logSource() logs.Source {
+	return logs.Source{App: k.App, Function: k.Function, Version: k.Version}
 }
 
 // Logs returns a function's log lines on this node, oldest first. It includes output
 // printed up to this call, from both live and past instances. With Follow, the sequence
 // stops without an error when ctx is done.
-func (e *Executor) Logs(ctx context.Context, q LogQuery) iter.Seq2[LogLine, error] {
-	return func(yield func(LogLine, error) bool) {
+func (e *Executor) Logs(ctx context.Context, q logs.Query) iter.Seq2[logs.Line, error] {
+	return func(yield func(logs.Line, error) bool) {
 		for _, p := range *e.pools.Load() {
 			if p.key.App == q.App && p.key.Function == q.Function {
 				p.flushLogs()
 			}
 		}
-		for e.logs.function(q.App, q.Function).read(ctx, &q, yield) {
-			q.Tail = 0 // all lines of the next function with this name are new
-		}
+		e.logs.Read(ctx, q)(yield)
 	}
 }
 
 // flushLogs logs the pending output of the pool's instances.
 func (p *pool) flushLogs() {
 	p.mu.Lock()
-	logs := make([]*instanceLog, 0, len(p.all))
+	started := make([]*logs.Instance, 0, len(p.all))
 	for in := range p.all {
 		if in.state != StateStarting { // a starting instance's pipes may not exist yet
-			logs = append(logs, in.log)
+			started = append(started, in.log)
 		}
 	}
 	p.mu.Unlock()
-	for _, l := range logs {
-		l.sync()
+	for _, l := range started {
+		l.Sync()
 	}
-}
-
-// maxStoredLine bounds an encoded line in a log file.
-const maxStoredLine = 1 << 20
-
-// position is an offset in a function's log.
-type position struct {
-	segment uint64
-	offset  int64
-}
-
-// read yields the lines that match q. With q.Follow, it continues until ctx is done or
-// yield returns false, or until the log ends, which it reports.
-func (l *functionLog) read(ctx context.Context, q *LogQuery, yield func(LogLine, error) bool) (ended bool) {
-	var at position
-	pass := func(line LogLine) bool { return ctx.Err() == nil && yield(line, nil) }
-	end, changed, err := l.end(q.Follow)
-	if err == nil && q.Tail > 0 {
-		last := newRing(q.Tail)
-		if at, _, err = l.scan(at, end, q, last.add); err == nil {
-			for _, line := range last.lines() {
-				if !pass(line) {
-					return false
-				}
-			}
-		}
-	}
-	// end and changed are read atomically, so a line appended during the scan is not
-	// missed.
-	for more := true; err == nil; {
-		if at, more, err = l.scan(at, end, q, pass); err != nil || !more || !q.Follow {
-			break
-		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-changed:
-		}
-		end, changed, err = l.end(true)
-	}
-	if errors.Is(err, errLogEnded) {
-		return q.Follow
-	} else if err != nil {
-		yield(LogLine{}, fmt.Errorf("read log: %w", err))
-	}
-	return false
-}
-
-var errLogEnded = errors.New("the log has ended")
-
-// end returns the current end of the log. If follow is set, it also returns a channel
-// that the next append closes.
-func (l *functionLog) end(follow bool) (position, <-chan struct{}, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.ended {
-		return position{}, nil, errLogEnded
-	}
-	if follow && l.changed == nil {
-		l.changed = make(chan struct{})
-	}
-	if l.file != nil {
-		return position{l.last, l.size}, l.changed, nil
-	}
-	numbers, err := l.numbers()
-	if err != nil || len(numbers) == 0 {
-		return position{}, l.changed, err
-	}
-	newest := numbers[len(numbers)-1]
-	info, err := os.Stat(l.path(newest))
-	if err != nil {
-		return position{}, nil, fmt.Errorf("inspect log: %w", err)
-	}
-	return position{newest, info.Size()}, l.changed, nil
-}
-
-// scan calls add for the matching lines between two positions, skipping deleted
-// segments. It returns the new position, and false if add stopped the scan.
-func (l *functionLog) scan(at, end position, q *LogQuery, add func(LogLine) bool) (position, bool, error) {
-	numbers, err := l.numbers()
-	if err != nil {
-		return at, false, err
-	}
-	for _, number := range numbers {
-		if number < at.segment || number > end.segment {
-			continue
-		}
-		from, to := int64(0), int64(-1)
-		if number == at.segment {
-			from = at.offset
-		}
-		if number == end.segment {
-			to = end.offset
-		}
-		more, err := scanFile(l.path(number), from, to, q, add)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil || !more {
-			return at, more, err
-		}
-	}
-	return end, true, nil
-}
-
-// scanFile scans the lines between two offsets. If to is -1, it reads to EOF.
-func scanFile(path string, from, to int64, q *LogQuery, add func(LogLine) bool) (bool, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return false, fmt.Errorf("open log: %w", err)
-	}
-	defer f.Close() // read-only, so the error does not matter
-	if to < 0 {
-		info, err := f.Stat()
-		if err != nil {
-			return false, fmt.Errorf("inspect log: %w", err)
-		}
-		to = info.Size()
-	}
-	sc := bufio.NewScanner(io.NewSectionReader(f, from, to-from))
-	sc.Buffer(make([]byte, 0, 64<<10), maxStoredLine)
-	for sc.Scan() {
-		// Looking for the id is a lot cheaper than decoding every line.
-		if q.RequestID != "" && !bytes.Contains(sc.Bytes(), []byte(q.RequestID)) {
-			continue
-		}
-		var line LogLine
-		if json.Unmarshal(sc.Bytes(), &line) != nil {
-			continue // a partial line left by a crash
-		}
-		if q.match(&line) && !add(line) {
-			return false, nil
-		}
-	}
-	if err := sc.Err(); err != nil {
-		return false, fmt.Errorf("scan log: %w", err)
-	}
-	return true, nil
-}
-
-// ring keeps the last n lines.
-type ring struct {
-	kept []LogLine
-	next int
-	n    int
-}
-
-// newRing returns an empty ring that grows on demand.
-func newRing(n int) *ring { return &ring{n: n} }
-
-// add stores a line, replacing the oldest if the ring is full. It always returns true.
-func (r *ring) add(line LogLine) bool {
-	if len(r.kept) < r.n {
-		r.kept = append(r.kept, line)
-		return true
-	}
-	r.kept[r.next] = line
-	r.next = (r.next + 1) % r.n
-	return true
-}
-
-// lines returns the stored lines, oldest first.
-func (r *ring) lines() []LogLine {
-	return append(r.kept[r.next:len(r.kept):len(r.kept)], r.kept[:r.next]...)
 }

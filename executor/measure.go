@@ -130,7 +130,7 @@ func (in *instance) sample(s *sampler) time.Duration {
 	contended := busy > 0 && in.cpuRate.Load() > 0 && len(p.all) >= maxRunnable*runtime.NumCPU()
 	p.mu.Unlock()
 
-	patient := waited >= patience && (full || unknown) && in.log.calls.count() == busy
+	patient := waited >= patience && (full || unknown) && in.log.Running() == busy
 	alone := automatic && busy == 1
 	runnable := (patient || contended || alone) && !in.process.Waiting()
 	waiting := patient && !runnable

@@ -196,7 +196,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(m.startLimit, limit)
 	gauge(m.startQueue, queued)
 	gauge(m.memoryQueue, int(m.e.memory.contended.Load()))
-	ch <- prometheus.MustNewConstMetric(m.logLines, prometheus.CounterValue, float64(m.e.logs.dropped.Load()))
+	ch <- prometheus.MustNewConstMetric(m.logLines, prometheus.CounterValue, float64(m.e.logs.Dropped()))
 }
 
 // count records a finished call and passes its usage to the meter.

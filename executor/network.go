@@ -40,15 +40,7 @@ func (in *instance) policy() *netpolicy.Policy { return &in.p.spec.Load().Networ
 func (in *instance) networkOwner() network.Owner {
 	return network.Owner{
 		App: in.spec.App, Function: in.spec.Function,
-		Policy: in.policy, Local: in.attached.Local, Log: in.notice,
-	}
-}
-
-// notice tells the function's author about a refusal.
-func (in *instance) notice(message string) {
-	if in.log.into.admit(len(message), 1) {
-		in.log.keepTail(message) // it may be why the start fails
-		in.log.platform(message)
+		Policy: in.policy, Local: in.attached.Local, Log: in.log.Notice,
 	}
 }
 

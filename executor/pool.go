@@ -81,7 +81,7 @@ type pool struct {
 
 // newPool returns an empty pool.
 func newPool(e *Executor, spec *Spec) *pool {
-	created := e.logs.created(spec.Key)
+	created := e.cfg.Created(spec.Key)
 	p := &pool{e: e, key: spec.Key, created: created, m: e.m.pool(spec.Key), all: map[*instance]struct{}{}}
 	p.spec.Store(spec)
 	p.replaced.Store(spec.Replaced)
@@ -284,7 +284,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	s.call.Body, s.call.Upload = nil, nil
 	if s.begun {
 		s.begun = false
-		in.log.calls.end(s.call.RequestID)
+		in.log.End(s.call.RequestID)
 	}
 	p.mu.Lock()
 	in.busy--

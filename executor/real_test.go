@@ -16,6 +16,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -195,14 +196,14 @@ func TestRealCrashReportsExitStatus(t *testing.T) {
 	if !ok || exit.Code != 7 {
 		t.Fatalf("got %v", err)
 	}
-	var last LogLine
-	for line, err := range e.Logs(t.Context(), LogQuery{App: spec.App, Function: spec.Function}) {
+	var last logs.Line
+	for line, err := range e.Logs(t.Context(), logs.Query{App: spec.App, Function: spec.Function}) {
 		if err != nil {
 			t.Fatal(err)
 		}
 		last = line
 	}
-	if last.Stream != StreamPlatform || !strings.Contains(last.Message, "code 7") || last.RequestID != "r" {
+	if last.Stream != logs.Platform || !strings.Contains(last.Message, "code 7") || last.RequestID != "r" {
 		t.Errorf("the log ends with %+v", last)
 	}
 }
@@ -303,7 +304,7 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 	testenv.Until(t, "a call times out", func() bool { // it may also expire before it starts
 		return errors.Is(invoke(program.OpHang, time.Now().Add(200*time.Millisecond)), plugins.ErrTimeout)
 	})
-	if got := query(t, e.logs, LogQuery{App: spec.App, Function: spec.Function, RequestID: program.OpHang}); len(got) != 1 || !strings.Contains(got[0], "--timeout") {
+	if got := logged(t, e, spec.Key, program.OpHang); len(got) != 1 || !strings.Contains(got[0], "--timeout") {
 		t.Errorf("the log of the timed-out call is %q", got)
 	}
 	testenv.Until(t, "the instance is retired", func() bool { return e.Load(spec.Key).Instances == 0 })

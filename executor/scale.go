@@ -27,7 +27,7 @@ func (p *pool) startLocked(spec *Spec, now time.Time) *instance {
 		woken:       make(chan struct{}, 1),
 	}
 	in.ctx, in.cancel = context.WithCancel(e.ctx)
-	in.log = e.logs.instance(p.key, in.id)
+	in.log = e.logs.Instance(p.key.logSource(), in.id)
 	if !e.spawn(in.supervise) {
 		in.cancel()
 		p.closed = ErrClosed

@@ -81,7 +81,7 @@ func (in *instance) start() error {
 		if in.exit.Pressure {
 			return e.noMemory(in.charged.Load())
 		} else if why == "" {
-			return cmp.Or(plugins.CookieError(in.log.tail()), err)
+			return cmp.Or(plugins.CookieError(in.log.Tail()), err)
 		}
 		return err
 	}
@@ -119,7 +119,7 @@ func (in *instance) startFailed(err error) error {
 	}
 	// The reason comes from the function and is sent to other nodes, so it must be
 	// valid UTF-8.
-	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.tail(), Err: err}
+	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.Tail(), Err: err}
 	if _, died := errors.AsType[*plugins.ExitError](err); died && in.exit != nil {
 		if cause.Reason = in.exit.Error(); !in.exit.OOM {
 			cause.Reason += " before it was ready"
@@ -148,7 +148,7 @@ func (in *instance) startFailed(err error) error {
 	failures, until := p.failing.failures, p.failing.until
 	p.mu.Unlock()
 	p.m.starts.WithLabelValues("failed").Inc()
-	in.log.platform(message)
+	in.log.Platform(message)
 	event := p.e.log.Debug()
 	if failures == 1 || failures == freeFailures {
 		event = p.e.log.Warn() // the first failure, and the one that triggers backoff

@@ -28,6 +28,7 @@ import (
 	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/network"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -209,7 +210,7 @@ func (n *Node) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result,
 }
 
 // Logs returns a function's log lines on this node.
-func (n *Node) Logs(ctx context.Context, q executor.LogQuery) iter.Seq2[executor.LogLine, error] {
+func (n *Node) Logs(ctx context.Context, q logs.Query) iter.Seq2[logs.Line, error] {
 	return n.exec.Logs(ctx, q)
 }
 

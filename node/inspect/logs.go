@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -69,7 +70,7 @@ func (in *Inspector) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wi
 func (in *Inspector) missingLogs(p *cluster.Peer, query wire.LogQuery) wire.LogLine {
 	return wire.LogLine{
 		Time: in.cluster.Clock().Now().UTC(), App: query.App, Function: query.Function, Node: string(p.ID), RequestID: query.RequestID,
-		Stream: executor.StreamPlatform, Level: "warn", Text: "lines of node " + p.Name + " may be missing: it did not respond",
+		Stream: logs.Platform, Level: "warn", Text: "lines of node " + p.Name + " may be missing: it did not respond",
 	}
 }
 
@@ -119,7 +120,7 @@ func (in *Inspector) ownLogs(ctx context.Context, query wire.LogQuery, add func(
 	}
 	for _, name := range functions {
 		readers.Go(func() error {
-			q := executor.LogQuery{
+			q := logs.Query{
 				App: query.App, Function: name, RequestID: query.RequestID, Since: query.Since, Tail: query.Tail, Follow: query.Follow,
 				Level: query.Level, Text: query.Text,
 			}
@@ -156,7 +157,7 @@ func LogTail(exec *executor.Executor, key state.FunctionKey, requestID string) [
 	ctx, cancel := context.WithTimeout(context.Background(), tailTimeout)
 	defer cancel()
 	var tail []byte
-	for line, err := range exec.Logs(ctx, executor.LogQuery{App: string(key.App), Function: string(key.Name), RequestID: requestID}) {
+	for line, err := range exec.Logs(ctx, logs.Query{App: string(key.App), Function: string(key.Name), RequestID: requestID}) {
 		if err != nil {
 			break
 		}
@@ -166,7 +167,7 @@ func LogTail(exec *executor.Executor, key state.FunctionKey, requestID string) [
 }
 
 // textOf returns a line's message followed by its structured fields.
-func textOf(line executor.LogLine) string {
+func textOf(line logs.Line) string {
 	if len(line.Fields) == 0 {
 		return line.Message
 	}

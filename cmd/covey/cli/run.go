@@ -26,7 +26,7 @@ import (
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
-	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/client"
@@ -278,7 +278,7 @@ func (f *localFunction) follow(name string) {
 	}
 	f.followed[name] = true
 	show := runPrinter{&f.printer}.localLog()
-	f.runner.Follow(f.app, name, func(line executor.LogLine) {
+	f.runner.Follow(f.app, name, func(line logs.Line) {
 		if f.name == "" {
 			line.Message = name + ": " + line.Message
 		}

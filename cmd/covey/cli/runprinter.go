@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
-	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
@@ -37,21 +37,21 @@ func (out runPrinter) color(code, text string) string {
 
 // localLog returns a function that prints log lines as text or, with -o json, as JSON
 // objects.
-func (out runPrinter) localLog() func(executor.LogLine) {
+func (out runPrinter) localLog() func(logs.Line) {
 	if out.json() {
 		e := json.NewEncoder(out.env.Stderr)
-		return func(line executor.LogLine) { _ = e.Encode(line) }
+		return func(line logs.Line) { _ = e.Encode(line) }
 	}
-	return func(line executor.LogLine) {
+	return func(line logs.Line) {
 		level := strings.ToLower(line.Level)
 		shown := map[string]string{
 			"error": out.color(red, "error"), "warn": out.color(yellow, "warn "), "info": out.color(blue, "info "), "debug": out.color(gray, "debug"),
 		}[level]
 		switch {
-		case line.Stream == executor.StreamPlatform:
+		case line.Stream == logs.Platform:
 			shown = out.color(yellow, "covey")
 		case shown == "":
-			shown = out.color(gray, fmt.Sprintf("%-5.5s", map[string]string{executor.StreamStdout: "out", executor.StreamStderr: "err"}[line.Stream]))
+			shown = out.color(gray, fmt.Sprintf("%-5.5s", map[string]string{logs.Stdout: "out", logs.Stderr: "err"}[line.Stream]))
 		}
 		// Indent continuation lines under the first.
 		text := strings.ReplaceAll(strings.TrimRight(line.Message, "\n"), "\n", "\n"+strings.Repeat(" ", 15))

@@ -8,14 +8,14 @@ import (
 	"go.opentelemetry.io/otel/log"
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
 
-	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/logs"
 )
 
 // maxFields limits the fields of a structured line that become attributes.
 const maxFields = 32
 
 // Log exports a line of a function's log, as part of the trace that traceparent names, if any.
-func (e *Exporter) Log(key executor.Key, line executor.LogLine, traceparent string) {
+func (e *Exporter) Log(key logs.Source, line logs.Line, traceparent string) {
 	if e.logger == nil {
 		return
 	}

@@ -17,7 +17,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
-	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -115,7 +115,7 @@ func TestAHangingCollectorBlocksNeitherCallsNorClose(t *testing.T) {
 	for range 10_000 { // several times what the queues hold
 		var call plugins.Call
 		e.Start(&call, 1, time.Now()).End(Outcome{})
-		e.Log(executor.Key{}, executor.LogLine{Message: "hello"}, call.Trace)
+		e.Log(logs.Source{}, logs.Line{Message: "hello"}, call.Trace)
 	}
 	e.Close()
 	if n := strings.Count(logged.String(), "is failing"); n != 2 {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
-	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
@@ -111,11 +111,11 @@ func (r *Runner) createSource(ctx context.Context, app string, call *plugins.Hos
 }
 
 // Follow passes a function's log lines to show, from one goroutine, until Close.
-func (r *Runner) Follow(app, name string, show func(executor.LogLine)) {
+func (r *Runner) Follow(app, name string, show func(logs.Line)) {
 	r.follower.Go(func() {
 		var last time.Time
 		seen := 0 // lines shown with the time last
-		for line, err := range r.Node.Logs(r.logs, executor.LogQuery{App: app, Function: name, Follow: true}) {
+		for line, err := range r.Node.Logs(r.logs, logs.Query{App: app, Function: name, Follow: true}) {
 			if err != nil {
 				break
 			}
@@ -126,7 +126,7 @@ func (r *Runner) Follow(app, name string, show func(executor.LogLine)) {
 				seen++
 			}
 		}
-		for line, err := range r.Node.Logs(context.Background(), executor.LogQuery{App: app, Function: name, Since: last}) {
+		for line, err := range r.Node.Logs(context.Background(), logs.Query{App: app, Function: name, Since: last}) {
 			if seen--; err == nil && seen < 0 {
 				show(line)
 			}

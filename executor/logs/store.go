@@ -1,4 +1,4 @@
-package executor
+package logs
 
 import (
 	"bytes"
@@ -26,7 +26,8 @@ const (
 	// logSegments is the number of files in a function's log. Rotation deletes the
 	// oldest.
 	logSegments = 8
-	minLogBytes = logSegments * 16 << 10
+	// MinBytes is the smallest Config.Bytes.
+	MinBytes = logSegments * 16 << 10
 	// logIdle is how long a log file without new lines stays open.
 	logIdle = time.Minute
 	// logRate and logBurst limit a function's output on one node, in bytes per second
@@ -34,15 +35,35 @@ const (
 	logRate, logBurst, lineOverhead = 512 << 10, 4 << 20, 128
 )
 
-// logStore stores function logs in APP/FUNCTION.CREATED, so that a function never sees the log of
+// Source is the version of a function that a line comes from.
+type Source struct {
+	App, Function string
+	Version       uint64
+}
+
+// Config configures a Store.
+type Config struct {
+	Dir string
+	// Bytes bounds each function's log on disk. It must be at least MinBytes.
+	Bytes  int64
+	Clock  clock.Clock
+	Logger zerolog.Logger
+	// Created returns when the source's function was created, or 0 if it has been deleted.
+	// Version 0 stands for the function that has the name now.
+	Created func(Source) int64
+	// OnLine, if set, receives each line of an instance, with its call's traceparent. It must not block.
+	OnLine func(source Source, line Line, trace string)
+}
+
+// Store keeps function logs in APP/FUNCTION.CREATED, so that a function never sees the log of
 // an earlier one with its name.
-type logStore struct {
+type Store struct {
 	dir     string
 	segment int64 // segment size in bytes
 	clock   clock.Clock
 	log     zerolog.Logger
-	onLog   func(Key, LogLine, string) // Config.OnLog
-	created func(Key) int64            // Config.Created
+	onLine  func(Source, Line, string) // Config.OnLine
+	created func(Source) int64         // Config.Created
 	dropped atomic.Uint64              // lines over the rate limit, or that could not be written
 	buffers sync.Pool                  // of *[readSize]byte
 
@@ -50,28 +71,32 @@ type logStore struct {
 	functions map[[2]string]*functionLog // guarded by mu
 }
 
-// openLogStore creates the log directory if needed. Log files are opened lazily.
-func openLogStore(cfg Config) (*logStore, error) {
-	dir := filepath.Join(cfg.DataDir, "logs")
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+// Open creates the log directory if needed. Log files are opened lazily.
+func Open(cfg Config) (*Store, error) {
+	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create log directory: %w", err)
 	}
-	created := cfg.Created
-	if created == nil {
-		created = func(Key) int64 { return 1 }
-	}
-	return &logStore{
-		dir: dir, segment: cfg.LogBytes / logSegments, clock: cfg.Clock, log: cfg.Logger, onLog: cfg.OnLog, created: created,
+	return &Store{
+		dir: cfg.Dir, segment: cfg.Bytes / logSegments, clock: cfg.Clock, log: cfg.Logger, onLine: cfg.OnLine, created: cfg.Created,
 		functions: map[[2]string]*functionLog{},
 		buffers:   sync.Pool{New: func() any { return new([readSize]byte) }},
 	}, nil
 }
 
+// Dropped returns the number of lines that were over the rate limit or could not be written.
+func (s *Store) Dropped() uint64 { return s.dropped.Load() }
+
+// Maintain reports dropped lines and closes idle files. Call it periodically.
+func (s *Store) Maintain(now time.Time) {
+	s.reportDropped()
+	s.closeIdle(now)
+}
+
 // function returns the log of the function that now has a name. It may not exist on disk yet.
-func (s *logStore) function(app, name string) *functionLog {
+func (s *Store) function(app, name string) *functionLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	key, created := [2]string{app, name}, s.created(Key{App: app, Function: name})
+	key, created := [2]string{app, name}, s.created(Source{App: app, Function: name})
 	l := s.functions[key]
 	if l != nil && l.created == created {
 		return l
@@ -82,11 +107,11 @@ func (s *logStore) function(app, name string) *functionLog {
 	return s.functions[key]
 }
 
-func (s *logStore) newLog(app, name string, created int64) *functionLog {
+func (s *Store) newLog(app, name string, created int64) *functionLog {
 	return &functionLog{s: s, dir: s.dirOf(app, name, created), created: created, limiter: rate.NewLimiter(logRate, logBurst)}
 }
 
-func (s *logStore) dirOf(app, name string, created int64) string {
+func (s *Store) dirOf(app, name string, created int64) string {
 	return filepath.Join(s.dir, dirName(app), dirName(name)+"."+strconv.FormatInt(created, 10))
 }
 
@@ -102,12 +127,12 @@ func (l *functionLog) stop() {
 	}
 }
 
-// sweep deletes the logs of deleted functions. It looks at the disk, because this node may
+// Sweep deletes the logs of deleted functions. It looks at the disk, because this node may
 // have been down during the deletion.
-func (s *logStore) sweep() error {
+func (s *Store) Sweep() error {
 	s.mu.Lock()
 	for key, l := range s.functions {
-		if l.created == 0 || l.created != s.created(Key{App: key[0], Function: key[1]}) {
+		if l.created == 0 || l.created != s.created(Source{App: key[0], Function: key[1]}) {
 			l.stop()
 			delete(s.functions, key)
 		}
@@ -121,7 +146,7 @@ func (s *logStore) sweep() error {
 		for _, f := range functions {
 			path := filepath.Join(s.dir, appDir.Name(), f.Name())
 			name, _ := url.PathUnescape(strings.TrimPrefix(strings.TrimSuffix(f.Name(), filepath.Ext(f.Name())), "_"))
-			if path == s.dirOf(app, name, s.created(Key{App: app, Function: name})) {
+			if path == s.dirOf(app, name, s.created(Source{App: app, Function: name})) {
 				kept++
 			} else {
 				failed = errors.Join(failed, os.RemoveAll(path))
@@ -140,7 +165,7 @@ func dirName(name string) string {
 }
 
 // closeIdle closes files that have not been written for logIdle.
-func (s *logStore) closeIdle(now time.Time) {
+func (s *Store) closeIdle(now time.Time) {
 	for _, l := range s.list() {
 		l.mu.Lock()
 		if l.file != nil && now.Sub(l.written) > logIdle {
@@ -151,7 +176,7 @@ func (s *logStore) closeIdle(now time.Time) {
 }
 
 // list returns a snapshot of the logs, for use without holding s.mu.
-func (s *logStore) list() []*functionLog {
+func (s *Store) list() []*functionLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := make([]*functionLog, 0, len(s.functions))
@@ -161,8 +186,8 @@ func (s *logStore) list() []*functionLog {
 	return out
 }
 
-// close closes all files. Logs can still be read afterwards.
-func (s *logStore) close() error {
+// Close closes all files. Logs can still be read afterwards.
+func (s *Store) Close() error {
 	var errs []error
 	for _, l := range s.list() {
 		l.mu.Lock()
@@ -175,7 +200,7 @@ func (s *logStore) close() error {
 // functionLog is one function's log: numbered segments of JSON lines. Writes go to the
 // last segment.
 type functionLog struct {
-	s   *logStore
+	s   *Store
 	dir string
 	// created identifies the function. If it is 0, there is none, and the log stays empty.
 	created int64
@@ -206,11 +231,11 @@ func (l *functionLog) admit(size, lines int) bool {
 }
 
 // reportDropped notes in each log how many lines its rate limit has dropped.
-func (s *logStore) reportDropped() {
+func (s *Store) reportDropped() {
 	for _, l := range s.list() {
 		if n := l.unreported.Swap(0); n > 0 {
-			l.append([]LogLine{{
-				Time: s.clock.Now().UTC(), Stream: StreamPlatform, Level: "warn",
+			l.append([]Line{{
+				Time: s.clock.Now().UTC(), Stream: Platform, Level: "warn",
 				Message: fmt.Sprintf("%d lines dropped: a function may log %d KiB per second on each node", n, logRate>>10),
 			}})
 		}
@@ -219,7 +244,7 @@ func (s *logStore) reportDropped() {
 
 // append writes lines. On error it counts and drops them, so that a full disk does not
 // stop functions.
-func (l *functionLog) append(lines []LogLine) {
+func (l *functionLog) append(lines []Line) {
 	var buf bytes.Buffer
 	enc := json.NewEncoder(&buf)
 	enc.SetEscapeHTML(false)

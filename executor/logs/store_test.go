@@ -1,4 +1,4 @@
-package executor
+package logs
 
 import (
 	"bytes"
@@ -15,23 +15,33 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-func testStore(t testing.TB, change func(*Config)) *logStore {
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var testSource = Source{App: "default", Function: "hello", Version: 1}
+
+func testConfig(t testing.TB) Config {
+	return Config{Dir: filepath.Join(t.TempDir(), "logs"), Bytes: MinBytes, Clock: clock.System{}, Created: func(Source) int64 { return 1 }}
+}
+
+func testStore(t testing.TB, change func(*Config)) *Store {
 	t.Helper()
 	cfg := testConfig(t)
-	cfg.LogBytes = minLogBytes
 	if change != nil {
 		change(&cfg)
 	}
-	s, err := openLogStore(cfg)
+	s, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := s.close(); err != nil {
+		if err := s.Close(); err != nil {
 			t.Errorf("close store: %v", err)
 		}
 	})
@@ -39,10 +49,10 @@ func testStore(t testing.TB, change func(*Config)) *logStore {
 }
 
 // query collects the messages that match.
-func query(t testing.TB, s *logStore, q LogQuery) []string {
+func query(t testing.TB, s *Store, q Query) []string {
 	t.Helper()
 	var out []string
-	s.function(q.App, q.Function).read(t.Context(), &q, func(l LogLine, err error) bool {
+	s.function(q.App, q.Function).read(t.Context(), &q, func(l Line, err error) bool {
 		if err != nil {
 			t.Error(err)
 		}
@@ -52,28 +62,28 @@ func query(t testing.TB, s *logStore, q LogQuery) []string {
 	return out
 }
 
-var hello = LogQuery{App: "default", Function: "hello"}
+var hello = Query{App: "default", Function: "hello"}
 
 func TestQueriesSelect(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
 	base := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	var lines []LogLine
+	var lines []Line
 	for i := range 10 {
-		lines = append(lines, LogLine{Time: base.Add(time.Duration(i) * time.Minute), Version: uint64(1 + i%2), Message: fmt.Sprint(i)})
+		lines = append(lines, Line{Time: base.Add(time.Duration(i) * time.Minute), Version: uint64(1 + i%2), Message: fmt.Sprint(i)})
 	}
 	s.function("default", "hello").append(lines)
 	cases := []struct {
 		name string
-		q    LogQuery
+		q    Query
 		want string
 	}{
-		{"all", LogQuery{}, "[0 1 2 3 4 5 6 7 8 9]"},
-		{"tail", LogQuery{Tail: 3}, "[7 8 9]"},
-		{"longer tail than log", LogQuery{Tail: 30}, "[0 1 2 3 4 5 6 7 8 9]"},
-		{"since", LogQuery{Since: base.Add(8 * time.Minute)}, "[8 9]"},
-		{"version and tail", LogQuery{Version: 1, Tail: 2}, "[6 8]"},
-		{"nothing", LogQuery{RequestID: "none"}, "[]"},
+		{"all", Query{}, "[0 1 2 3 4 5 6 7 8 9]"},
+		{"tail", Query{Tail: 3}, "[7 8 9]"},
+		{"longer tail than log", Query{Tail: 30}, "[0 1 2 3 4 5 6 7 8 9]"},
+		{"since", Query{Since: base.Add(8 * time.Minute)}, "[8 9]"},
+		{"version and tail", Query{Version: 1, Tail: 2}, "[6 8]"},
+		{"nothing", Query{RequestID: "none"}, "[]"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -91,7 +101,7 @@ func TestLogIsBoundedOnDiskAndKeepsTheNewest(t *testing.T) {
 	log := s.function("default", "hello")
 	const n = 5000
 	for i := range n {
-		log.append([]LogLine{{Message: fmt.Sprintf("line %d %s", i, strings.Repeat("x", 200))}})
+		log.append([]Line{{Message: fmt.Sprintf("line %d %s", i, strings.Repeat("x", 200))}})
 	}
 	var size int64
 	files, err := filepath.Glob(filepath.Join(log.dir, "*.log"))
@@ -105,10 +115,10 @@ func TestLogIsBoundedOnDiskAndKeepsTheNewest(t *testing.T) {
 		}
 		size += info.Size()
 	}
-	if size > minLogBytes {
-		t.Errorf("%d bytes on disk, limit %d", size, minLogBytes)
+	if size > MinBytes {
+		t.Errorf("%d bytes on disk, limit %d", size, MinBytes)
 	}
-	got := query(t, s, LogQuery{App: "default", Function: "hello", Tail: 1})
+	got := query(t, s, Query{App: "default", Function: "hello", Tail: 1})
 	if len(got) != 1 || !strings.HasPrefix(got[0], fmt.Sprintf("line %d ", n-1)) {
 		t.Errorf("the newest line is %.20q", got)
 	}
@@ -121,15 +131,15 @@ func TestLogSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	for i := range 3 {
-		s, err := openLogStore(cfg)
+		s, err := Open(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := query(t, s, hello); len(got) != i {
 			t.Errorf("life %d finds %q", i, got)
 		}
-		s.function("default", "hello").append([]LogLine{{Message: fmt.Sprint(i)}})
-		if err := s.close(); err != nil {
+		s.function("default", "hello").append([]Line{{Message: fmt.Sprint(i)}})
+		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
 		// A crash in the middle of a line.
@@ -155,10 +165,10 @@ func TestLogDirectoriesDoNotCollide(t *testing.T) {
 	s := testStore(t, nil)
 	names := []string{"a", "A", "..", ".", "a/b", "a%2Fb", "_a", ""}
 	for _, name := range names {
-		s.function(name, name).append([]LogLine{{Message: name}})
+		s.function(name, name).append([]Line{{Message: name}})
 	}
 	for _, name := range names {
-		if got := query(t, s, LogQuery{App: name, Function: name}); !slices.Equal(got, []string{name}) {
+		if got := query(t, s, Query{App: name, Function: name}); !slices.Equal(got, []string{name}) {
 			t.Errorf("log of %q is %q", name, got)
 		}
 	}
@@ -171,12 +181,12 @@ func TestLogDirectoriesDoNotCollide(t *testing.T) {
 func TestFollowSeesEveryLineOnce(t *testing.T) {
 	t.Parallel()
 	// Large enough that no file is deleted before the reader gets there.
-	s := testStore(t, func(cfg *Config) { cfg.LogBytes = 1 << 20 })
+	s := testStore(t, func(cfg *Config) { cfg.Bytes = 1 << 20 })
 	log := s.function("default", "hello")
-	log.append([]LogLine{{Message: "0"}, {Message: "1"}})
+	log.append([]Line{{Message: "0"}, {Message: "1"}})
 	const n = 4000 // spans several segments
-	next, stop := iter.Pull2(func(yield func(LogLine, error) bool) {
-		log.read(t.Context(), &LogQuery{Tail: 1, Follow: true}, yield)
+	next, stop := iter.Pull2(func(yield func(Line, error) bool) {
+		log.read(t.Context(), &Query{Tail: 1, Follow: true}, yield)
 	})
 	defer stop()
 	expect := func(i int) {
@@ -191,7 +201,7 @@ func TestFollowSeesEveryLineOnce(t *testing.T) {
 	defer wg.Wait()
 	wg.Go(func() {
 		for i := 2; i < n; i++ {
-			log.append([]LogLine{{Message: fmt.Sprint(i)}})
+			log.append([]Line{{Message: fmt.Sprint(i)}})
 		}
 	})
 	for i := 2; i < n; i++ {
@@ -207,8 +217,8 @@ func TestFollowEndsWithItsContext(t *testing.T) {
 	s := testStore(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	seen := 0
-	s.function("default", "hello").append([]LogLine{{Message: "only"}})
-	s.function("default", "hello").read(ctx, &LogQuery{Follow: true}, func(_ LogLine, err error) bool {
+	s.function("default", "hello").append([]Line{{Message: "only"}})
+	s.function("default", "hello").read(ctx, &Query{Follow: true}, func(_ Line, err error) bool {
 		if err != nil {
 			t.Errorf("following: %v", err)
 		}
@@ -228,14 +238,14 @@ func TestLogThatCannotBeWrittenLosesLinesOnly(t *testing.T) {
 	if err := os.WriteFile(filepath.Dir(log.dir), nil, 0o600); err != nil { // blocks the log directory
 		t.Fatal(err)
 	}
-	log.append([]LogLine{{Message: "lost"}, {Message: "lost"}})
+	log.append([]Line{{Message: "lost"}, {Message: "lost"}})
 	if n := s.dropped.Load(); n != 2 {
 		t.Errorf("%d lines counted as dropped, want 2", n)
 	}
 	if err := os.Remove(filepath.Dir(log.dir)); err != nil {
 		t.Fatal(err)
 	}
-	log.append([]LogLine{{Message: "kept"}})
+	log.append([]Line{{Message: "kept"}})
 	if got := query(t, s, hello); !slices.Equal(got, []string{"kept"}) {
 		t.Errorf("log is %q", got)
 	}
@@ -245,7 +255,7 @@ func TestIdleLogFilesAreClosed(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
 	log := s.function("default", "hello")
-	log.append([]LogLine{{Message: "a"}})
+	log.append([]Line{{Message: "a"}})
 	s.closeIdle(time.Now().Add(logIdle / 2))
 	if log.file == nil {
 		t.Error("a file in use was closed")
@@ -254,50 +264,47 @@ func TestIdleLogFilesAreClosed(t *testing.T) {
 	if log.file != nil {
 		t.Error("an idle file stays open")
 	}
-	log.append([]LogLine{{Message: "b"}})
+	log.append([]Line{{Message: "b"}})
 	if got := query(t, s, hello); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("log is %q", got)
 	}
 }
 
 // opened returns a log whose standard output is a pipe that the test writes to.
-func opened(t *testing.T, s *logStore, handshake plugins.HandshakeFilter) (*instanceLog, *os.File, *sync.WaitGroup) {
+func opened(t *testing.T, s *Store, handshake plugins.HandshakeFilter) (*Instance, *os.File) {
 	t.Helper()
-	l := s.instance(testSpec().Key, "i-1")
-	w, err := l.open(StreamStdout, handshake)
+	l := s.Instance(testSource, "i-1")
+	w, err := l.Pipe(Stdout, handshake)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var readers sync.WaitGroup
-	for _, o := range l.outputs {
-		readers.Go(o.run)
-	}
-	return l, w, &readers
+	l.Start()
+	return l, w
 }
 
 func TestFlushLogsPendingOutput(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
-	l, w, readers := opened(t, s, nil)
+	l, w := opened(t, s, nil)
 	for i := range 300 {
 		id := fmt.Sprint("r-", i)
-		l.begin(id, "", 0)
+		l.Begin(id, "", 0)
 		if _, err := fmt.Fprintln(w, "said in", id); err != nil {
 			t.Fatal(err)
 		}
-		l.calls.end(id)
+		l.End(id)
 	}
-	l.sync()
+	l.Sync()
 	for i := range 300 {
 		id := fmt.Sprint("r-", i)
-		if got := query(t, s, LogQuery{App: "default", Function: "hello", RequestID: id}); !slices.Equal(got, []string{"said in " + id}) {
+		if got := query(t, s, Query{App: "default", Function: "hello", RequestID: id}); !slices.Equal(got, []string{"said in " + id}) {
 			t.Fatalf("lines of %s are %q", id, got)
 		}
 	}
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	l.close(readers)
+	l.Close()
 }
 
 func TestOutputIsCutIntoLines(t *testing.T) {
@@ -320,17 +327,17 @@ func TestOutputIsCutIntoLines(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			s := testStore(t, nil)
-			l, w, readers := opened(t, s, func(line []byte) ([]byte, bool) { return bytes.CutSuffix(line, []byte("HANDSHAKE")) })
+			l, w := opened(t, s, func(line []byte) ([]byte, bool) { return bytes.CutSuffix(line, []byte("HANDSHAKE")) })
 			for _, text := range c.writes {
 				if _, err := w.WriteString(text); err != nil {
 					t.Fatal(err)
 				}
-				l.flush()
+				l.Flush()
 			}
 			if err := w.Close(); err != nil {
 				t.Fatal(err)
 			}
-			l.close(readers)
+			l.Close()
 			if got := query(t, s, hello); !slices.Equal(got, c.want) {
 				t.Errorf("lines are %.60q, want %.60q", got, c.want)
 			}
@@ -342,9 +349,9 @@ func TestOutputIsCutIntoLines(t *testing.T) {
 // executor.
 func TestClosingALogDoesNotWaitForAForgottenWriter(t *testing.T) {
 	t.Parallel()
-	l, w, readers := opened(t, testStore(t, nil), nil)
+	l, w := opened(t, testStore(t, nil), nil)
 	defer w.Close()
-	l.close(readers)
+	l.Close()
 	// A child that another test has forked holds the read end until it calls exec.
 	testenv.Until(t, "the pipe closes", func() bool {
 		_, err := w.WriteString("late\n")
@@ -357,8 +364,8 @@ func TestClosingALogDoesNotWaitForAForgottenWriter(t *testing.T) {
 func TestOutputIsReadAlthoughItsReaderIsLate(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
-	l := s.instance(testSpec().Key, "i-1")
-	w, err := l.open(StreamStdout, nil)
+	l := s.Instance(testSource, "i-1")
+	w, err := l.Pipe(Stdout, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -368,9 +375,8 @@ func TestOutputIsReadAlthoughItsReaderIsLate(t *testing.T) {
 	if err := errors.Join(w.Close(), l.outputs[0].r.SetReadDeadline(time.Now())); err != nil {
 		t.Fatal(err)
 	}
-	var readers sync.WaitGroup
-	readers.Go(l.outputs[0].run)
-	l.close(&readers)
+	l.Start()
+	l.Close()
 	if got := query(t, s, hello); !slices.Equal(got, []string{"first", "last words"}) {
 		t.Errorf("the log has %q", got)
 	}
@@ -380,32 +386,32 @@ func TestALogBelongsToOneFunction(t *testing.T) {
 	t.Parallel()
 	var created atomic.Int64 // also the only version
 	s := testStore(t, func(cfg *Config) {
-		cfg.Created = func(key Key) int64 {
+		cfg.Created = func(key Source) int64 {
 			if now := created.Load(); key.Version == 0 || int64(key.Version) == now {
 				return now
 			}
 			return 0
 		}
 	})
-	start := func(version uint64) *instanceLog {
-		return s.instance(Key{App: "default", Function: "hello", Version: version}, "i")
+	start := func(version uint64) *Instance {
+		return s.Instance(Source{App: "default", Function: "hello", Version: version}, "i")
 	}
 	created.Store(1)
 	old := start(1)
-	old.platform("old")
+	old.Platform("old")
 	// A follower is told when to move on to the next function.
-	if !old.into.read(t.Context(), &LogQuery{Follow: true}, func(LogLine, error) bool {
+	if !old.into.read(t.Context(), &Query{Follow: true}, func(Line, error) bool {
 		created.Store(2)
-		start(2).platform("new")
+		start(2).Platform("new")
 		return true
 	}) {
 		t.Error("the old log has not ended")
 	}
-	if err := s.sweep(); err != nil {
+	if err := s.Sweep(); err != nil {
 		t.Fatal(err)
 	}
-	old.platform("still running")
-	start(1).platform("started late")
+	old.Platform("still running")
+	start(1).Platform("started late")
 	dirs, _ := filepath.Glob(filepath.Join(s.dir, "*", "*"))
 	if got := query(t, s, hello); !slices.Equal(got, []string{"new"}) || len(dirs) != 1 {
 		t.Errorf("the log is %q, and the directories are %v", got, dirs)

@@ -1,4 +1,4 @@
-package executor
+package logs
 
 import (
 	"fmt"
@@ -30,23 +30,23 @@ func TestOutputBelongsToItsOwnCall(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			l, w, readers := opened(t, testStore(t, nil), nil)
-			defer l.close(readers)
+			l, w := opened(t, testStore(t, nil), nil)
+			defer l.Close()
 			defer w.Close()
 			for _, step := range c.steps {
 				switch step[0] {
 				case '+':
-					l.begin(step[1:], "", 0)
+					l.Begin(step[1:], "", 0)
 				case '-':
 					l.calls.end(step[1:])
 				default:
 					fmt.Fprint(w, step)
 				}
 			}
-			l.sync()
+			l.Sync()
 			var got []string
 			// A line that was filed under its own timestamp would be missing.
-			l.into.read(t.Context(), &LogQuery{Since: time.Now().Add(-time.Hour)}, func(line LogLine, _ error) bool {
+			l.into.read(t.Context(), &Query{Since: time.Now().Add(-time.Hour)}, func(line Line, _ error) bool {
 				got = append(got, line.RequestID+":"+line.Message+string(line.Fields))
 				return true
 			})
@@ -63,7 +63,7 @@ func TestOutputHasARateLimitPerFunction(t *testing.T) {
 		s := testStore(t, nil)
 		const instances, lines = 200, 1000
 		for range instances {
-			fmt.Fprint(s.instance(testSpec().Key, "i").writer(StreamStdout), strings.Repeat("y\n", lines))
+			fmt.Fprint(s.Instance(testSource, "i").Writer(Stdout), strings.Repeat("y\n", lines))
 		}
 		if kept := instances*lines - s.dropped.Load(); kept == 0 || kept > logBurst/lineOverhead {
 			t.Errorf("%d lines were kept", kept)
@@ -73,8 +73,8 @@ func TestOutputHasARateLimitPerFunction(t *testing.T) {
 		}
 		s.reportDropped()
 		time.Sleep(time.Second)
-		fmt.Fprintln(s.instance(testSpec().Key, "i").writer(StreamStdout), "later")
-		got := query(t, s, LogQuery{App: "default", Function: "hello", Tail: 2})
+		fmt.Fprintln(s.Instance(testSource, "i").Writer(Stdout), "later")
+		got := query(t, s, Query{App: "default", Function: "hello", Tail: 2})
 		if !strings.HasPrefix(got[0], fmt.Sprint(s.dropped.Load(), " lines dropped")) || got[1] != "later" {
 			t.Errorf("the log ends with %q", got)
 		}
@@ -83,10 +83,10 @@ func TestOutputHasARateLimitPerFunction(t *testing.T) {
 
 func TestInventedRequestIDDoesNotResetTheDepth(t *testing.T) {
 	t.Parallel()
-	l := testStore(t, nil).instance(testSpec().Key, "i")
-	l.begin("finished", "", 0)
-	l.begin("deep", "", 9)
-	l.begin("shallow", "", 2)
+	l := testStore(t, nil).Instance(testSource, "i")
+	l.Begin("finished", "", 0)
+	l.Begin("deep", "", 9)
+	l.Begin("shallow", "", 2)
 	l.calls.end("finished")
 	for id, want := range map[string]uint8{"deep": 9, "shallow": 2, "invented": 9, "finished": 9, "": 9} {
 		if got := l.calls.depth(id); got != want {

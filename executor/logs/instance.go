@@ -1,10 +1,11 @@
-package executor
+package logs
 
 import (
 	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"sync"
@@ -26,14 +27,16 @@ const (
 	// A reader pauses for dropPause after dropping dropBurst bytes. Otherwise a function
 	// could keep it busy just discarding output.
 	dropBurst, dropPause = 64 << 10, 5 * time.Millisecond
+	// closeGrace is how long Close waits for EOF.
+	closeGrace = 250 * time.Millisecond
 )
 
-// instanceLog copies an instance's output to its function's log and attributes each
+// Instance copies an instance's output to its function's log and attributes each
 // line to a request. Structured lines carry a request id. Plain lines belong to a call
 // only while it has the instance to itself.
-type instanceLog struct {
+type Instance struct {
 	into     *functionLog
-	key      Key
+	source   Source
 	instance string
 
 	calls roster
@@ -41,22 +44,23 @@ type instanceLog struct {
 	turn sync.Mutex
 
 	outputs, writers []*output // with and without a pipe; set before the process runs
+	readers          sync.WaitGroup
 
 	mu    sync.Mutex
 	early []byte // guarded by mu; tail of the output before the first call
 }
 
-// instance returns the log of a new instance.
-func (s *logStore) instance(key Key, id string) *instanceLog {
-	into := s.function(key.App, key.Function)
-	if s.created(key) != into.created { // a late start of a deleted function
-		into = s.newLog(key.App, key.Function, 0)
+// Instance returns the log of a new instance.
+func (s *Store) Instance(source Source, id string) *Instance {
+	into := s.function(source.App, source.Function)
+	if s.created(source) != into.created { // a late start of a deleted function
+		into = s.newLog(source.App, source.Function, 0)
 	}
-	return &instanceLog{into: into, key: key, instance: id}
+	return &Instance{into: into, source: source, instance: id}
 }
 
-// begin marks the start of a call. Pending output belongs to earlier calls.
-func (l *instanceLog) begin(requestID, trace string, depth uint8) {
+// Begin marks the start of a call. Pending output belongs to earlier calls.
+func (l *Instance) Begin(requestID, trace string, depth uint8) {
 	l.turn.Lock()
 	defer l.turn.Unlock()
 	idle, ended, read := l.calls.pending()
@@ -68,8 +72,20 @@ func (l *instanceLog) begin(requestID, trace string, depth uint8) {
 	l.calls.begin(requestID, trace, depth, idle, ended)
 }
 
-// sync logs everything that finished calls have printed.
-func (l *instanceLog) sync() {
+// End marks the end of a call.
+func (l *Instance) End(requestID string) { l.calls.end(requestID) }
+
+// Running returns the number of calls that have begun and not ended.
+func (l *Instance) Running() int { return l.calls.count() }
+
+// Depth returns the depth of a running call, and for any other id the greatest that could apply.
+func (l *Instance) Depth(requestID string) uint8 { return l.calls.depth(requestID) }
+
+// Anonymous returns the depth and the trace for a request of the instance that names no call.
+func (l *Instance) Anonymous() (depth uint8, trace string) { return l.calls.anonymous() }
+
+// Sync logs everything that finished calls have printed.
+func (l *Instance) Sync() {
 	l.turn.Lock()
 	defer l.turn.Unlock()
 	idle, _, _ := l.calls.pending()
@@ -78,8 +94,8 @@ func (l *instanceLog) sync() {
 
 // collect reads all pending output. In an idle instance it also ends incomplete lines,
 // which the next call would otherwise continue.
-func (l *instanceLog) collect(idle bool) {
-	l.flush()
+func (l *Instance) collect(idle bool) {
+	l.Flush()
 	if !idle {
 		return
 	}
@@ -91,67 +107,75 @@ func (l *instanceLog) collect(idle bool) {
 	}
 }
 
-// flush reads all pending output.
-func (l *instanceLog) flush() {
+// Flush reads all pending output.
+func (l *Instance) Flush() {
 	for _, o := range l.outputs {
 		o.flush()
 	}
 }
 
-// append stores lines, and passes them to Config.OnLog.
-func (l *instanceLog) append(lines []LogLine) {
+// append stores lines, and passes them to Config.OnLine.
+func (l *Instance) append(lines []Line) {
 	l.into.append(lines)
-	if onLog := l.into.s.onLog; onLog != nil {
+	if onLine := l.into.s.onLine; onLine != nil {
 		for _, line := range lines {
 			trace, _ := l.calls.find(line.RequestID)
-			onLog(l.key, line, trace)
+			onLine(l.source, line, trace)
 		}
 	}
 }
 
-// platform logs a message from the executor.
-func (l *instanceLog) platform(message string) {
-	l.append([]LogLine{l.line(StreamPlatform, message)})
+// Platform logs a message from the executor.
+func (l *Instance) Platform(message string) {
+	l.append([]Line{l.line(Platform, message)})
 }
 
-// exited logs a crash, under each call that it interrupted.
-func (l *instanceLog) exited(message string) {
+// Notice is Platform for a message that the function can provoke, so the rate limit applies.
+func (l *Instance) Notice(message string) {
+	if l.into.admit(len(message), 1) {
+		l.keepTail(message) // it may be why the start fails
+		l.Platform(message)
+	}
+}
+
+// Exited logs a crash, under each call that it interrupted.
+func (l *Instance) Exited(message string) {
 	ids := l.calls.ids()
 	if len(ids) == 0 {
-		l.platform(message)
+		l.Platform(message)
 	}
 	for _, id := range ids {
-		l.callError(id, message)
+		l.CallError(id, message)
 	}
 }
 
-// failure logs a function's error, which counts as its output. An asynchronous call has
+// Failure logs a function's error, which counts as its output. An asynchronous call has
 // no caller to see the error otherwise.
-func (l *instanceLog) failure(requestID string, e *plugins.FunctionError) {
+func (l *Instance) Failure(requestID string, e *plugins.FunctionError) {
 	if l.into.admit(len(e.Type)+len(e.Message)+len(e.Stack), 1) {
-		l.callError(requestID, strings.TrimSpace("call failed: "+e.Type+": "+e.Message+"\n"+e.Stack))
+		l.CallError(requestID, strings.TrimSpace("call failed: "+e.Type+": "+e.Message+"\n"+e.Stack))
 	}
 }
 
-// callError logs why a call failed, after its output.
-func (l *instanceLog) callError(requestID, message string) {
-	l.flush()
-	line := l.line(StreamPlatform, message)
+// CallError logs why a call failed, after its output.
+func (l *Instance) CallError(requestID, message string) {
+	l.Flush()
+	line := l.line(Platform, message)
 	line.RequestID, line.Level = requestID, "error"
-	l.append([]LogLine{line})
+	l.append([]Line{line})
 }
 
 // line creates a line with the node's time, for the call that owns the output.
-func (l *instanceLog) line(stream, message string) LogLine {
+func (l *Instance) line(stream, message string) Line {
 	owner, _ := l.calls.current()
-	return LogLine{
-		Time: l.into.s.clock.Now().UTC(), Version: l.key.Version, Instance: l.instance, RequestID: owner, Stream: stream, Message: message,
+	return Line{
+		Time: l.into.s.clock.Now().UTC(), Version: l.source.Version, Instance: l.instance, RequestID: owner, Stream: stream, Message: message,
 	}
 }
 
 // write logs complete lines of output.
-func (l *instanceLog) write(stream string, raw [][]byte) {
-	lines := make([]LogLine, 0, len(raw))
+func (l *Instance) write(stream string, raw [][]byte) {
+	lines := make([]Line, 0, len(raw))
 	_, used := l.calls.current()
 	for _, b := range raw {
 		line := l.line(stream, "")
@@ -183,8 +207,8 @@ func withField(object json.RawMessage, name, value string) json.RawMessage {
 	return object
 }
 
-// keepTail saves recent startup output for use in a StartError.
-func (l *instanceLog) keepTail(message string) {
+// keepTail saves recent startup output for Tail.
+func (l *Instance) keepTail(message string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.early = append(append(l.early, message...), '\n')
@@ -193,8 +217,8 @@ func (l *instanceLog) keepTail(message string) {
 	}
 }
 
-// tail returns the last output printed before the first call.
-func (l *instanceLog) tail() string {
+// Tail returns the last output printed before the first call.
+func (l *Instance) Tail() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.ToValidUTF8(string(l.early), "\uFFFD")
@@ -204,7 +228,7 @@ func (l *instanceLog) tail() string {
 // other goroutines can flush it on demand. mu makes reading and logging atomic, so when
 // flush returns, everything that was in the pipe is in the log.
 type output struct {
-	l      *instanceLog
+	l      *Instance
 	stream string
 	r      *os.File
 	conn   syscall.RawConn
@@ -220,21 +244,21 @@ type output struct {
 	done bool   // guarded by mu
 }
 
-// open creates a pipe for one stream and returns the write end. The caller closes it
+// Pipe creates a pipe for one stream and returns the write end. The caller closes it
 // after starting the instance.
-func (l *instanceLog) open(stream string, handshake plugins.HandshakeFilter) (*os.File, error) {
+func (l *Instance) Pipe(stream string, handshake plugins.HandshakeFilter) (*os.File, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("open pipe for %s: %w", stream, err)
 	}
-	if err := l.adopt(stream, r, handshake); err != nil {
+	if err := l.Adopt(stream, r, handshake); err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
 	return w, nil
 }
 
-// adopt takes ownership of the read end of an existing pipe.
-func (l *instanceLog) adopt(stream string, r *os.File, handshake plugins.HandshakeFilter) error {
+// Adopt takes ownership of the read end of an existing pipe.
+func (l *Instance) Adopt(stream string, r *os.File, handshake plugins.HandshakeFilter) error {
 	conn, err := r.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("read pipe of %s: %w", stream, errors.Join(err, r.Close()))
@@ -245,8 +269,15 @@ func (l *instanceLog) adopt(stream string, r *os.File, handshake plugins.Handsha
 	return nil
 }
 
-// writer returns an output that has no pipe and is filled through Write.
-func (l *instanceLog) writer(stream string) *output {
+// Start reads the pipes in the background until Close. No pipe may be added afterwards.
+func (l *Instance) Start() {
+	for _, o := range l.outputs {
+		l.readers.Go(o.run)
+	}
+}
+
+// Writer returns a stream for output that does not arrive through a pipe.
+func (l *Instance) Writer(stream string) io.Writer {
 	o := &output{l: l, stream: stream}
 	l.writers = append(l.writers, o)
 	return o
@@ -378,26 +409,20 @@ func (o *output) splitLinesLocked(b []byte) {
 	o.rest = append(o.rest[:0], text...)
 }
 
-// close waits until all output is logged. The writers should have exited; if one has
-// not, close stops waiting after exitGrace.
-func (l *instanceLog) close(readers *sync.WaitGroup) {
-	stop := time.AfterFunc(exitGrace, func() {
+// Close waits until all output is logged. The writers should have exited; if one has
+// not, Close stops waiting after closeGrace.
+func (l *Instance) Close() {
+	for _, o := range l.writers {
+		o.finish()
+	}
+	stop := time.AfterFunc(closeGrace, func() {
 		for _, o := range l.outputs {
 			_ = o.r.SetReadDeadline(time.Now())
 		}
 	})
-	readers.Wait()
+	l.readers.Wait()
 	stop.Stop()
 	for _, o := range l.outputs {
 		_ = o.r.Close()
 	}
-}
-
-// abort closes the pipes of an instance that was not started.
-func (l *instanceLog) abort() error {
-	var errs []error
-	for _, o := range l.outputs {
-		errs = append(errs, o.r.Close())
-	}
-	return errors.Join(errs...)
 }

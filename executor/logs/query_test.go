@@ -1,12 +1,12 @@
-package executor
+package logs
 
 import "testing"
 
 func TestLogQueryFiltersByLevelAndText(t *testing.T) {
-	lines := []LogLine{
+	lines := []Line{
 		{Level: "DEBUG", Message: "a"}, {Message: "b Timeout"}, {Level: "warning", Message: "c", Fields: []byte(`{"cause":"timeout"}`)}, {Level: "fatal", Message: "d"},
 	}
-	for q, want := range map[LogQuery]string{{}: "abcd", {Level: "info"}: "bcd", {Level: "error"}: "d", {Text: "TIMEOUT"}: "bc", {Level: "warn", Text: "timeout"}: "c"} {
+	for q, want := range map[Query]string{{}: "abcd", {Level: "info"}: "bcd", {Level: "error"}: "d", {Text: "TIMEOUT"}: "bc", {Level: "warn", Text: "timeout"}: "c"} {
 		got := ""
 		for _, l := range lines {
 			if q.match(&l) {

@@ -1,4 +1,4 @@
-package executor
+package logs
 
 import (
 	"maps"
@@ -131,7 +131,6 @@ func (r *roster) depth(id string) uint8 {
 	return deepest
 }
 
-// anonymous implements Guest.Call.
 func (r *roster) anonymous() (depth uint8, trace string) {
 	depth = r.depth("")
 	r.mu.Lock()
