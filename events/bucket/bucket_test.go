@@ -95,7 +95,7 @@ func TestEachChangeEmitsOneRecord(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.put("x", []byte("one"))
-	f.put("x", []byte("two"))
+	f.put("x", []byte("second"))
 	if err := f.Delete(t.Context(), pictures, "x", "absent"); err != nil {
 		t.Fatal(err)
 	}
@@ -103,17 +103,17 @@ func TestEachChangeEmitsOneRecord(t *testing.T) {
 	if len(changes) != 3 {
 		t.Fatalf("%d changes, want 3", len(changes))
 	}
-	body := func(item *eventspb.Item) string {
+	size := func(item *eventspb.Item) int64 {
 		o := &eventspb.Object{}
 		if err := proto.Unmarshal(item.GetValue(), o); err != nil {
 			t.Fatal(err)
 		}
-		return string(o.GetBody())
+		return o.GetBytes()
 	}
-	if changes[1].GetKey() != "x" || body(changes[1].GetOld()) != "one" || body(changes[1].GetNew()) != "two" {
+	if changes[1].GetKey() != "x" || size(changes[1].GetOld()) != 3 || size(changes[1].GetNew()) != 6 {
 		t.Errorf("the second change is %v", changes[1])
 	}
-	if changes[2].GetNew() != nil || body(changes[2].GetOld()) != "two" {
+	if changes[2].GetNew() != nil || size(changes[2].GetOld()) != 6 {
 		t.Errorf("the deletion is %v", changes[2])
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 
 	"github.com/oklog/ulid/v2"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
 )
@@ -94,11 +96,27 @@ func (w *writeTxn) emitChange(stream string, change *eventspb.Change) {
 	if stream == "" {
 		return
 	}
+	if kind, _, _, _ := events.Split(change.GetKeyspace()); kind == events.KindBucket {
+		change.Old, change.New = w.withoutData(change.GetOld()), w.withoutData(change.GetNew())
+	}
 	l := &storepb.Envelope{Id: w.changeID(), Key: change.GetKey()}
 	w.record(stream, l, w.encode(&eventspb.Message{
 		Id: l.GetId(), Key: l.GetKey(), ContentType: ChangeType, Body: w.encode(change), TimeUnixMs: w.wallMs,
 		Attributes: w.cause,
 	}), "")
+}
+
+// withoutData returns a bucket's item without the data of a small object. No event includes that
+// data, and a change record would keep it after the object's deletion.
+func (w *writeTxn) withoutData(item *eventspb.Item) *eventspb.Item {
+	object := &eventspb.Object{}
+	if err := proto.Unmarshal(item.GetValue(), object); err != nil || len(object.GetBody()) == 0 {
+		return item
+	}
+	object.Body = nil
+	item = proto.CloneOf(item)
+	item.Value = w.encode(object)
+	return item
 }
 
 // ChangeType is the content type of item change records. Their body is an

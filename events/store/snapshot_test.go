@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 )
@@ -50,5 +52,24 @@ func TestSnapshotHoldsNoDeletedData(t *testing.T) {
 	want, _ := from.Hash(from.Applied())
 	if got, ok := to.Hash(from.Applied()); !ok || got != want {
 		t.Errorf("the copy has the hash %x, want %x", got, want)
+	}
+}
+
+func TestChangeRecordsHoldNoDataOfObjects(t *testing.T) {
+	t.Parallel()
+	f, name := newFixture(t), events.Name(events.KindBucket, "default", "b")
+	secret, etag := []byte("card-4111"), "the-etag"
+	value, err := proto.Marshal(&eventspb.Object{Body: secret, Etag: etag})
+	check(t, err)
+	f.do(&eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: name, Key: "k", Value: value, Emit: name}}})
+	if item, err := f.Item(name, "k"); err != nil || !bytes.Equal(item.GetValue(), value) {
+		t.Fatalf("the object is %v: %v", item, err)
+	}
+	f.do(&eventspb.Txn{Deletes: []*eventspb.Delete{{Keyspace: name, Key: "k", Emit: name}}})
+	var state bytes.Buffer
+	_, err = f.WriteTo(&state)
+	check(t, err)
+	if data, tags := bytes.Count(state.Bytes(), secret), bytes.Count(state.Bytes(), []byte(etag)); data != 0 || tags != 2 {
+		t.Errorf("the snapshot holds the data %d times and the ETag %d times, want 0 and 2", data, tags)
 	}
 }
