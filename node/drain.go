@@ -26,16 +26,16 @@ func (n *Node) drain() {
 	if n.runsExecutionsAlone() {
 		n.awaitClients(ctx)
 	}
-	n.link.Drain(true)
 	n.dispatch.Drain()
 	n.connected.Manager.Drain()
 	n.cluster.AnnounceStop(ctx)
 	if jobs := n.dispatch.Jobs(); len(jobs) > 0 {
 		n.log.Info().Strs("jobs", jobs).Stringer("timeout", n.cfg.DrainTimeout).Msg("waiting for jobs; those that outlast --drain-timeout are stopped and retried elsewhere")
 	}
-	// The executor stays open meanwhile, because a running call may need another to finish.
+	// The executor and the link stay open meanwhile, because a running call may need another to finish.
 	for n.exec.Running()+n.path.Entered() > 0 && backoff.Sleep(ctx, drainPoll) {
 	}
+	n.link.Drain(true)
 	if err := n.exec.Drain(ctx); err != nil {
 		// Continue the shutdown. The remaining calls die with their instances.
 		n.log.Warn().Err(err).Msg("calls were still running at the end of the drain timeout")

@@ -72,13 +72,15 @@ const (
 	ReasonProbe
 	// ReasonSession means that the client named an instance on the node.
 	ReasonSession
+	// ReasonStopping means that only a stopping node can run a nested call. The invocation path sets it.
+	ReasonStopping
 
 	reasonEnd
 )
 
 // String returns the reason as one word.
 func (r Reason) String() string {
-	names := [reasonEnd]string{"unknown", "warm", "idle", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session"}
+	names := [reasonEnd]string{"unknown", "warm", "idle", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session", "stopping"}
 	if r >= reasonEnd {
 		return fmt.Sprintf("reason(%d)", uint8(r))
 	}

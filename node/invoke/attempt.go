@@ -135,7 +135,13 @@ func (r *run) place(hops int, exclude, crowded []state.NodeID) (scheduler.Decisi
 	if r.session != nil {
 		r.query.Pinned = r.session.node
 	}
-	return r.path.cfg.Placer.Place(&r.query)
+	d, err := r.path.cfg.Placer.Place(&r.query)
+	if err != nil && nested(&r.call) {
+		if node := r.stoppingNode(exclude); node != "" {
+			return scheduler.Decision{Node: node, Reason: scheduler.ReasonStopping, Force: true}, nil
+		}
+	}
+	return d, err
 }
 
 // verdict is the retry decision for a failed attempt.
@@ -224,7 +230,7 @@ type history struct {
 // send makes one attempt and records it.
 func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*plugins.Result, error) {
 	p, begun := r.path, time.Now()
-	placed := d.Reason != scheduler.ReasonWait && d.Reason != scheduler.ReasonJob
+	placed := d.Reason != scheduler.ReasonWait && d.Reason != scheduler.ReasonJob && d.Reason != scheduler.ReasonStopping
 	if placed {
 		p.cfg.Placer.Sent(d)
 	}
@@ -288,6 +294,10 @@ var errBacklogged = plugins.WithMessage(executor.ErrQueueFull, "enough calls are
 // Serve runs a call that a peer sent, and never forwards it. It is the peer link's handler.
 // Even with an error there is a result, which carries this node's load for the version.
 func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*plugins.Result, error) {
+	// A nested call can be part of this node's work only while a call that entered here is unfinished.
+	if p.cfg.Closed() && (!nested(call) || p.Entered() == 0) {
+		return &plugins.Result{Load: new(capacity.Load)}, executor.ErrDraining
+	}
 	view := p.cfg.View()
 	key := state.VersionKey{App: state.AppName(call.App), Function: state.FunctionName(call.Function), Number: state.VersionNumber(call.Version)}
 	ver := view.Version(key)

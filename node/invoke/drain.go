@@ -2,6 +2,7 @@ package invoke
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -95,4 +96,24 @@ func (c *connection) setDrainingLocked(on bool) {
 		c.drain.Stop()
 		c.drain = nil
 	}
+}
+
+// nested reports whether a running function waits for the call.
+func nested(call *plugins.Call) bool { return call.Depth > 0 && call.Queue == "" }
+
+// stoppingNode returns another node that is stopping and can run the call, unless a node that stays can.
+func (r *run) stoppingNode(exclude []state.NodeID) (found state.NodeID) {
+	cfg := &r.path.cfg
+	for _, m := range cfg.View().Members() {
+		if m.Draining || !m.Eligible(r.target.version.Config) || !cfg.Fleet.Alive(m.ID) {
+			continue
+		}
+		if !cfg.Fleet.Draining(m.ID) {
+			return ""
+		}
+		if m.ID != cfg.Self && !slices.Contains(exclude, m.ID) {
+			found = m.ID
+		}
+	}
+	return found
 }

@@ -227,7 +227,7 @@ type run struct {
 func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	p := r.path
 	// A nested call is part of work that this node has already accepted.
-	if nested := r.call.Depth > 0 && r.call.Queue == ""; !nested && p.cfg.Closed() {
+	if !nested(&r.call) && p.cfg.Closed() {
 		return nil, plugins.ErrDraining
 	}
 	if r.call.Depth > plugins.MaxDepth {

@@ -26,6 +26,28 @@ func TestClosedNodeRunsNestedCalls(t *testing.T) {
 	}
 }
 
+func TestClosedNodeServesPeersOnlyForItsOwnWork(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		name    string
+		depth   uint8
+		entered int64
+		want    error
+	}{
+		{"a nested call that may have come from here", 1, 1, nil},
+		{"a nested call of other work", 1, 0, executor.ErrDraining},
+		{"a client's call", 0, 1, executor.ErrDraining},
+	} {
+		w := newFixture(t, nil)
+		w.stopping = self
+		w.path.entered.Store(tc.entered)
+		call := &plugins.Call{Force: true, Invoke: frame.Invoke{App: "default", Function: "f", Version: 1, Depth: tc.depth, Attempt: 1}}
+		if _, err := w.path.Serve(t.Context(), "node-b", call); !errors.Is(err, tc.want) {
+			t.Errorf("%s: got %v, want %v", tc.name, err, tc.want)
+		}
+	}
+}
+
 func TestCallWaitsOnlyWhileAShareMoves(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {

@@ -29,26 +29,41 @@ func TestStoppingSingleNodeRunsNestedCalls(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, 1)
 			deploy(c)
-			stopDuringNestedCall(t, c)
+			c.deploy("outer", wire.FunctionSpec{TimeoutMS: 120_000})
+			stopDuringNestedCall(t, c, c.nodes[0], c.nodes[0])
 		})
 	}
 }
 
-// stopDuringNestedCall stops the only node during a call, which then calls the function "inner".
-func stopDuringNestedCall(t *testing.T, c *cluster) {
-	n, cl := c.nodes[0], c.once()
-	c.deploy("outer", wire.FunctionSpec{TimeoutMS: 120_000})
+func TestNestedCallReturnsToTheStoppingNode(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })
+	c.deploy("inner", wire.FunctionSpec{Max: 1, MaxConcurrency: 1, NodeSelector: map[string]string{"n": "1"}})
+	c.deploy("outer", wire.FunctionSpec{TimeoutMS: 120_000, NodeSelector: map[string]string{"n": "0"}})
+	for _, n := range c.nodes {
+		testenv.Until(t, "each node reaches the callee", func() bool {
+			_, err := call(t.Context(), c.once(n), "inner", ledger.Order{Op: ledger.OpNote}, nil)
+			return err == nil
+		})
+	}
+	stopDuringNestedCall(t, c, c.nodes[1], c.nodes[0])
+}
+
+// stopDuringNestedCall calls the function "outer" through n, and stops n. The call, which runs on
+// host, then calls the function "inner".
+func stopDuringNestedCall(t *testing.T, c *cluster, n, host *node) {
+	cl := c.once(n)
 	var running sync.WaitGroup
 	defer running.Wait()
 	mustCall(t, cl, "inner", ledger.Order{Op: ledger.OpNote}, nil)
-	idle := len(n.instanceDirs())
+	idle := len(host.instanceDirs())
 	running.Go(func() {
 		if _, err := call(t.Context(), cl, "outer", ledger.Order{Op: ledger.OpHold, Then: "inner"}, nil); err != nil {
 			t.Errorf("the call that was running at the stop: %v", err)
 		}
 	})
-	testenv.Until(t, "the call runs", func() bool { return len(n.instanceDirs()) > idle })
-	homes := n.instanceDirs()
+	testenv.Until(t, "the call runs", func() bool { return len(host.instanceDirs()) > idle })
+	homes := host.instanceDirs()
 	running.Go(n.stop)
 	testenv.Until(t, "the node refuses clients", func() bool {
 		_, err := call(t.Context(), cl, "inner", ledger.Order{Op: ledger.OpNote}, nil)

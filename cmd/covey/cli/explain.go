@@ -223,6 +223,7 @@ func reasonText(reason string) string {
 		"choice":   "the better of two candidates, based on their reported load",
 		"widened":  "the usual candidates were too busy, so the scheduler considered more nodes",
 		"kept":     "the receiving node had capacity",
+		"stopping": "only this node could run the nested call, although it was stopping",
 		"last-hop": "the call could not be forwarded again",
 		"only":     "no other eligible node remained",
 		"key":      "the call's key maps to this node",
