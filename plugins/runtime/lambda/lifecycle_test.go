@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -394,4 +395,25 @@ func TestAPISurvivesMalformedRequests(t *testing.T) {
 	if o := <-out; o.err != nil {
 		t.Error(o.err)
 	}
+}
+
+func TestIntegrationSharedCallsDoNotSeeAnUncaughtError(t *testing.T) {
+	t.Parallel()
+	setup := nodeSetup(t, "app.js", `let calls = 0;
+		exports.handler = async () => {
+			if (++calls === 2) setTimeout(() => { throw new Error('secret'); });
+			await new Promise((r) => setTimeout(r, 1e5));
+		};`)
+	setup.Concurrency = 2
+	b := startWith(t, setup)
+	var wg sync.WaitGroup
+	for _, id := range []string{"ann", "bob"} {
+		wg.Go(func() {
+			_, err := b.try(newCall(id, nil))
+			if text := fmt.Sprint(err); strings.Contains(text, "secret") || !strings.Contains(text, "2 calls shared") {
+				t.Errorf("%s got %v", id, err)
+			}
+		})
+	}
+	wg.Wait()
 }

@@ -500,6 +500,9 @@ function watch(address) {
   const end = (status) => async (error) => {
     ending = true;
     console.error(error);
+    if (running.size > 1) { // The message may hold one caller's data.
+      error = new Fault('UncaughtError', `an uncaught error ended the process that ${running.size} calls shared; see the function's log, or set concurrency to 1`);
+    }
     // With no call running, report an init error. The API rejects it if init has
     // finished.
     const reports = running.size > 0 ? [...running] : [(e) => new Connection(address).report('/init/error', e)];

@@ -12,26 +12,6 @@ const { flags, maxPayload, types } = require('./frames.js');
 
 const { kinds } = codec;
 
-// CallContext is a context that knows its call. A WeakMap would burden the garbage collector.
-class CallContext extends Context {
-	#call;
-
-	constructor(fields, call) {
-		super(fields);
-		this.#call = call;
-	}
-
-	static callOf(context) {
-		return context instanceof CallContext ? context.#call : undefined;
-	}
-}
-
-// runningCall returns the call of the current async context, unless it has finished.
-function runningCall() {
-	const call = CallContext.callOf(shared.storage.getStore());
-	return call && !call.finished ? call : undefined;
-}
-
 function attributesOf(pairs) {
 	const attributes = {};
 	for (const [name, value] of pairs) {
@@ -60,11 +40,12 @@ class Call {
 		head.deadline = head.remaining > 0 ? new Date(Date.now() + head.remaining) : undefined;
 		head.attributes = attributesOf(head.attributes);
 		head.payload = body;
-		this.context = new CallContext(head, this);
+		this.context = new Context(head);
 		this.streaming = false;
 		this.credit = 0;
 		this.wake = null; // resumes a stream that is waiting for credit
 		this.cancelled = false;
+		this.failTimer = undefined; // set after an uncaught error
 	}
 
 	run() {
@@ -144,6 +125,7 @@ class Call {
 
 	end() {
 		this.finished = true;
+		clearTimeout(this.failTimer);
 		endLines(this.context);
 		this.context.end();
 		this.wake?.();
@@ -281,4 +263,4 @@ function bytesOf(piece) {
 	throw new TypeError(`a stream must yield strings or bytes, not ${piece === null ? 'null' : typeof piece}`);
 }
 
-module.exports = { Call, isStream, runningCall };
+module.exports = { Call, isStream };

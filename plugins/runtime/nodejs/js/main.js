@@ -70,7 +70,7 @@ function main() {
 	runtime.hello();
 	output.flush();
 	replaceConsole();
-	catchErrors(runtime.session);
+	catchErrors(runtime);
 	provideToRequire();
 	warmUp(() => runtime.assigned);
 }

@@ -4,9 +4,10 @@
 
 const v8 = require('node:v8');
 const Module = require('node:module');
+const { CoveyError } = require('./covey/errors.js');
 const shared = require('./covey/shared.js');
 const codec = require('./codec.js');
-const { Call, runningCall } = require('./call.js');
+const { Call } = require('./call.js');
 const { replace, tagStreams, writeLog } = require('./console.js');
 const { failureOf } = require('./failure.js');
 const { flags, types } = require('./frames.js');
@@ -20,6 +21,8 @@ const version = 1;
 const window = 1 << 20;
 // Instances with up to smallMemory bytes collect garbage more often.
 const smallMemory = 512 << 20;
+// A call that an uncaught error may have left hanging fails this many milliseconds before its timeout.
+const timeoutMargin = 250;
 
 class Runtime {
 	#setup; // the SETUP message, once received
@@ -28,6 +31,7 @@ class Runtime {
 	#usedCPU = 0; // microseconds already reported
 	#usedLoop = 0; // milliseconds already reported
 	#initTime = 0; // milliseconds; reported with the first response
+	#overlapped = false; // the newest call began while another was running
 	#hooks;
 
 	// hooks.exit(status) exits the process. The optional hooks.ready() runs after READY
@@ -145,6 +149,7 @@ class Runtime {
 	call(id, head, body) {
 		const call = new Call(this, id, head, body);
 		this.session.served.set(id, call);
+		this.#overlapped = this.session.served.size > 1;
 		if (this.#ready) {
 			call.run();
 		} else {
@@ -187,14 +192,38 @@ class Runtime {
 		return stats;
 	}
 
-	// host returns the SDK's interface to the node.
+	// uncaught handles an error that no handler caught. Its async context does not tell whose it is:
+	// the callbacks of a pooled connection run in the context of the call that opened it.
+	uncaught(err, hasListener) {
+		const calls = [...this.session.served.values()].filter(Boolean);
+		const alone = this.#ready && !this.#overlapped && calls.length === 1;
+		// The message may hold a caller's data, so it goes to no call that is in any doubt.
+		if (alone && calls[0].context === shared.storage.getStore()) {
+			calls[0].fail(err, kinds.unhandled);
+			return;
+		}
+		if (hasListener) {
+			return;
+		}
+		shared.storage.run(alone ? calls[0].context : undefined, () => console.error(err));
+		if (this.session.served.size === 0 || !this.handler) {
+			this.#hooks.exit(1);
+		}
+		if (alone) {
+			failUncaught(calls[0], 'an uncaught error came from a callback that may belong to an earlier call; see `covey logs`');
+		} else {
+			calls.forEach(failUnlessItFinishes);
+		}
+		this.session.broken = true;
+	}
+
+	// host returns the SDK's interface to the node. The context only labels a request.
 	host() {
-		const ask = (context, op, target, body, { contentType, signal, attributes = [] }) => {
-			const left = context?.getRemainingTimeInMillis() ?? Infinity;
+		const ask = (context, op, target, body, { contentType, signal, remaining = Infinity, attributes = [] }) => {
 			return this.session.hostCall({
 				requestId: context?.requestId ?? '', op, target, contentType,
 				attributes: context?.trace ? [...attributes, ['covey-trace', context.trace]] : attributes,
-				remaining: left === Infinity ? 0 : Math.max(left, 0.001),
+				remaining: remaining === Infinity ? 0 : Math.max(remaining, 0.001),
 			}, body, signal);
 		};
 		return { write: writeLog, ask, invoke: (context, name, body, options) => ask(context, 'invoke', name, body, options) };
@@ -211,25 +240,24 @@ function limitMemory(memory) {
 	}
 }
 
-// catchErrors makes an uncaught error fail the call that threw it. Outside a call, the error
-// ends the instance as usual, unless the function has installed its own listener. The calls that
-// are running finish first.
-function catchErrors(session) {
-	for (const event of ['uncaughtException', 'unhandledRejection']) {
-		process.on(event, (err) => uncaught(err, event, session));
-	}
+function failUncaught(call, message) {
+	call.fail(new CoveyError('UncaughtError', message, { unhandled: true }), kinds.unhandled);
 }
 
-function uncaught(err, event, session) {
-	const call = runningCall();
-	if (call !== undefined) {
-		call.fail(err, kinds.unhandled);
-	} else if (process.listenerCount(event) === 1) {
-		console.error(err);
-		session.broken = true;
-		if (session.served.size === 0 || !session.node.handler) {
-			process.exit(1);
-		}
+// failUnlessItFinishes gives a call that never finishes a better explanation than a timeout.
+function failUnlessItFinishes(call) {
+	const left = call.context.getRemainingTimeInMillis();
+	if (left === Infinity || call.failTimer !== undefined) {
+		return;
+	}
+	const message = 'the call did not finish after an uncaught error in an instance that it shared with other calls; ' +
+		'see `covey logs` and catch the error, or set `concurrency: 1`';
+	call.failTimer = setTimeout(failUncaught, left - Math.min(timeoutMargin, left / 4), call, message);
+}
+
+function catchErrors(runtime) {
+	for (const event of ['uncaughtException', 'unhandledRejection']) {
+		process.on(event, (err) => runtime.uncaught(err, process.listenerCount(event) > 1));
 	}
 }
 

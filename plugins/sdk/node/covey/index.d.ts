@@ -19,7 +19,7 @@ export type CallbackHandler<E = any> = (event: E, context: Context, callback: (e
 export interface InvokeOptions {
 	/** The content type of the payload; derived from it by default. */
 	contentType?: string;
-	/** Cancels the call. Defaults to the current call's signal. */
+	/** Cancels the call. For `context.invoke`, it defaults to the context's signal. */
 	signal?: AbortSignal;
 	/** Resolve to a Buffer regardless of the response's content type. */
 	raw?: boolean;
@@ -89,11 +89,11 @@ export class CoveyError extends Error {
 	readonly remoteStack: string;
 }
 
-/** Returns the context of the current call, or undefined outside a call. */
+/** Returns the context of the current call, or undefined outside a call. In a pooled connection's callback, it may be another call's. */
 export function current(): Context | undefined;
 
 /**
- * Calls another function of the same app, on behalf of the current call. `name` may carry a version or an alias, as in
+ * Calls another function of the same app, without the deadline that `context.invoke` passes on. `name` may carry a version or an alias, as in
  * "resize:3". Resolves to the parsed response if it is JSON, to a string if it is text, else to a Buffer; rejects with
  * a CoveyError if the function failed.
  */

@@ -61,7 +61,9 @@ async function invoke(name, payload, options = {}) {
 	const { body, contentType } = payload === undefined ? emptyBody : encode(payload);
 	const reply = await shared.host.invoke(context, String(name), body, {
 		contentType: options.contentType ?? contentType,
-		signal: options.signal ?? context?.signal,
+		// The async context may be that of another call, as in a pooled connection's callback.
+		signal: options.signal ?? options.context?.signal,
+		remaining: options.context?.getRemainingTimeInMillis(),
 	});
 	return options.raw ? reply.body : decodeReply(reply);
 }

@@ -9,7 +9,7 @@ const emptyBody = { body: Buffer.alloc(0), contentType: '' };
 // How much of a large object one host call transfers.
 const partSize = 5 << 20;
 
-// ask makes a host call for the current call. options holds [name, value] pairs;
+// ask makes a host call, labelled with the async context. options holds [name, value] pairs;
 // undefined values are omitted.
 async function ask(op, target, { body, contentType }, options = []) {
 	const context = shared.storage.getStore();
@@ -18,7 +18,7 @@ async function ask(op, target, { body, contentType }, options = []) {
 	if (Object.hasOwn(context ?? {}, 'platform')) {
 		reply = await context.platform(op, target, Buffer.from(body), Object.fromEntries(attributes)); // A test stub.
 	} else if (shared.host?.ask) {
-		reply = await shared.host.ask(context, op, target, body, { contentType, attributes, signal: context?.signal });
+		reply = await shared.host.ask(context, op, target, body, { contentType, attributes });
 	} else {
 		throw new Error(`${op} ${target}: there is no node; pass a platform stub to testContext`);
 	}

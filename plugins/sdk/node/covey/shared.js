@@ -9,10 +9,11 @@ const key = Symbol.for('covey.sdk.1');
 
 if (!globalThis[key]) {
 	const shared = {
-		// storage tracks the context of the current call.
+		// storage tracks the context of the current call. It is wrong in the callbacks of a pooled
+		// connection, so it only labels logs and requests, and holds the stubs of tests.
 		storage: new AsyncLocalStorage(),
 		// host is set by the runtime and undefined in a unit test:
-		//   invoke(context, name, body, { contentType, signal }) → Promise<{ body, contentType }>
+		//   invoke(context, name, body, { contentType, signal, remaining }) → Promise<{ body, contentType }>
 		//   ask(context, op, target, body, { contentType, signal, attributes }) → Promise<{ body, contentType, attributes }>,
 		//   for every other operation
 		//   write(line), which writes a log line
