@@ -1,9 +1,15 @@
 package executor
 
 import (
+	"fmt"
+
 	"github.com/covey-dev/covey/executor/network"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/netpolicy"
 )
+
+// manyConnections is half of what PostgreSQL accepts by default.
+const manyConnections = 50
 
 // Guest describes an instance to Config.Attach and Config.Host.
 type Guest struct {
@@ -57,4 +63,15 @@ func (p *pool) recheckNetwork() {
 	for _, link := range links {
 		link.Recheck()
 	}
+}
+
+// NoteConnections records for Shortages when a function without a concurrency limit has many
+// connections to one server. Web servers are made for that.
+func (e *Executor) NoteConnections(app, function string, to netpolicy.Destination, open int) {
+	if web := to.Port == 80 || to.Port == 443; web || open < manyConnections {
+		return
+	}
+	e.shortages.note("server "+app+"/"+function, errdefs.WithRemedy(
+		fmt.Errorf("function %s/%s had %d connections open to %v", app, function, open, to),
+		"if that server accepts only so many, as a database does, set maxConcurrency in covey.yaml"))
 }

@@ -24,6 +24,12 @@ func (n *Node) openGateway(context.Context) (err error) {
 	n.gateway, err = network.New(network.Config{
 		Proxy: n.proxy, ClusterPort: n.isClusterPort, Observe: n.observeConnection, Registerer: n.registry,
 		Exhausted: func(app string) { n.exec.ConnectionsExhausted(app) },
+		Connected: func(app, function string, to netpolicy.Destination, open int) {
+			f := n.cluster.View().Function(state.AppName(app), state.FunctionName(function))
+			if f != nil && f.MaxConcurrency() == 0 {
+				n.exec.NoteConnections(app, function, to, open)
+			}
+		},
 		Meter: func(app, function string, sent, received int64) {
 			n.meter.AddNetwork(app, function, sent, received, n.cfg.Clock.Now())
 		},

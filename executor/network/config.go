@@ -35,7 +35,10 @@ type Config struct {
 
 	// Exhausted, if set, is told when an app has used up its share of the node's connections.
 	// It must not block.
-	Exhausted  func(app string)
+	Exhausted func(app string)
+	// Connected, if set, is told of each TCP connection that a server has accepted, and how many the
+	// function's instances now have to that server. It must not block.
+	Connected  func(app, function string, to netpolicy.Destination, open int)
 	Registerer prometheus.Registerer
 }
 

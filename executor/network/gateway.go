@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/netpolicy"
 )
 
 // maxNodeFlows bounds the daemon's memory where descriptors are plentiful.
@@ -27,9 +30,16 @@ type Gateway struct {
 	sent, received prometheus.Counter
 	open           prometheus.Gauge
 
-	mu   sync.Mutex
-	free int            // flows that the node can still open
-	apps map[string]int // open flows
+	mu      sync.Mutex
+	free    int                    // flows that the node can still open
+	apps    map[string]int         // open flows
+	servers map[functionServer]int // open TCP connections
+}
+
+// functionServer is a function and an address that it connects to.
+type functionServer struct {
+	app, function string
+	address       netip.AddrPort
 }
 
 // buffer holds the largest packet with its netlink headers.
@@ -46,6 +56,7 @@ func New(cfg Config) (*Gateway, error) {
 	}, []string{"direction"})
 	g := &Gateway{
 		cfg: cfg, apps: map[string]int{}, buffers: sync.Pool{New: func() any { return new(buffer) }},
+		servers: map[functionServer]int{},
 		splices: make(chan struct{}, maxSplices),
 		free:    int(min(files.Cur/4, maxNodeFlows)), // half of the descriptors, at two each
 		sent:    bytes.WithLabelValues("sent"), received: bytes.WithLabelValues("received"),
@@ -95,4 +106,23 @@ func (g *Gateway) release(app string) {
 	}
 	g.free++
 	g.open.Dec()
+}
+
+// connected counts a connection for Config.Connected, until closed is called.
+func (g *Gateway) connected(o *Owner, to netpolicy.Destination) (closed func()) {
+	key := functionServer{o.App, o.Function, netip.AddrPortFrom(to.Addr, to.Port)}
+	g.mu.Lock()
+	g.servers[key]++
+	open := g.servers[key]
+	g.mu.Unlock()
+	if g.cfg.Connected != nil {
+		g.cfg.Connected(o.App, o.Function, to, open)
+	}
+	return func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if g.servers[key]--; g.servers[key] == 0 {
+			delete(g.servers, key)
+		}
+	}
 }

@@ -44,6 +44,7 @@ func TestIntegrationLink(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *testnet.Net){
 		"streams": testStreams, "failures": testFailures, "loopback": testLoopback, "names": testNames, "rebinding": testRebinding,
 		"UDP": testUDP, "limit": testLimit, "new policy": testNewPolicy, "reuse": testReuse, "proxy": testProxy, "stalls": testStalls,
+		"count": testCount,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, world) })
 	}
@@ -345,4 +346,22 @@ func FuzzPacket(f *testing.F) {
 			}
 		}
 	})
+}
+
+func testCount(t *testing.T, _ *testnet.Net) {
+	var open atomic.Int64
+	in := newInstance(t, Config{Connected: func(_, _ string, _ netpolicy.Destination, n int) { open.Store(int64(n)) }}, "internet "+private)
+	connect := func(address string, want int64) *net.TCPConn {
+		t.Helper()
+		conn := in.reaches(address, "hi")
+		if got := open.Load(); got != want {
+			t.Errorf("%d connections to %s, want %d", got, address, want)
+		}
+		return conn
+	}
+	connect(public, 1)
+	connect(private, 1)
+	check(connect(public, 2).Close())
+	testenv.Until(t, "the connection ends", func() bool { return in.open() == 2 })
+	connect(public, 2)
 }

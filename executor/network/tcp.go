@@ -81,6 +81,8 @@ func (l *Link) serveTCP(f *flow, syn packet, accepted chan *net.TCPConn) {
 		return
 	}
 	defer outer.Close()
+	closed := l.gateway.connected(l.owner.Load(), f.to)
+	defer closed()
 	l.gateway.results.WithLabelValues("ok").Inc()
 	if inner := l.handshake(f.ctx, syn, accepted); inner != nil {
 		defer inner.Close()

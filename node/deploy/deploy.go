@@ -108,6 +108,7 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 		out.Scan = d.Scanner.Scan(ctx, now, state.VersionKey{App: key.App, Function: key.Name}, cfg)
 	}
 	out.Number, out.Scan.Version, out.Warnings = result.GetVersion(), result.GetVersion(), d.runnableWarnings(cfg)
+	out.Warnings = append(out.Warnings, databaseWarnings(cfg)...)
 	if cfg.GetRuntime() == "exec" && cfg.GetMin() > 0 && !cfg.GetJob() {
 		out.Warnings = append(out.Warnings, "min keeps sandboxes ready, but the program runs only when it is called; "+
 			"run a worker as a job (job: true), from a schedule or a queue trigger")
