@@ -93,3 +93,24 @@ func TestMakeOverwritesNothing(t *testing.T) {
 		t.Error("found an unknown runtime")
 	}
 }
+
+func TestHandlersShareAnInstanceUnlessTheyAreDurable(t *testing.T) {
+	t.Parallel()
+	for name, shares := range map[string]bool{"nodejs": true, "typescript": true, "python": true, App: true, "durable": false, "durable-ts": false} {
+		tmpl, err := Find(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		dir := t.TempDir()
+		if err := tmpl.Make(dir, Function{Name: "f", App: "birds"}); err != nil {
+			t.Fatal(err)
+		}
+		_, sources, err := build.Load(dir, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := sources[0].Manifest.Concurrency; (got > 1) != shares {
+			t.Errorf("%s has a concurrency of %d", name, got)
+		}
+	}
+}
