@@ -49,6 +49,7 @@ func (p *instantInstance) Usage() sandbox.Usage        { return sandbox.Usage{} 
 func (p *instantInstance) Waiting() bool               { return false }
 func (p *instantInstance) Descriptors() int            { return 0 }
 func (p *instantInstance) Serial() bool                { return false }
+func (p *instantInstance) MaxWorkers() int             { return 0 }
 func (p *instantInstance) Workers() int                { return 0 }
 func (p *instantInstance) Expect(int64)                {}
 func (p *instantInstance) DivideWeight(int)            {}

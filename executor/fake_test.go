@@ -206,6 +206,8 @@ func (p fakePlane) Wait()        {}
 func (p fakePlane) Serial() bool { return p.l.serial }
 func (p fakePlane) Workers() int { return p.l.workers }
 
+func (p fakePlane) MaxWorkers() int { return 0 }
+
 func (p fakePlane) Claim(context.Context, time.Time) (*plugins.Worker, error) { return nil, nil }
 
 func (p fakePlane) Ping(ctx context.Context) error { return p.l.ping(ctx) }

@@ -53,6 +53,7 @@ type plane interface {
 	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error)
 	Ping(ctx context.Context) error
 	Workers() int
+	MaxWorkers() int
 	Serial() bool
 	Claim(ctx context.Context, deadline time.Time) (*plugins.Worker, error)
 	Done() <-chan struct{}

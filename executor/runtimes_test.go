@@ -33,7 +33,7 @@ func TestIntegrationRuntimesConformance(t *testing.T) {
 		name, code string
 		hostedRuntime
 	}{
-		{"python", "../plugins/runtime/python/testdata/conformance", hostedRuntime{Runtime: have["python"]}},
+		{"python", "../plugins/runtime/python/testdata/conformance", hostedRuntime{Runtime: have["python"], memory: 512 << 20}},
 		{"python coroutines", "../plugins/runtime/python/testdata/conformance", hostedRuntime{Runtime: have["python"], handler: "coroutine.handler"}},
 		{"nodejs modules", "../plugins/runtime/nodejs/testdata/conformance/esm", hostedRuntime{Runtime: have["nodejs"]}},
 		{"nodejs CommonJS", "../plugins/runtime/nodejs/testdata/conformance/cjs", hostedRuntime{Runtime: have["nodejs"]}},

@@ -218,6 +218,9 @@ func (p *pool) markReady(in *instance) {
 	}
 	in.state, in.readyAt, in.lastUsed = StateReady, now, now
 	in.concurrency, in.forks = p.normalConcurrency(), base.workers > 0
+	if most := in.plane.MaxWorkers(); most > 0 {
+		in.concurrency = min(in.concurrency, most)
+	}
 	p.forks = in.forks
 	in.footprint, in.seen = footprint{limit: in.spec.Memory, base: base, last: base}, base
 	if p.ready.Add(1) == 1 {

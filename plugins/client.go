@@ -141,6 +141,9 @@ func (c *Client) Ready(ctx context.Context) error {
 // Serial is [Conn.Serial].
 func (c *Client) Serial() bool { return c.runner.frames.Serial() }
 
+// MaxWorkers is [Conn.MaxWorkers].
+func (c *Client) MaxWorkers() int { return c.runner.frames.MaxWorkers() }
+
 // Workers is [Conn.Workers].
 func (c *Client) Workers() int { return c.runner.frames.Workers() }
 

@@ -138,7 +138,12 @@ func (c *Conn) control(h frame.Header, payload []byte) error {
 			return fmt.Errorf("%w: READY out of order", frame.ErrProtocol)
 		}
 		if setup := c.setup.Load(); h.Flags&frame.FlagBulk != 0 && setup != nil && setup.Concurrency > 1 {
-			c.workers.Store(newWorkerPool(c, setup))
+			body := frame.NewDecoder(payload[h.Head:])
+			capacity := min(body.Uint(), uint64(setup.Concurrency))
+			if body.Err() != nil || capacity == 0 {
+				return fmt.Errorf("%w: READY allows no workers", frame.ErrProtocol)
+			}
+			c.workers.Store(newWorkerPool(c, setup, int(capacity)))
 		}
 		c.serial.Store(h.Flags&frame.FlagSerial != 0)
 		close(c.ready)
@@ -352,6 +357,15 @@ func (c *Conn) Draining() bool {
 func (c *Conn) Workers() int {
 	if workers := c.workers.Load(); workers != nil {
 		return int(workers.most.Load())
+	}
+	return 0
+}
+
+// MaxWorkers returns how many workers the instance has memory for, at most its concurrency, or 0
+// if it runs its calls itself. Further calls wait for a worker, so they are better sent elsewhere.
+func (c *Conn) MaxWorkers() int {
+	if workers := c.workers.Load(); workers != nil {
+		return workers.limit
 	}
 	return 0
 }

@@ -20,7 +20,7 @@ const (
 	WorkerGrace = time.Second
 	// workerIdleTTL is how long an instance keeps idle workers besides its last.
 	workerIdleTTL = 15 * time.Second
-	// workerStartTimeout bounds the start of a worker, which may have to load the function.
+	// workerStartTimeout bounds the start of a worker, which loads the function.
 	workerStartTimeout = 5 * time.Minute
 	// maxStartingWorkers lets calls reuse the first new workers before more are started.
 	maxStartingWorkers = 4
@@ -32,6 +32,7 @@ const (
 type workerPool struct {
 	main  *Conn
 	setup Setup
+	limit int          // of ready and starting workers together
 	most  atomic.Int32 // most workers that were ready at once
 	wg    sync.WaitGroup
 	// passing keeps the sockets in the order of their numbers. It is acquired before mu.
@@ -61,8 +62,8 @@ type workerGrant struct {
 	err    error
 }
 
-func newWorkerPool(main *Conn, setup *Setup) *workerPool {
-	p := &workerPool{main: main, setup: *setup, all: map[uint64]*Worker{}}
+func newWorkerPool(main *Conn, setup *Setup, limit int) *workerPool {
+	p := &workerPool{main: main, setup: *setup, limit: limit, all: map[uint64]*Worker{}}
 	p.setup.Concurrency, p.setup.Env = 1, nil // a worker inherits its environment
 	return p
 }
@@ -279,7 +280,7 @@ func (p *workerPool) growLocked() {
 	if p.closed && p.ready+p.starting == 0 {
 		p.refuseLocked(&RefusedError{Code: frame.RefusedDraining, Message: "not accepting new calls"})
 	}
-	for !p.closed && p.starting < min(len(p.waiting), maxStartingWorkers) {
+	for !p.closed && p.starting < min(len(p.waiting), maxStartingWorkers, p.limit-p.ready) {
 		p.starting++
 		p.wg.Go(p.run)
 	}

@@ -114,7 +114,7 @@ def handler(event, context):
     return {"Answer": answer, "Draws": [random.random(), numpy.random.random()]}
 `
 
-const drawsInForks = `
+const drawsAtImportTime = `
 import random, time, numpy
 generator = numpy.random.default_rng()
 numpy.random.random()
@@ -134,7 +134,7 @@ func TestIntegrationPythonWorkersKeepApart(t *testing.T) {
 	db.restart()
 	sql("SELECT")
 	c := newCluster(t, 1)
-	code := folder(t, "queries.py", queriesAtImportTime, "draws.py", drawsInForks)
+	code := folder(t, "queries.py", queriesAtImportTime, "draws.py", drawsAtImportTime)
 	shell(t, `cp -r "$1"/* "$2"`, packages, code)
 	operator{t, c.nodes[0].dir}.do(approveLoopback)
 	for _, module := range []string{"queries", "draws"} {

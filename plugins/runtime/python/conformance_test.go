@@ -69,7 +69,7 @@ func target(t *testing.T, folder, handler string) plugintest.Target {
 	}
 	return plugintest.ProcessTarget(plugintest.Process{
 		Command: python.Command(interpreter, install(t)),
-		// In a shared /tmp, another test's new folder looks like the module's, and workers then share no memory.
+		// The workers of the concurrent calls meet there.
 		Env:   []string{"TMPDIR=" + t.TempDir()},
 		Setup: &plugins.Setup{Code: code, Handler: handler, Env: frame.Attributes{{Name: "TZ", Value: "UTC"}}},
 	})

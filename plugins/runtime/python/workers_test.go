@@ -40,16 +40,7 @@ func shared(s *plugins.Setup) { s.Concurrency = 8 }
 func TestIntegrationWorkersShareNothingThatTheyMustNot(t *testing.T) {
 	t.Parallel()
 	const calls = 4
-	for module, c := range map[string]struct {
-		loads int
-		log   string
-	}{
-		"forked":    {loads: 1},
-		"connected": {calls, "left a socket open"},
-		"threaded":  {calls, "left a thread running"},
-		"scratch":   {calls, "left the folder"},
-		"parent":    {calls, "left a child process running"},
-	} {
+	for _, module := range []string{"forked", "connected", "threaded", "scratch", "parent"} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()
 			f, folder := load(t, module+".handler", nil, shared), t.TempDir()
@@ -71,13 +62,13 @@ func TestIntegrationWorkersShareNothingThatTheyMustNot(t *testing.T) {
 					values[v] = true
 				}
 			}
-			if len(values) != calls*len(reports[0].Own) || len(loaders) != c.loads {
+			if len(values) != calls*len(reports[0].Own) || len(loaders) != calls {
 				t.Errorf("the workers report %+v", reports)
 			}
 			f.drain()
 			code, out := f.ended()
-			if all := out + f.stderr.String(); code != 0 || !strings.Contains(all, c.log) {
-				t.Errorf("exit status %d, output %q", code, all)
+			if code != 0 {
+				t.Errorf("exit status %d, output %q", code, out)
 			}
 			for i := range calls {
 				if want := fmt.Sprintln("flushed", fmt.Sprint("call-", i)); !strings.Contains(out, want) {
@@ -99,7 +90,7 @@ func TestIntegrationDeadWorkerFailsOnlyItsCall(t *testing.T) {
 		f, folder := load(t, module+".handler", nil, shared), t.TempDir()
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if _, err := f.meet("neighbour", folder, 3, "", time.Now().Add(waitTimeout)); err != nil {
+			if _, err := f.meet("neighbour", folder, 4, "", time.Now().Add(waitTimeout)); err != nil {
 				t.Errorf("the neighbour got %v", err)
 			}
 		})
@@ -111,6 +102,10 @@ func TestIntegrationDeadWorkerFailsOnlyItsCall(t *testing.T) {
 		if exit, ok := errors.AsType[*plugins.WorkerExitError](err); !ok || exit.Signal != syscall.SIGABRT {
 			t.Errorf("the call that crashed got %v", err)
 		}
+		// This worker runs the module's exit handlers, which must not remove the neighbour's file.
+		if _, err := f.meet("exit", folder, 0, "exit", time.Time{}); !errors.As(err, new(*plugins.WorkerExitError)) {
+			t.Errorf("the call that exited got %v", err)
+		}
 		if _, err := f.meet("hang", folder, 0, "hang", time.Now().Add(300*time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the call that hung got %v", err)
 		}
@@ -119,4 +114,35 @@ func TestIntegrationDeadWorkerFailsOnlyItsCall(t *testing.T) {
 		}
 		wg.Wait()
 	}
+}
+
+func TestIntegrationWorkersFitTheMemory(t *testing.T) {
+	t.Parallel()
+	f, folder := load(t, "heavy.handler", nil, func(s *plugins.Setup) { s.Concurrency, s.Memory = 8, 128<<20 }), t.TempDir()
+	var wg sync.WaitGroup
+	for i := range 8 {
+		wg.Go(func() {
+			if _, err := f.meet(fmt.Sprint("call-", i), folder, 2, "", time.Now().Add(waitTimeout)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	f.drain()
+	if _, out := f.ended(); f.conn.MaxWorkers() != 2 || strings.Count(out, "flushed") != 2 {
+		t.Errorf("%d workers are allowed, want 2; the output is %q", f.conn.MaxWorkers(), out)
+	}
+}
+
+func TestIntegrationTaskDoesNotImposeItsCreatorsDeadline(t *testing.T) {
+	t.Parallel()
+	hasDeadline := func(_ context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
+		return &plugins.HostReply{Body: fmt.Append(nil, call.Remaining > 0)}, nil
+	}
+	f := load(t, "batcher.handler", hasDeadline, shared)
+	want(t, f.must("{}"), "task false, handler true")
+
+	f = load(t, "batcher.handler", hasDeadline, nil)
+	want(t, f.must("{}"), "task true, handler true")
+	want(t, f.must("{}"), "task false, handler true")
 }

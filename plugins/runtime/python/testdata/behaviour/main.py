@@ -17,7 +17,6 @@ import nesting
 atexit.register(lambda: print("the nest is empty"))
 closed = []
 produced = 0
-stream = mmap.mmap(-1, 2)  # Chunks that endless has produced in any worker, and whether it was closed.
 
 
 def describe(event, context):
@@ -59,8 +58,16 @@ def objects(event, context):
     yield b"bytes"
 
 
+def stream_state():
+    """Return two bytes that all workers share: the chunks that endless has produced, and whether it was closed."""
+    with open(os.path.join(os.environ["TMPDIR"], "..", "stream"), "a+b") as file:
+        file.truncate(2)
+        return mmap.mmap(file.fileno(), 2)
+
+
 def endless(event, context):
     """Stream until cancelled."""
+    stream = stream_state()
     try:
         while True:
             stream[0] += 1
@@ -83,6 +90,7 @@ async def endless_async(event, context):
 
 
 def endless_or_state(event, context):
+    stream = stream_state()
     return {"produced": stream[0], "closed": ["sync"] * stream[1]} if event == "state" else endless(event, context)
 
 

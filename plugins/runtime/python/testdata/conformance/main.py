@@ -2,7 +2,6 @@
 
 import hashlib
 import logging
-import mmap
 import os
 import sys
 import threading
@@ -20,7 +19,6 @@ if mode == "exit":
 
 lock = threading.Lock()
 cancelled = 0
-arrived = mmap.mmap(-1, 1 << 16)  # A byte for each worker process.
 
 
 def handler(event, context):
@@ -79,8 +77,9 @@ def stream(event, context):
 
 def meet(event, context):
     n = event["n"]
-    arrived[os.getpid() % len(arrived)] = 1
-    while arrived[:].count(1) < n:
+    arrived = os.path.join(os.environ["TMPDIR"], "..", "arrived")  # beside the workers' own folders
+    os.makedirs(os.path.join(arrived, str(os.getpid())), exist_ok=True)
+    while len(os.listdir(arrived)) < n:
         time.sleep(0.05)
     return {"n": n}
 

@@ -94,6 +94,8 @@ class Tasks:
         # Set this inside the task: a task cancelled before it starts would never
         # respond.
         call.on_cancel = lambda: self._cancel(task)
+        if instance.setup.concurrency > 1:
+            call.task = task
         _current.set(context)
         try:
             if context._is_cancelled:
@@ -105,7 +107,7 @@ class Tasks:
             instance.exit(exc)
         except BaseException as exc:
             frame = call.failed(exc)
-        call.on_cancel = None
+        call.on_cancel = call.task = None
         for stream in self._streams:
             stream.end_line(context)
         instance.finish(call, frame)

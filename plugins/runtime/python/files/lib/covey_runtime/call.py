@@ -75,7 +75,7 @@ def event(context, raw=False):
 class Call:
     """A call in flight. Only the thread running the handler sends its frames."""
 
-    __slots__ = ("instance", "conn", "id", "context", "assembly", "stream", "on_cancel", "host_calls")
+    __slots__ = ("instance", "conn", "id", "context", "assembly", "stream", "on_cancel", "host_calls", "task")
 
     def __init__(self, instance, conn, id_, context):
         self.instance = instance
@@ -87,6 +87,23 @@ class Call:
         self.stream = None
         self.on_cancel = None
         self.host_calls = None
+        self.task = None  # set if the call shares an event loop
+
+    def is_current(self):
+        """Return whether the running code, which has this call's context, works for this call alone.
+
+        A task keeps the context of the call that created it, even while it serves other calls.
+        """
+        if self.conn.calls.get(self.id) is not self:
+            return False
+        if self.task is None:
+            return True
+        import asyncio
+
+        try:
+            return asyncio.current_task() is self.task
+        except RuntimeError:  # a thread without a loop
+            return False
 
     def cancel(self):
         """Cancel the call. Runs on the reading thread."""

@@ -11,12 +11,19 @@ from . import failure, wire
 class HostCall:
     """A pending host call. The first outcome wins."""
 
-    def __init__(self, notify):
+    def __init__(self, notify, context):
+        call = None if context is None else context._running
+        self.call = call if call is not None and call.is_current() else None
+        """The call whose deadline and cancellation apply, if any."""
         self.assembly = None
         self.head = b""
         self._notify = notify
         self._outcome = None
         self._open = allocate_lock()  # acquired by the first outcome
+
+    def remaining(self):
+        """Return the seconds until the deadline, or None if there is none."""
+        return None if self.call is None else self.call.context.remaining()
 
     def respond(self, type_, head, body):
         """Complete the call with the node's reply."""
@@ -73,17 +80,17 @@ class Node:
         """Make a host call and block until it completes."""
         done = allocate_lock()
         done.acquire()
-        host_call = HostCall(done.release)
+        host_call = HostCall(done.release, context)
         instance = self._watch()
         try:
             id_ = self._open(host_call, op, target, body, content_type, context, options)
             try:
-                remaining = None if context is None else context.remaining()
+                remaining = host_call.remaining()
                 if not done.acquire(timeout=-1 if remaining is None else remaining):
                     host_call.fail(Cancelled("deadline exceeded"))
                 return host_call.result()
             finally:
-                self._close(host_call, id_, context)
+                self._close(host_call, id_)
         finally:
             instance.watch(False)
 
@@ -99,7 +106,7 @@ class Node:
                 done.set_result(None)
 
         thread = get_ident()
-        host_call = HostCall(lambda: end() if get_ident() == thread else loop.call_soon_threadsafe(end))
+        host_call = HostCall(lambda: end() if get_ident() == thread else loop.call_soon_threadsafe(end), context)
         instance = self._instance
         # The instance's loop reads replies itself. Other loops need the watcher.
         needs_watcher = loop is not instance.loop
@@ -108,21 +115,19 @@ class Node:
         try:
             id_ = self._open(host_call, op, target, body, content_type, context, options)
             try:
-                await asyncio.wait_for(done, None if context is None else context.remaining())
+                await asyncio.wait_for(done, host_call.remaining())
                 return host_call.result()
             except asyncio.TimeoutError:
                 raise Cancelled("deadline exceeded") from None
             finally:
-                self._close(host_call, id_, context)
+                self._close(host_call, id_)
         finally:
             if needs_watcher:
                 instance.watch(False)
 
     def _open(self, host_call, op, target, body, content_type, context, options):
         instance = self._instance
-        request_id, remaining, call = "", None, None
-        if context is not None:
-            request_id, remaining, call = context.request_id, context.remaining(), context._running
+        request_id, call = "" if context is None else context.request_id, host_call.call
         if call is not None:
             if call.host_calls is None:
                 call.host_calls = set()
@@ -133,7 +138,7 @@ class Node:
         id_ = instance.add_host_call(host_call)
         if context is not None and context.trace:
             options = [*options, ("covey-trace", context.trace)]
-        head = wire.host_request(request_id, op, target, content_type, remaining, options)
+        head = wire.host_request(request_id, op, target, content_type, host_call.remaining(), options)
         try:
             instance.first.send(wire.HOSTCALL, 0, id_, head, body)
         except OSError as err:
@@ -141,10 +146,9 @@ class Node:
             raise Error("NodeGone", str(err), platform=True) from err
         return id_
 
-    def _close(self, host_call, id_, context):
-        call = None if context is None else context._running
-        if call is not None:
-            call.host_calls.discard(host_call)
+    def _close(self, host_call, id_):
+        if host_call.call is not None:
+            host_call.call.host_calls.discard(host_call)
         if self._instance.host_calls.pop(id_, None) is not None:
             try:
                 self._instance.first.send(wire.CANCEL, 0, id_)

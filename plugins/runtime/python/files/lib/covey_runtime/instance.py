@@ -66,8 +66,7 @@ class Instance:
         self._epoll.register(self.first.fd, select.EPOLLIN)
         self._watch_epoll = select.epoll()
         self._watch_epoll.register(self._epoll.fileno(), 0)
-        self.watcher = False
-        """Whether the watcher thread exists. It starts late, so that the process can fork."""
+        self._has_watcher = False  # The thread starts late, so that the process can fork.
 
     def greet(self):
         """Send HELLO. A worker has its connection to itself, and so needs no bulk connections."""
@@ -189,9 +188,9 @@ class Instance:
             self.check_drained()
 
     def _start_watcher(self):
-        if not self.watcher:
+        if not self._has_watcher:
             start_new_thread(self._watch, ())
-            self.watcher = True
+            self._has_watcher = True
 
     def _watch(self):
         """Read while the main thread is busy."""

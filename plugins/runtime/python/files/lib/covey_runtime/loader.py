@@ -118,7 +118,7 @@ def is_async(handler):
 def import_loop():
     """Return the event loop that the function may have bound clients to while it was imported."""
     policy = getattr(sys.modules.get("asyncio.events"), "_event_loop_policy", None)
-    # get_event_loop would create a loop, whose descriptors would rule out forking.
+    # get_event_loop would create a loop.
     return getattr(getattr(policy, "_local", None), "_loop", None)
 
 

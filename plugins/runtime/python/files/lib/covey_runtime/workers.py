@@ -1,19 +1,19 @@
 """Runs the calls of a plain function in worker processes, one call at a time in each.
 
-Workers are forked from a supervisor, which never runs a call. The node talks to each directly;
-see "Workers" in plugins/frame/DESIGN.md.
+Each worker loads the function for itself. A fork of a loaded module would share its connections,
+files and exit handlers, and repeat its IDs. So workers are forked from a supervisor that has run
+none of the function's code. The node talks to each directly; see "Workers" in plugins/frame/DESIGN.md.
 
-Whether forking is safe is known only after the module has run, so the process forks before that:
-
-- Usually the child loads the module and becomes the supervisor, or runs an async function itself.
-  The parent only passes on its exit status.
-- If loading has left something behind that forks must not share, the child becomes the first worker.
-  The parent is then the supervisor, and each further worker loads the module for itself.
+Only loading shows whether a function is async. If it is, the first child runs all calls itself, and
+the parent just passes on its exit status.
 """
 
 import gc
+import importlib
+import json
 import mmap
 import os
+import resource
 import select
 import signal
 import socket
@@ -22,13 +22,15 @@ import time
 
 import covey
 
-from . import forking, loader, wire
+from . import loader, wire
 from .host import Node
 from .instance import Instance, flush
 from .output import SLOT, Capture
 
 # The sandbox allows 1,024 processes and threads, and a worker takes two.
 MAX_WORKERS = 500
+# The bytes that a worker needs besides its module, including those of the kernel.
+_EMPTY_WORKER = 2800 << 10
 
 
 def serve(instance, began):
@@ -40,32 +42,51 @@ def serve(instance, began):
     pid = os.fork()
     if pid:
         child.close()
-        if not parent.recv(1):
+        with parent.makefile("rb") as file:
+            report = file.readline()
+        if not report:
             capture.close()
             _exit_like(os.waitpid(pid, 0)[1])
-        Supervisor(instance, slots, Instance.load, first=(pid, parent, capture)).serve()
+        size, modules = json.loads(report)
+        Supervisor(instance, slots, modules, (pid, parent, capture)).serve(_capacity(instance.setup.memory, size))
         return
     parent.close()
-    before = forking.open_files(), forking.scratch_folders()
+    before = _private_memory()
     handler = instance.load()
-    is_async = loader.is_async(handler)
-    hazard = None if is_async else forking.hazard(*before, 1 + instance.watcher)
-    if hazard is not None:
-        covey._log.write_line(20, f"loading the module left {hazard}, so each worker process loads the module for itself")
-        _become_first_worker(instance, child, capture, handler)
-    child.close()
-    capture.close()
-    if is_async:
+    if loader.is_async(handler):
+        child.close()
+        capture.close()
         instance.start(handler, began)
-        return
-    seeds = forking.generators()
+    else:
+        report = max(_private_memory() - before, 0), _standard_modules()
+        _become_first_worker(instance, child, capture, handler, report)
 
-    def inherit(_):
-        for seed in seeds:
-            seed()
-        return handler
 
-    Supervisor(instance, slots + [capture.slot], inherit).serve()
+def _private_memory():
+    """Return the bytes that this process uses, without mapped files."""
+    try:
+        with open("/proc/self/statm", "rb") as file:
+            _, resident, shared, *_ = map(int, file.read().split())
+    except OSError:  # Without /proc, count the files too.
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss << 10
+    return (resident - shared) * mmap.PAGESIZE
+
+
+def _capacity(memory, module_size):
+    """Return how many workers fit into an instance, and leave a quarter of its memory to their calls."""
+    if not memory:
+        return MAX_WORKERS
+    return min(max(memory * 3 // 4 // (_EMPTY_WORKER + module_size), 1), MAX_WORKERS)
+
+
+def _standard_modules():
+    """Return the names of the loaded modules that belong to the standard library."""
+    library, names = os.path.dirname(os.__file__), []
+    for name, module in sys.modules.copy().items():
+        if type(module) is type(os):  # Looking into a lazy module would load it.
+            if str(vars(module).get("__file__")).startswith(f"{library}/{name.partition('.')[0]}"):
+                names.append(name)
+    return names
 
 
 def _exit_like(status):
@@ -76,12 +97,12 @@ def _exit_like(status):
     os._exit(os.WEXITSTATUS(status))
 
 
-def _become_first_worker(instance, supervisor, capture, handler):
+def _become_first_worker(instance, supervisor, capture, handler, report):
     """Leave the main connection to the parent, and serve the first socket that it passes on."""
 
     def connect():
         flush()
-        supervisor.send(b"W")
+        supervisor.sendall(json.dumps(report).encode() + b"\n")
         fds = socket.recv_fds(supervisor, 1, 1)[1]
         if not fds:
             instance.shut_down(0)
@@ -119,11 +140,11 @@ def _tmp(pid):
 class Supervisor:
     """Starts, kills and reaps workers, and forwards their output."""
 
-    def __init__(self, instance, slots, load, first=None):
-        """load returns the handler in a new worker. first is a process that waits to become one."""
+    def __init__(self, instance, slots, modules, first):
+        """modules are the standard ones that the function imports. first waits to become a worker."""
         self._instance = instance
         self._slots = slots
-        self._load = load
+        self._modules = modules
         self._first = first
         self._workers = {}  # (number, socket, Capture) by pid
         self._passed = 0  # sockets that the node has sent
@@ -134,14 +155,12 @@ class Supervisor:
         self._old_wakeup = signal.set_wakeup_fd(self._wakeup[1], warn_on_full_buffer=False)
         self._old_handler = signal.signal(signal.SIGCHLD, lambda *_: None) or signal.SIG_DFL
 
-    def serve(self):
+    def serve(self, capacity):
         """Supervise until the node has drained the instance and every worker has exited."""
         conn = self._instance.first
         self._on(conn.fd, select.EPOLLIN, self._read)
         self._on(self._wakeup[0], select.EPOLLIN, self._reap)
-        flush()  # Each worker would repeat buffered output.
-        gc.freeze()  # A collection would copy every page that it visits.
-        conn.send(wire.READY, wire.BULK, 0)
+        conn.send(wire.READY, wire.BULK, 0, b"", wire.uint(capacity))
         while self._workers or not self._draining:
             for fd, _ in self._epoll.poll():
                 if fd in self._handlers:
@@ -196,7 +215,22 @@ class Supervisor:
             socket.send_fds(sock, [b"S"], [fd])
         return pid, capture
 
+    def _preload(self):
+        """Import the standard modules once for all further workers. They are made to be forked."""
+        path = sys.path
+        sys.path = [d for d in path if d.startswith(os.path.dirname(os.__file__))]  # none of the function's code
+        for name in self._modules:
+            try:
+                importlib.import_module(name)
+            except Exception:  # Each worker will try for itself.
+                pass
+        sys.path, self._modules = path, ()
+        flush()  # Each worker would repeat buffered output.
+        gc.freeze()  # A collection would copy every page that it visits.
+
     def _fork(self, fd):
+        if self._modules:
+            self._preload()
         if not self._slots:
             raise OSError(f"an instance may have {MAX_WORKERS}")
         capture = Capture(self._slots[-1])
@@ -226,7 +260,7 @@ class Supervisor:
             os.close(other)
         worker = _connect(fd, capture, instance.setup)
         covey._host._node = Node(worker)
-        worker.run(lambda: worker.start(self._load(worker), began))
+        worker.run(lambda: worker.start(worker.load(), began))
 
     def _reap(self):
         os.read(self._wakeup[0], 4096)
@@ -235,7 +269,7 @@ class Supervisor:
             if not pid:
                 return
             if pid not in self._workers:
-                continue  # The module has started it.
+                continue  # an orphan, or a first child that never became a worker
             number, fd, capture = self._workers.pop(pid)
             _kill(-pid)  # what the worker has left running
             for index, reader in enumerate(capture.readers):
