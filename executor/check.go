@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
 )
 
-// Check starts one instance of a version that is about to be deployed, and stops it again.
+// errKeyTaken means that another deploy has the key of a provisional version.
+var errKeyTaken = errors.New("another deploy has the version's number")
+
+// Check ensures that a version which is about to go live has an instance, which goes on to serve it.
 // It returns a *StartError if the instance fails to start. If the node's memory is in use,
 // Check waits its turn for about memoryWait.
 func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duration) error {
@@ -42,41 +43,116 @@ func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duratio
 }
 
 func (e *Executor) checkOnce(ctx context.Context, spec Spec, memoryWait time.Duration) error {
-	spec.check, spec.Min, spec.Max, spec.Queue = e.serial.Add(1), 0, 1, 1
-	spec.StopTimeout = min(spec.StopTimeout, drainGrace) // it has accepted no work, and the deploy waits
+	spec.trial, spec.Queue = true, max(spec.Queue, 1)
 	for {
-		p, err := e.pool(&spec)
-		if err != nil {
+		p, err := e.pool(new(spec))
+		if errors.Is(err, errKeyTaken) {
+			spec = spec.successor()
+			continue
+		} else if err != nil {
 			return err
 		}
-		call := &plugins.Call{Wait: memoryWait > 0}
-		if call.Wait {
-			call.Deadline = time.Now().Add(memoryWait + LongestStart(p.startTimeout(&spec)))
+		if err := p.check(ctx, memoryWait); !errors.Is(err, errPoolGone) {
+			return err
 		}
-		g, err := p.acquire(ctx, call)
-		if err == nil {
-			p.release(g.slot, time.Now(), 0)
-		}
-		p.endCheck()
 		e.dropPools([]*pool{p})
-		if call.Wait && errors.Is(err, context.DeadlineExceeded) {
-			return e.noMemory(spec.Memory)
-		} else if !errors.Is(err, errPoolGone) {
-			return err
-		}
 	}
 }
 
-// endCheck closes the pool of a check and waits until its instance is gone.
-func (p *pool) endCheck() {
+// successor returns the spec under the next number, which the later of two deploys will get.
+func (s Spec) successor() Spec {
+	s.Version++
+	if s.Source != nil {
+		s.Source = new(*s.Source)
+		s.Source.Key.Number++
+	}
+	return s
+}
+
+// check waits for an instance as a call would. A provisional pool does not survive a failure.
+func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
+	p.requestWarm(0)
+	if p.ready.Load() > 0 {
+		return nil
+	}
+	spec, call := p.spec.Load(), &plugins.Call{Wait: memoryWait > 0}
+	if call.Wait {
+		call.Deadline = time.Now().Add(memoryWait + LongestStart(p.startTimeout(spec)))
+	}
+	g, err := p.acquire(ctx, call)
 	p.mu.Lock()
-	p.closed = errPoolGone
-	all := slices.Collect(maps.Keys(p.all))
-	for _, in := range all {
-		p.stopLocked(in, stopGraceful, "the start check is over")
+	if err == nil {
+		g.slot.in.calls-- // it has run none
+	} else if p.spec.Load().Provisional {
+		p.discardLocked()
 	}
 	p.mu.Unlock()
-	for _, in := range all {
-		<-in.dead
+	if call.Wait && errors.Is(err, context.DeadlineExceeded) {
+		return p.e.noMemory(spec.Memory)
+	} else if err != nil {
+		return err
+	}
+	p.requestWarm(0) // the start may have outlasted the first request
+	p.release(g.slot, time.Now(), 0)
+	return nil
+}
+
+// provisionalPool is [Executor.pool] where spec, or the pool that has its key, is provisional.
+func (e *Executor) provisionalPool(p *pool, spec *Spec) (*pool, error) {
+	p.mu.Lock()
+	old := p.spec.Load()
+	same, committed := old.Nonce == spec.Nonce, old.Provisional && !spec.Provisional
+	if committed && !same {
+		p.discardLocked()
+	}
+	gone := errors.Is(p.closed, errPoolGone)
+	if committed && !gone {
+		p.commitLocked(spec)
+	}
+	p.mu.Unlock()
+	switch {
+	case gone:
+		e.dropPools([]*pool{p})
+		return e.pool(spec)
+	case committed:
+		e.mu.Lock()
+		p.created = e.cfg.Created(p.key)
+		e.mu.Unlock()
+		e.notify()
+	case spec.Provisional && !same:
+		return nil, errKeyTaken
+	}
+	return p, nil
+}
+
+// commitLocked opens a provisional pool to calls.
+func (p *pool) commitLocked(spec *Spec) {
+	for in := range p.all {
+		in.log.Commit()
+	}
+	if spec.Live {
+		p.warmRequest = warmRequest{}
+	}
+	p.spec.Store(spec)
+}
+
+// discardIfAbandonedLocked ends a provisional pool whose deploy was not committed in time.
+func (p *pool) discardIfAbandonedLocked(now time.Time) {
+	checking := p.queue.n > 0 || p.inFlight.Load() > 0
+	expired := !p.warmRequest.until.IsZero() && !p.warmRequest.active(now)
+	if p.spec.Load().Provisional && expired && !checking {
+		p.discardLocked()
+	}
+}
+
+// discardLocked closes a provisional pool and stops its instances.
+func (p *pool) discardLocked() {
+	if p.closed != nil {
+		return
+	}
+	p.closed = errPoolGone
+	p.refuseLocked(0, errPoolGone)
+	for in := range p.all {
+		p.stopLocked(in, stopGraceful, "its version was not deployed here")
 	}
 }

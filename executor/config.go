@@ -146,8 +146,6 @@ func (c *Config) Validate() error {
 type Key struct {
 	App, Function string
 	Version       uint64
-	// check keeps the pool of each start check apart from the one that serves calls.
-	check uint64
 }
 
 // String returns the key as "app/function:version".
@@ -182,7 +180,8 @@ type Spec struct {
 	Scratch int64
 	// Timeout bounds one call from its start in an instance to its last byte.
 	Timeout time.Duration
-	// IdleTTL is how long an idle instance is kept.
+	// IdleTTL is how long an idle instance is kept. 0 means ten minutes, after which the last
+	// instance of a live version may stay until its memory is needed.
 	IdleTTL time.Duration
 	// StartTimeout bounds the idle time from exec to READY, including the function's
 	// initialisation; 0 means Config.StartTimeout. See LongestStart.
@@ -194,8 +193,15 @@ type Spec struct {
 	Health, HealthHost string
 	// Sessions means that clients depend on the memory of particular instances.
 	Sessions bool
-	// Replaced stops idle instances at once, so that the old code's timers stop too. It can change.
-	Replaced bool
+	// Live means that an alias or a trigger leads to the version, and Replaced that a deploy or a
+	// rollback has passed over it. Both can change.
+	Live, Replaced bool
+	// Provisional means that the version is not committed, so another may still take its Key. Its
+	// instances get no calls until a spec with the same Key and Nonce is not provisional.
+	Provisional bool
+	Nonce       uint64
+	// trial is set for the instance that Check starts.
+	trial bool
 
 	// Concurrency is the number of concurrent calls per instance. With 0, it follows the
 	// memory and CPU time that calls use, or is 1 if the instance asks for that.
@@ -233,8 +239,8 @@ func (s *Spec) Validate() error {
 	if s.Memory <= 0 {
 		bad("Memory is %d, want bytes above 0", s.Memory)
 	}
-	if s.Timeout <= 0 || s.IdleTTL <= 0 {
-		bad("Timeout %v and IdleTTL %v must be above 0", s.Timeout, s.IdleTTL)
+	if s.Timeout <= 0 || s.IdleTTL < 0 {
+		bad("Timeout %v must be above 0, and IdleTTL %v must not be negative", s.Timeout, s.IdleTTL)
 	}
 	if s.StartTimeout < 0 || s.Concurrency < 0 || s.Queue < 0 || s.Max < 0 || s.Min < 0 {
 		bad("StartTimeout, Concurrency, Queue, Max and Min must not be negative")

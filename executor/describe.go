@@ -75,7 +75,7 @@ func (e *Executor) Failing() []Failure {
 	now := time.Now()
 	for _, p := range *e.pools.Load() {
 		p.mu.Lock()
-		if b := &p.failing; b.failures > 0 && p.key.check == 0 {
+		if b := &p.failing; b.failures > 0 && !p.spec.Load().Provisional {
 			f := Failure{Key: p.key, Failures: b.failures, Reason: b.reason}
 			if b.active(now) {
 				f.Until = b.until.Round(0)

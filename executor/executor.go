@@ -66,6 +66,7 @@ type Executor struct {
 
 	memory     *memoryBudget
 	limitMu    sync.Mutex // orders the changes to the machine's total limit
+	keeper     keeper
 	shortages  shortages
 	cpuShares  cpuShares
 	startSlots startLimiter // limits concurrent starts
@@ -253,7 +254,9 @@ func (e *Executor) pool(spec *Spec) (*pool, error) {
 			return nil, err
 		}
 	}
-	if p.spec.Load() != spec {
+	if old := p.spec.Load(); old.Provisional || spec.Provisional {
+		return e.provisionalPool(p, spec)
+	} else if old != spec {
 		p.adopt(spec)
 	}
 	return p, nil
@@ -360,7 +363,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 		p.ensureMin()
 	}
 	for key, p := range *e.pools.Load() {
-		if !wanted[key] {
+		if !wanted[key] && !p.spec.Load().Provisional {
 			p.retire()
 		}
 	}

@@ -1,10 +1,12 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
+	"github.com/covey-dev/covey/plugins"
 )
 
 const (
@@ -71,6 +73,7 @@ func (e *Executor) maintainOnce() {
 	}
 	e.cpuShares.update(apps)
 	e.measure(now)
+	e.keepWarm(now)
 	e.pruneMemoryWaiters(now)
 	e.announce()
 	e.serveLimiters()
@@ -112,7 +115,7 @@ func (e *Executor) pruneMemoryWaiters(now time.Time) {
 // reordered. Only Run's goroutine calls it.
 func (e *Executor) announce() {
 	for key, p := range *e.pools.Load() {
-		warm := p.ready.Load() > 0 && key.check == 0
+		warm := p.ready.Load() > 0 && !p.spec.Load().Provisional
 		if warm == p.warm {
 			continue
 		}
@@ -123,27 +126,31 @@ func (e *Executor) announce() {
 	}
 }
 
-// idleTTL returns how long an instance may be idle. A version's last instance spares it a cold
+// idleTTLLocked returns how long an instance may be idle. A version's last instance spares it a cold
 // start, but its others are left over from a spike.
-func (p *pool) idleTTL(spec *Spec) time.Duration {
-	if p.replaced.Load() {
-		return min(replacedTTL, spec.IdleTTL)
+func (p *pool) idleTTLLocked(in *instance, now time.Time) time.Duration {
+	spec := p.spec.Load()
+	ttl, last := cmp.Or(spec.IdleTTL, defaultIdleTTL), p.ready.Load() == 1
+	// A replaced version frees its connections, except for one instance for the calls that name it
+	// by number. A web app keeps none, so that the old code's timers stop too.
+	spared := last && in.calls > 0 && spec.Runtime != plugins.RuntimeHTTP
+	if p.replaced.Load() && !spared && !p.warmRequest.active(now) {
+		return min(replacedTTL, ttl)
 	}
-	if p.ready.Load() == 1 || spec.Sessions {
-		return spec.IdleTTL
+	if last || spec.Sessions {
+		return ttl
 	}
-	return min(max(spec.IdleTTL/10, time.Minute), spec.IdleTTL)
+	return min(max(ttl/10, time.Minute), ttl)
 }
 
 // reap evicts instances that have been idle for too long, oldest first, down to the minimum.
 func (p *pool) reap(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	spec := p.spec.Load()
-	// The range only bounds the number of iterations.
-	for range p.all {
+	p.discardIfAbandonedLocked(now)
+	for int(p.ready.Load()) > p.minInstancesLocked(now) && !p.keepsLocked() {
 		in := p.idlestLocked()
-		if in == nil || now.Sub(in.lastUsed) < p.idleTTL(spec) || int(p.ready.Load()) <= p.minInstancesLocked(now) {
+		if in == nil || now.Sub(in.lastUsed) < p.idleTTLLocked(in, now) {
 			return
 		}
 		p.evictLocked(in, evictIdle)
@@ -194,10 +201,19 @@ func (p *pool) idlePriority(extra bool) (float64, bool) {
 	if in == nil || int(p.ready.Load()) <= p.minInstancesLocked(time.Now()) {
 		return 0, false
 	}
-	if extra && p.ready.Load() == 1 && time.Since(in.lastUsed) < inUseFor {
+	idleFor := time.Since(in.lastUsed)
+	if inUse := in.calls > 0 && idleFor < inUseFor; inUse && extra && p.ready.Load() == 1 {
 		return 0, false
 	}
-	return keepalive.Priority(in.clock, in.calls, p.meanCold, in.charged.Load()), true
+	if p.keepsLocked() && idleFor >= defaultIdleTTL {
+		return keepalive.Demote(in.priorityLocked()), true
+	}
+	return in.priorityLocked(), true
+}
+
+// priorityLocked returns the value of keeping the instance.
+func (in *instance) priorityLocked() float64 {
+	return keepalive.Priority(in.clock, in.calls, in.p.meanCold, in.charged.Load())
 }
 
 // evict stops and returns the least recently used idle instance, or nil if none can be

@@ -242,7 +242,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	}
 	if spec.Runtime == plugins.RuntimeHTTP {
 		web := container.Server{Health: spec.Health, Host: spec.HealthHost, StartTimeout: in.p.startTimeout(spec), OwnNetwork: h.Process.Network() != nil}
-		web.Trial = spec.check != 0
+		web.Trial = spec.trial
 		if h.Image != nil {
 			in.startPeriod = h.Image.HealthcheckStartPeriod
 			web.Check, web.CheckTimeout = h.Image.Healthcheck, h.Image.HealthcheckTimeout

@@ -20,9 +20,9 @@ type metrics struct {
 	calls, refused, cold, starts, exits, evictions *prometheus.CounterVec
 	duration, startSeconds, startSteps             *prometheus.HistogramVec
 
-	depth, limit, inFlight, instances, used, expected, budget, logLines *prometheus.Desc
-	share, entered, waiting                                             *prometheus.Desc
-	startLimit, startQueue, memoryQueue                                 *prometheus.Desc
+	depth, limit, inFlight, instances, used, expected, kept, budget, logLines *prometheus.Desc
+	share, entered, waiting                                                   *prometheus.Desc
+	startLimit, startQueue, memoryQueue                                       *prometheus.Desc
 }
 
 // poolMetrics caches the metrics of one function.
@@ -75,6 +75,7 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		instances:   desc("instances", "Current instances, by state.", "function", "state"),
 		used:        desc("memory_used_bytes", "Memory that instances use, without the file cache."),
 		expected:    desc("memory_expected_bytes", "Sum of the estimates by which instances were admitted."),
+		kept:        desc("memory_kept_bytes", "Part of the expected memory that only keeps quiet functions warm, and is free for others."),
 		budget:      desc("memory_limit_bytes", "Total memory available to instances."),
 		share:       desc("concurrency_share", "This node's share of the concurrency limit.", "function"),
 		entered:     desc("concurrency_in_use", "Calls admitted under the concurrency limit.", "function"),
@@ -146,7 +147,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 		v.Describe(ch)
 	}
 	for _, d := range []*prometheus.Desc{
-		m.depth, m.limit, m.inFlight, m.instances, m.used, m.expected, m.budget, m.logLines, m.share, m.entered, m.waiting,
+		m.depth, m.limit, m.inFlight, m.instances, m.used, m.expected, m.kept, m.budget, m.logLines, m.share, m.entered, m.waiting,
 		m.startLimit, m.startQueue, m.memoryQueue,
 	} {
 		ch <- d
@@ -191,6 +192,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	memory := m.e.Memory()
 	gauge(m.used, int(memory.Used))
 	gauge(m.expected, int(memory.Expected))
+	gauge(m.kept, int(m.e.keeper.bytes.Load()))
 	gauge(m.budget, int(memory.Limit))
 	limit, queued := m.e.startSlots.stats()
 	gauge(m.startLimit, limit)

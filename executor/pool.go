@@ -22,7 +22,7 @@ var errPoolGone = errors.New("pool was dropped")
 // Invariants under mu: calls are queued only while no free slot fits the oldest, and the
 // queue never exceeds Spec.Queue plus the slots of starting instances.
 type pool struct {
-	created int64 // from Config.Created
+	created int64 // from Config.Created; guarded by Executor.mu
 
 	e    *Executor
 	key  Key
@@ -92,7 +92,11 @@ func newPool(e *Executor, spec *Spec) *pool {
 // adopt applies this node's new shares. Higher limits take effect immediately, and
 // lower ones as instances exit.
 func (p *pool) adopt(spec *Spec) {
-	if old := p.spec.Swap(spec); spec.Revision > old.Revision {
+	old := p.spec.Swap(spec)
+	if spec.Live && !old.Live {
+		p.endWarm()
+	}
+	if spec.Revision > old.Revision {
 		p.mu.Lock()
 		p.failing.succeed() // the new secrets may fix the start
 		p.mu.Unlock()

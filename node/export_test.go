@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/keys"
 )
 
@@ -17,3 +18,6 @@ func (n *Node) Blobs() *blob.Store { return n.blobs.Store }
 
 // Events returns the node's broker.
 func (n *Node) Events() *broker.Broker { return n.events }
+
+// Executor returns the node's executor.
+func (n *Node) Executor() *executor.Executor { return n.exec }

@@ -462,7 +462,7 @@ func (n *Node) openInspector(context.Context) error {
 		Records: n.records, History: n.history, Journal: n.journal, Access: n.access, Logger: n.log,
 	})
 	n.instances = deploy.NewInstances(deploy.Config{
-		Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, Nodes: n.inspector.Nodes, Lend: n.keys.vault.Lend, Logger: n.log,
+		Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, Lend: n.keys.vault.Lend, Logger: n.log,
 	})
 	return nil
 }

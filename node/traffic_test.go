@@ -9,13 +9,12 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -41,79 +40,109 @@ func successor(t *testing.T, cl *client.Client, v *wire.Version, env map[string]
 	return next.Number
 }
 
-// warmOn returns the names of the nodes that have instances of a version.
-func warmOn(ctx context.Context, cl *client.Client, function string, version uint64) (map[string]int, error) {
-	f, err := cl.Function(ctx, "default", function)
-	if err != nil {
-		return nil, err
-	}
-	on := map[string]int{}
-	for _, at := range f.Placements {
-		if at.Version == version && at.Instances > 0 {
-			on[at.Name] = at.Instances
-		}
-	}
-	return on, nil
-}
-
-func TestNewVersionIsWarmWhereTheOldOneIs(t *testing.T) {
+func TestCheckedInstanceTakesTheFirstCallThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	cl := c.Client(c.Nodes[0])
 	defer cl.Close()
-	spec := steady()
-	spec.Min = 3
-	v := deploy(t, c, "steady", "conformance", spec)
-	var old map[string]int
-	testenv.Poll(t, func() (err error) {
-		if old, err = warmOn(t.Context(), cl, "steady", v.Number); err == nil && len(old) != 3 {
-			err = fmt.Errorf("warm on %v, want three nodes", old)
+	spec := deploy(t, c, "code", "conformance", steady()).Spec
+	spec.Env = map[string]string{"A": "1"}
+	limited, capped := spec, spec
+	limited.Max, capped.MaxConcurrency = 1, 1
+	for name, spec := range map[string]wire.FunctionSpec{"plain": spec, "limited": limited, "capped": capped} {
+		for _, entry := range c.Nodes {
+			v, err := cl.Deploy(t.Context(), "default", name, wire.DeployRequest{FunctionSpec: spec})
+			if err != nil {
+				t.Fatal(err)
+			}
+			key := state.VersionKey{App: "default", Function: state.FunctionName(name), Number: state.VersionNumber(v.Number)}
+			for _, n := range c.Nodes {
+				testenv.Until(t, "the node knows the version", func() bool { return n.Cluster().View().Version(key) != nil })
+			}
+			at := c.Client(entry)
+			if reply, err := at.Invoke(t.Context(), order(name, program.Input{Op: program.OpEcho})); err != nil || reply.Cold {
+				t.Errorf("first call to %s through %s: %+v, %v", key, entry.Config.Name, reply, err)
+			}
+			at.Close()
 		}
-		return err
-	})
-	next := successor(t, cl, v, nil)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	var last *wire.WarmReport
-	if err := cl.WarmUp(ctx, "default", "steady", next, wire.WarmRequest{}, func(r *wire.WarmReport) { last = r }); err != nil {
-		t.Fatal(err)
-	}
-	if len(last.Nodes) != 3 || !last.Ready {
-		t.Errorf("report %+v", last)
-	}
-	for _, at := range last.Nodes {
-		if at.Ready < at.Wanted || at.Wanted < 1 {
-			t.Errorf("%s: %+v", at.Name, at)
-		}
-	}
-	for _, entry := range c.Nodes {
-		at := c.Client(entry)
-		call := order("steady", program.Input{Op: program.OpEcho})
-		call.Qualifier = fmt.Sprint(next)
-		if reply, err := at.Invoke(t.Context(), call); err != nil || reply.Cold {
-			t.Errorf("first call through %s: %+v, %v", entry.Config.Name, reply, err)
-		}
-		at.Close()
 	}
 }
 
-func TestVersionThatDoesNotInitialiseIsNotWarm(t *testing.T) {
+func TestTrafficMovesToAsManyInstancesAsItUses(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1)
-	cl := c.Client()
+	c := nodetest.Start(t, 2)
+	cl := c.Client(c.Nodes[0])
 	defer cl.Close()
-	v := deploy(t, c, "steady", "conformance", steady())
-	broken := successor(t, cl, v, map[string]string{program.EnvInit: program.InitError})
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	err := cl.WarmUp(ctx, "default", "steady", broken, wire.WarmRequest{Instances: 1}, nil)
-	if !errors.Is(err, client.ErrNotWarm) || ctx.Err() != nil || !strings.Contains(err.Error(), "node-1 has 0 of 1 instances") {
-		t.Errorf("got %v", err)
+	instances := func(v *wire.Version, number uint64) (sum int) {
+		for _, n := range c.Nodes {
+			sum += n.Executor().Load(executor.Key{App: v.App, Function: v.Function, Version: number}).Instances
+		}
+		return sum
 	}
-	t.Log(err)
-	f, err := cl.Function(t.Context(), "default", "steady")
-	if err != nil || f.Live != v.Number {
-		t.Errorf("live is %d: %v", f.Live, err)
+	update := func(settings map[string]any) func(*testing.T, *wire.Version) error {
+		return func(t *testing.T, v *wire.Version) error {
+			_, err := cl.Update(t.Context(), v.App, v.Function, wire.UpdateRequest{Settings: settings})
+			return err
+		}
+	}
+	alias := func(change wire.AliasChange, env map[string]string) func(*testing.T, *wire.Version) error {
+		return func(t *testing.T, v *wire.Version) error {
+			successor(t, cl, v, env)
+			_, err := cl.PutAlias(t.Context(), v.App, v.Function, "live", change, 0)
+			return err
+		}
+	}
+	release := func(t *testing.T, v *wire.Version) error {
+		spec := wire.AppSpec{Only: v.Function, Functions: map[string]wire.AppFunction{v.Function: {Version: successor(t, cl, v, nil)}}}
+		plan, err := cl.PlanRelease(t.Context(), v.App, spec)
+		if err != nil {
+			return err
+		}
+		_, err = cl.CreateRelease(t.Context(), v.App, wire.ReleaseRequest{AppSpec: spec, Base: plan.Base})
+		return err
+	}
+	for _, tc := range []struct {
+		name string
+		move func(*testing.T, *wire.Version) error
+		want int
+	}{
+		{"release", release, 4},
+		{"update", update(map[string]any{"min": 0}), 4},
+		{"shared", update(map[string]any{"min": 0, "concurrency": 8}), 2},
+		{"lower-max", update(map[string]any{"min": 0, "max": 1}), 1},
+		{"alias", alias(wire.AliasChange{Version: 2}, nil), 4},
+		{"canary", alias(wire.AliasChange{Version: 1, Other: 2, OtherWeight: 0.1}, nil), 2},
+		{"broken", alias(wire.AliasChange{Version: 2}, map[string]string{program.EnvInit: program.InitError}), 0},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			// Two instances on each node are busy.
+			spec := steady()
+			spec.Concurrency, spec.Min, spec.Max, spec.MaxQueued = 1, 4, 4, new(uint32(0))
+			v := deploy(t, c, tc.name, "conformance", spec)
+			testenv.Until(t, "the instances are ready", func() bool { return instances(v, 1) == 4 })
+			ctx, cancel := context.WithCancel(t.Context())
+			var calls sync.WaitGroup
+			for range 4 {
+				calls.Go(func() {
+					for ctx.Err() == nil { // a full node may refuse it
+						_, _ = cl.Invoke(ctx, order(tc.name, program.Input{Op: program.OpWait}))
+					}
+				})
+			}
+			defer calls.Wait()
+			defer cancel()
+			testenv.Until(t, "the calls run", func() bool {
+				key := executor.Key{App: v.App, Function: v.Function, Version: 1}
+				return c.Nodes[0].Executor().Load(key).InFlight+c.Nodes[1].Executor().Load(key).InFlight == 4
+			})
+			v.Spec.Min = 0
+			if err := tc.move(t, v); err != nil {
+				t.Fatal(err)
+			}
+			if got := instances(v, 2); got != tc.want {
+				t.Errorf("the new version has %d instances, want %d", got, tc.want)
+			}
+		})
 	}
 }
 
@@ -250,21 +279,15 @@ func TestNoCallFailsWhileVersionsChange(t *testing.T) {
 	}
 	live := v.Number
 	for range 2 {
-		// Switch to a cold version, a warmed one, a weighted pair, and back.
-		cold := successor(t, cl, v, nil)
-		tr.turn(t, put(wire.AliasChange{Version: cold}), []uint64{live}, []uint64{cold})
-		warm := successor(t, cl, v, map[string]string{"A": "1"})
-		within, stop := context.WithTimeout(t.Context(), 60*time.Second)
-		err := cl.WarmUp(within, "default", "steady", warm, wire.WarmRequest{}, nil)
-		stop()
-		if err != nil {
-			t.Fatal(err)
-		}
-		tr.turn(t, put(wire.AliasChange{Version: cold, Other: warm, OtherWeight: 0.1}), []uint64{cold}, []uint64{cold, warm})
-		tr.turn(t, put(wire.AliasChange{Version: cold, Other: warm, OtherWeight: 0.6}), []uint64{cold, warm}, []uint64{cold, warm})
-		tr.turn(t, put(wire.AliasChange{Version: warm}), []uint64{cold, warm}, []uint64{warm})
-		tr.turn(t, back, []uint64{warm}, []uint64{cold})
-		live = cold
+		// Switch to a new version, a weighted pair, its second version, and back.
+		first := successor(t, cl, v, nil)
+		tr.turn(t, put(wire.AliasChange{Version: first}), []uint64{live}, []uint64{first})
+		second := successor(t, cl, v, map[string]string{"A": "1"})
+		tr.turn(t, put(wire.AliasChange{Version: first, Other: second, OtherWeight: 0.1}), []uint64{first}, []uint64{first, second})
+		tr.turn(t, put(wire.AliasChange{Version: first, Other: second, OtherWeight: 0.6}), []uint64{first, second}, []uint64{first, second})
+		tr.turn(t, put(wire.AliasChange{Version: second}), []uint64{first, second}, []uint64{second})
+		tr.turn(t, back, []uint64{second}, []uint64{first})
+		live = first
 	}
 	for n := range live + 1 { // the second rollback's target is the newest but one
 		if _, ok := tr.answers.Load(n + 1); !ok {

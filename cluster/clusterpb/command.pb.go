@@ -9,11 +9,12 @@
 package clusterpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -1346,7 +1347,9 @@ type Deploy struct {
 	// Expected revision of the "live" alias; 0 skips the check.
 	ExpectedLiveRevision uint64 `protobuf:"varint,100,opt,name=expected_live_revision,json=expectedLiveRevision,proto3" json:"expected_live_revision,omitempty"`
 	// Like keep_live, but a new function stays dormant until a release names it.
-	Staged        bool `protobuf:"varint,280,opt,name=staged,proto3" json:"staged,omitempty"`
+	Staged bool `protobuf:"varint,280,opt,name=staged,proto3" json:"staged,omitempty"`
+	// Becomes Version.nonce.
+	Nonce         uint64 `protobuf:"varint,281,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1428,6 +1431,13 @@ func (x *Deploy) GetStaged() bool {
 		return x.Staged
 	}
 	return false
+}
+
+func (x *Deploy) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
 }
 
 // CommitRelease changes an app as a whole, or not at all, and records the result. Its result's
@@ -3108,7 +3118,7 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\vSetDraining\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x18\n" +
-	"\aleaving\x18\x03 \x01(\bR\aleaving\"\xfe\x01\n" +
+	"\aleaving\x18\x03 \x01(\bR\aleaving\"\x95\x02\n" +
 	"\x06Deploy\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x127\n" +
@@ -3116,7 +3126,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\tkeep_live\x18\x04 \x01(\bR\bkeepLive\x12)\n" +
 	"\x10expected_version\x18\x05 \x01(\x04R\x0fexpectedVersion\x124\n" +
 	"\x16expected_live_revision\x18d \x01(\x04R\x14expectedLiveRevision\x12\x17\n" +
-	"\x06staged\x18\x98\x02 \x01(\bR\x06staged\"\x9c\x02\n" +
+	"\x06staged\x18\x98\x02 \x01(\bR\x06staged\x12\x15\n" +
+	"\x05nonce\x18\x99\x02 \x01(\x04R\x05nonce\"\x9c\x02\n" +
 	"\rCommitRelease\x123\n" +
 	"\arelease\x18\x01 \x01(\v2\x19.covey.cluster.v1.ReleaseR\arelease\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12 \n" +
@@ -3244,71 +3255,74 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_command_proto_rawDescData
 }
 
-var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
-var file_cluster_clusterpb_command_proto_goTypes = []any{
-	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
-	(*Command)(nil),           // 1: covey.cluster.v1.Command
-	(*BootstrapCluster)(nil),  // 2: covey.cluster.v1.BootstrapCluster
-	(*PutMember)(nil),         // 3: covey.cluster.v1.PutMember
-	(*RemoveMember)(nil),      // 4: covey.cluster.v1.RemoveMember
-	(*PauseConnection)(nil),   // 5: covey.cluster.v1.PauseConnection
-	(*SetVoters)(nil),         // 6: covey.cluster.v1.SetVoters
-	(*UpdateMember)(nil),      // 7: covey.cluster.v1.UpdateMember
-	(*SetEventsVoter)(nil),    // 8: covey.cluster.v1.SetEventsVoter
-	(*SetRole)(nil),           // 9: covey.cluster.v1.SetRole
-	(*SetDraining)(nil),       // 10: covey.cluster.v1.SetDraining
-	(*Deploy)(nil),            // 11: covey.cluster.v1.Deploy
-	(*CommitRelease)(nil),     // 12: covey.cluster.v1.CommitRelease
-	(*DeleteFunction)(nil),    // 13: covey.cluster.v1.DeleteFunction
-	(*DeleteVersion)(nil),     // 14: covey.cluster.v1.DeleteVersion
-	(*PutAlias)(nil),          // 15: covey.cluster.v1.PutAlias
-	(*DeleteAlias)(nil),       // 16: covey.cluster.v1.DeleteAlias
-	(*PutAssignments)(nil),    // 17: covey.cluster.v1.PutAssignments
-	(*PutReservations)(nil),   // 18: covey.cluster.v1.PutReservations
-	(*ReservationChange)(nil), // 19: covey.cluster.v1.ReservationChange
-	(*ShareChange)(nil),       // 20: covey.cluster.v1.ShareChange
-	(*PutToken)(nil),          // 21: covey.cluster.v1.PutToken
-	(*RevokeToken)(nil),       // 22: covey.cluster.v1.RevokeToken
-	(*TouchTokens)(nil),       // 23: covey.cluster.v1.TouchTokens
-	(*TokenUse)(nil),          // 24: covey.cluster.v1.TokenUse
-	(*UseJoinToken)(nil),      // 25: covey.cluster.v1.UseJoinToken
-	(*PutLimits)(nil),         // 26: covey.cluster.v1.PutLimits
-	(*PutBudgetStatus)(nil),   // 27: covey.cluster.v1.PutBudgetStatus
-	(*RecordUsage)(nil),       // 28: covey.cluster.v1.RecordUsage
-	(*Put)(nil),               // 29: covey.cluster.v1.Put
-	(*Delete)(nil),            // 30: covey.cluster.v1.Delete
-	(*UseSealingKey)(nil),     // 31: covey.cluster.v1.UseSealingKey
-	(*Reseal)(nil),            // 32: covey.cluster.v1.Reseal
-	(*RetireSealingKeys)(nil), // 33: covey.cluster.v1.RetireSealingKeys
-	(*BootstrapEvents)(nil),   // 34: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 35: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 36: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 37: covey.cluster.v1.Result
-	(*RecordCollection)(nil),  // 38: covey.cluster.v1.RecordCollection
-	nil,                       // 39: covey.cluster.v1.UpdateMember.SetLabelsEntry
-	(*Actor)(nil),             // 40: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 41: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 42: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 43: covey.cluster.v1.AwsSdk
-	(*BlobStore)(nil),         // 44: covey.cluster.v1.BlobStore
-	(*Advisories)(nil),        // 45: covey.cluster.v1.Advisories
-	(*Authority)(nil),         // 46: covey.cluster.v1.Authority
-	(*GossipKey)(nil),         // 47: covey.cluster.v1.GossipKey
-	(*Member)(nil),            // 48: covey.cluster.v1.Member
-	(Role)(0),                 // 49: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 50: covey.cluster.v1.VersionConfig
-	(*Release)(nil),           // 51: covey.cluster.v1.Release
-	(*LiveVersion)(nil),       // 52: covey.cluster.v1.LiveVersion
-	(*VersionRef)(nil),        // 53: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 54: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 55: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 56: covey.cluster.v1.Token
-	(*Limits)(nil),            // 57: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 58: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 59: covey.cluster.v1.Usage
-	(*Resource)(nil),          // 60: covey.cluster.v1.Resource
-}
+var (
+	file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+	file_cluster_clusterpb_command_proto_msgTypes  = make([]protoimpl.MessageInfo, 39)
+	file_cluster_clusterpb_command_proto_goTypes   = []any{
+		RefusalCode(0),            // 0: covey.cluster.v1.RefusalCode
+		(*Command)(nil),           // 1: covey.cluster.v1.Command
+		(*BootstrapCluster)(nil),  // 2: covey.cluster.v1.BootstrapCluster
+		(*PutMember)(nil),         // 3: covey.cluster.v1.PutMember
+		(*RemoveMember)(nil),      // 4: covey.cluster.v1.RemoveMember
+		(*PauseConnection)(nil),   // 5: covey.cluster.v1.PauseConnection
+		(*SetVoters)(nil),         // 6: covey.cluster.v1.SetVoters
+		(*UpdateMember)(nil),      // 7: covey.cluster.v1.UpdateMember
+		(*SetEventsVoter)(nil),    // 8: covey.cluster.v1.SetEventsVoter
+		(*SetRole)(nil),           // 9: covey.cluster.v1.SetRole
+		(*SetDraining)(nil),       // 10: covey.cluster.v1.SetDraining
+		(*Deploy)(nil),            // 11: covey.cluster.v1.Deploy
+		(*CommitRelease)(nil),     // 12: covey.cluster.v1.CommitRelease
+		(*DeleteFunction)(nil),    // 13: covey.cluster.v1.DeleteFunction
+		(*DeleteVersion)(nil),     // 14: covey.cluster.v1.DeleteVersion
+		(*PutAlias)(nil),          // 15: covey.cluster.v1.PutAlias
+		(*DeleteAlias)(nil),       // 16: covey.cluster.v1.DeleteAlias
+		(*PutAssignments)(nil),    // 17: covey.cluster.v1.PutAssignments
+		(*PutReservations)(nil),   // 18: covey.cluster.v1.PutReservations
+		(*ReservationChange)(nil), // 19: covey.cluster.v1.ReservationChange
+		(*ShareChange)(nil),       // 20: covey.cluster.v1.ShareChange
+		(*PutToken)(nil),          // 21: covey.cluster.v1.PutToken
+		(*RevokeToken)(nil),       // 22: covey.cluster.v1.RevokeToken
+		(*TouchTokens)(nil),       // 23: covey.cluster.v1.TouchTokens
+		(*TokenUse)(nil),          // 24: covey.cluster.v1.TokenUse
+		(*UseJoinToken)(nil),      // 25: covey.cluster.v1.UseJoinToken
+		(*PutLimits)(nil),         // 26: covey.cluster.v1.PutLimits
+		(*PutBudgetStatus)(nil),   // 27: covey.cluster.v1.PutBudgetStatus
+		(*RecordUsage)(nil),       // 28: covey.cluster.v1.RecordUsage
+		(*Put)(nil),               // 29: covey.cluster.v1.Put
+		(*Delete)(nil),            // 30: covey.cluster.v1.Delete
+		(*UseSealingKey)(nil),     // 31: covey.cluster.v1.UseSealingKey
+		(*Reseal)(nil),            // 32: covey.cluster.v1.Reseal
+		(*RetireSealingKeys)(nil), // 33: covey.cluster.v1.RetireSealingKeys
+		(*BootstrapEvents)(nil),   // 34: covey.cluster.v1.BootstrapEvents
+		(*RaiseFeatureLevel)(nil), // 35: covey.cluster.v1.RaiseFeatureLevel
+		(*Refusal)(nil),           // 36: covey.cluster.v1.Refusal
+		(*Result)(nil),            // 37: covey.cluster.v1.Result
+		(*RecordCollection)(nil),  // 38: covey.cluster.v1.RecordCollection
+		nil,                       // 39: covey.cluster.v1.UpdateMember.SetLabelsEntry
+		(*Actor)(nil),             // 40: covey.cluster.v1.Actor
+		(*RecordAudit)(nil),       // 41: covey.cluster.v1.RecordAudit
+		(*NetworkRules)(nil),      // 42: covey.cluster.v1.NetworkRules
+		(*AwsSdk)(nil),            // 43: covey.cluster.v1.AwsSdk
+		(*BlobStore)(nil),         // 44: covey.cluster.v1.BlobStore
+		(*Advisories)(nil),        // 45: covey.cluster.v1.Advisories
+		(*Authority)(nil),         // 46: covey.cluster.v1.Authority
+		(*GossipKey)(nil),         // 47: covey.cluster.v1.GossipKey
+		(*Member)(nil),            // 48: covey.cluster.v1.Member
+		Role(0),                   // 49: covey.cluster.v1.Role
+		(*VersionConfig)(nil),     // 50: covey.cluster.v1.VersionConfig
+		(*Release)(nil),           // 51: covey.cluster.v1.Release
+		(*LiveVersion)(nil),       // 52: covey.cluster.v1.LiveVersion
+		(*VersionRef)(nil),        // 53: covey.cluster.v1.VersionRef
+		(*Alias)(nil),             // 54: covey.cluster.v1.Alias
+		(*Assignment)(nil),        // 55: covey.cluster.v1.Assignment
+		(*Token)(nil),             // 56: covey.cluster.v1.Token
+		(*Limits)(nil),            // 57: covey.cluster.v1.Limits
+		(*BudgetStatus)(nil),      // 58: covey.cluster.v1.BudgetStatus
+		(*Usage)(nil),             // 59: covey.cluster.v1.Usage
+		(*Resource)(nil),          // 60: covey.cluster.v1.Resource
+	}
+)
+
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	40, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster

@@ -10,11 +10,12 @@
 package clusterpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -1362,6 +1363,8 @@ type Version struct {
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Config        *VersionConfig         `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
 	CreatedUnixMs int64                  `protobuf:"varint,3,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
+	// Identifies the deploy, even before it is committed.
+	Nonce         uint64 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1413,6 +1416,13 @@ func (x *Version) GetConfig() *VersionConfig {
 func (x *Version) GetCreatedUnixMs() int64 {
 	if x != nil {
 		return x.CreatedUnixMs
+	}
+	return 0
+}
+
+func (x *Version) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
 	}
 	return 0
 }
@@ -3098,11 +3108,12 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Rate\x12\x1d\n" +
 	"\n" +
 	"per_second\x18\x01 \x01(\rR\tperSecond\x12\x14\n" +
-	"\x05burst\x18\x02 \x01(\rR\x05burst\"\x82\x01\n" +
+	"\x05burst\x18\x02 \x01(\rR\x05burst\"\x98\x01\n" +
 	"\aVersion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x127\n" +
 	"\x06config\x18\x02 \x01(\v2\x1f.covey.cluster.v1.VersionConfigR\x06config\x12&\n" +
-	"\x0fcreated_unix_ms\x18\x03 \x01(\x03R\rcreatedUnixMs\"\xee\x01\n" +
+	"\x0fcreated_unix_ms\x18\x03 \x01(\x03R\rcreatedUnixMs\x12\x14\n" +
+	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\"\xee\x01\n" +
 	"\x05Alias\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -3277,48 +3288,51 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_model_proto_rawDescData
 }
 
-var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
-var file_cluster_clusterpb_model_proto_goTypes = []any{
-	(Role)(0),              // 0: covey.cluster.v1.Role
-	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
-	(TokenKind)(0),         // 2: covey.cluster.v1.TokenKind
-	(Scope)(0),             // 3: covey.cluster.v1.Scope
-	(*Member)(nil),         // 4: covey.cluster.v1.Member
-	(*NetworkRules)(nil),   // 5: covey.cluster.v1.NetworkRules
-	(*Artifact)(nil),       // 6: covey.cluster.v1.Artifact
-	(*Image)(nil),          // 7: covey.cluster.v1.Image
-	(*Layer)(nil),          // 8: covey.cluster.v1.Layer
-	(*VersionConfig)(nil),  // 9: covey.cluster.v1.VersionConfig
-	(*Permissions)(nil),    // 10: covey.cluster.v1.Permissions
-	(*Grant)(nil),          // 11: covey.cluster.v1.Grant
-	(*Provision)(nil),      // 12: covey.cluster.v1.Provision
-	(*Rate)(nil),           // 13: covey.cluster.v1.Rate
-	(*Version)(nil),        // 14: covey.cluster.v1.Version
-	(*Alias)(nil),          // 15: covey.cluster.v1.Alias
-	(*Function)(nil),       // 16: covey.cluster.v1.Function
-	(*Limits)(nil),         // 17: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),   // 18: covey.cluster.v1.BudgetStatus
-	(*App)(nil),            // 19: covey.cluster.v1.App
-	(*VersionRef)(nil),     // 20: covey.cluster.v1.VersionRef
-	(*NodeShare)(nil),      // 21: covey.cluster.v1.NodeShare
-	(*Assignment)(nil),     // 22: covey.cluster.v1.Assignment
-	(*Token)(nil),          // 23: covey.cluster.v1.Token
-	(*Usage)(nil),          // 24: covey.cluster.v1.Usage
-	(*Reservation)(nil),    // 25: covey.cluster.v1.Reservation
-	(*ReservedShare)(nil),  // 26: covey.cluster.v1.ReservedShare
-	(*BlobStore)(nil),      // 27: covey.cluster.v1.BlobStore
-	(*AwsSdk)(nil),         // 28: covey.cluster.v1.AwsSdk
-	(*Secret)(nil),         // 29: covey.cluster.v1.Secret
-	(*SealingKey)(nil),     // 30: covey.cluster.v1.SealingKey
-	(*Authority)(nil),      // 31: covey.cluster.v1.Authority
-	(*GossipKey)(nil),      // 32: covey.cluster.v1.GossipKey
-	nil,                    // 33: covey.cluster.v1.Member.VersionsEntry
-	nil,                    // 34: covey.cluster.v1.Member.LabelsEntry
-	nil,                    // 35: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                    // 36: covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	(*AdvisoryPolicy)(nil), // 37: covey.cluster.v1.AdvisoryPolicy
-}
+var (
+	file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+	file_cluster_clusterpb_model_proto_msgTypes  = make([]protoimpl.MessageInfo, 33)
+	file_cluster_clusterpb_model_proto_goTypes   = []any{
+		Role(0),                // 0: covey.cluster.v1.Role
+		NetworkMode(0),         // 1: covey.cluster.v1.NetworkMode
+		TokenKind(0),           // 2: covey.cluster.v1.TokenKind
+		Scope(0),               // 3: covey.cluster.v1.Scope
+		(*Member)(nil),         // 4: covey.cluster.v1.Member
+		(*NetworkRules)(nil),   // 5: covey.cluster.v1.NetworkRules
+		(*Artifact)(nil),       // 6: covey.cluster.v1.Artifact
+		(*Image)(nil),          // 7: covey.cluster.v1.Image
+		(*Layer)(nil),          // 8: covey.cluster.v1.Layer
+		(*VersionConfig)(nil),  // 9: covey.cluster.v1.VersionConfig
+		(*Permissions)(nil),    // 10: covey.cluster.v1.Permissions
+		(*Grant)(nil),          // 11: covey.cluster.v1.Grant
+		(*Provision)(nil),      // 12: covey.cluster.v1.Provision
+		(*Rate)(nil),           // 13: covey.cluster.v1.Rate
+		(*Version)(nil),        // 14: covey.cluster.v1.Version
+		(*Alias)(nil),          // 15: covey.cluster.v1.Alias
+		(*Function)(nil),       // 16: covey.cluster.v1.Function
+		(*Limits)(nil),         // 17: covey.cluster.v1.Limits
+		(*BudgetStatus)(nil),   // 18: covey.cluster.v1.BudgetStatus
+		(*App)(nil),            // 19: covey.cluster.v1.App
+		(*VersionRef)(nil),     // 20: covey.cluster.v1.VersionRef
+		(*NodeShare)(nil),      // 21: covey.cluster.v1.NodeShare
+		(*Assignment)(nil),     // 22: covey.cluster.v1.Assignment
+		(*Token)(nil),          // 23: covey.cluster.v1.Token
+		(*Usage)(nil),          // 24: covey.cluster.v1.Usage
+		(*Reservation)(nil),    // 25: covey.cluster.v1.Reservation
+		(*ReservedShare)(nil),  // 26: covey.cluster.v1.ReservedShare
+		(*BlobStore)(nil),      // 27: covey.cluster.v1.BlobStore
+		(*AwsSdk)(nil),         // 28: covey.cluster.v1.AwsSdk
+		(*Secret)(nil),         // 29: covey.cluster.v1.Secret
+		(*SealingKey)(nil),     // 30: covey.cluster.v1.SealingKey
+		(*Authority)(nil),      // 31: covey.cluster.v1.Authority
+		(*GossipKey)(nil),      // 32: covey.cluster.v1.GossipKey
+		nil,                    // 33: covey.cluster.v1.Member.VersionsEntry
+		nil,                    // 34: covey.cluster.v1.Member.LabelsEntry
+		nil,                    // 35: covey.cluster.v1.VersionConfig.LabelsEntry
+		nil,                    // 36: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+		(*AdvisoryPolicy)(nil), // 37: covey.cluster.v1.AdvisoryPolicy
+	}
+)
+
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	33, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role

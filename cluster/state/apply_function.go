@@ -44,7 +44,7 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	f.LastVersion++
 	f.Updated = tx.Time()
 	v := newVersion(key, &clusterpb.Version{
-		Number: uint64(f.LastVersion), Config: cfg, CreatedUnixMs: tx.timeMs,
+		Number: uint64(f.LastVersion), Config: cfg, CreatedUnixMs: tx.timeMs, Nonce: op.GetNonce(),
 	})
 	f.Versions = append(f.Versions, v)
 	res.Version = uint64(f.LastVersion)
@@ -63,14 +63,21 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	return nil
 }
 
-// Preview returns the version that a deploy would add to v, or its refusal.
-func (v *View) Preview(op *clusterpb.Deploy) (*Version, error) {
+// Preview returns the version that a deploy would add to v and the view that would result, or
+// the deploy's refusal. In that view, a new function already has the reservation of its release.
+func (v *View) Preview(op *clusterpb.Deploy) (*View, *Version, error) {
 	next, res := *v, new(clusterpb.Result)
-	if res.Refusal = (txn{&next}).deploy(op, res); res.Refusal != nil {
-		return nil, Refused(res)
+	tx := txn{&next}
+	if res.Refusal = tx.deploy(op, res); res.Refusal != nil {
+		return nil, nil, Refused(res)
 	}
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
-	return newVersion(key, &clusterpb.Version{Number: res.GetVersion(), Config: op.GetConfig()}), nil
+	if f := tx.StoredFunction(key).clone(); f.Dormant() {
+		tx.moveAlias(f, &Alias{Name: Live, Version: f.LastVersion})
+		tx.setFunction(f)
+		tx.fitReservation(f)
+	}
+	return &next, newVersion(key, &clusterpb.Version{Number: res.GetVersion(), Config: op.GetConfig(), Nonce: op.GetNonce()}), nil
 }
 
 // functionToDeploy returns a mutable copy of the function and reports whether it is

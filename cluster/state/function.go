@@ -36,6 +36,9 @@ type Version struct {
 	// Config has its defaults filled in. Read-only.
 	Config  *clusterpb.VersionConfig
 	Created time.Time
+	// Nonce tells the version from others that had its key: those of deploys that were never
+	// committed, and those of a deleted function.
+	Nonce uint64
 }
 
 // Timeout returns the invocation timeout.
@@ -141,7 +144,8 @@ func functionFromPB(p *clusterpb.Function) *Function {
 // newVersion converts p, sharing its configuration.
 func newVersion(fn FunctionKey, p *clusterpb.Version) *Version {
 	key := VersionKey{App: fn.App, Function: fn.Name, Number: VersionNumber(p.GetNumber())}
-	return &Version{Key: key, Hash: key.Hash(), Config: p.GetConfig(), Created: fromMillis(p.GetCreatedUnixMs())}
+	nonce := orDefault(p.GetNonce(), uint64(p.GetCreatedUnixMs()))
+	return &Version{Key: key, Hash: key.Hash(), Config: p.GetConfig(), Created: fromMillis(p.GetCreatedUnixMs()), Nonce: nonce}
 }
 
 func (f *Function) toPB() *clusterpb.Function {
@@ -151,7 +155,7 @@ func (f *Function) toPB() *clusterpb.Function {
 	}
 	for _, v := range f.Versions {
 		p.Versions = append(p.Versions, &clusterpb.Version{
-			Number: uint64(v.Key.Number), Config: v.Config, CreatedUnixMs: millis(v.Created),
+			Number: uint64(v.Key.Number), Config: v.Config, CreatedUnixMs: millis(v.Created), Nonce: v.Nonce,
 		})
 	}
 	for _, a := range f.Aliases {

@@ -57,7 +57,6 @@ const (
 	DefaultTimeout    = 30 * time.Second
 	DefaultJobTimeout = time.Hour
 	DefaultQueue      = 10_000 // limits on time and bytes usually apply first
-	DefaultIdleTTL    = 600 * time.Second
 )
 
 // DefaultStopTimeout is Docker's. It applies to versions that set none.
@@ -102,7 +101,6 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	}
 	c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultTimeout.Milliseconds()))
 	c.Concurrency = orDefault(c.Concurrency, DefaultConcurrency(c.Runtime))
-	c.IdleTtlMs = orDefault(c.IdleTtlMs, uint64(DefaultIdleTTL.Milliseconds()))
 	c.StartTimeoutMs = orDefault(c.StartTimeoutMs, uint64(DefaultStartTimeout(c.Runtime).Milliseconds()))
 	if c.MaxQueued == nil {
 		c.MaxQueued = proto.Uint32(DefaultQueue)
@@ -139,7 +137,9 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	between(p, "min", cfg.GetMin(), 0, maxInstances)
 	p.check(cfg.GetMax() == 0 || cfg.GetMin() <= cfg.GetMax(),
 		"min is %d, more than max, which is %d", cfg.GetMin(), cfg.GetMax())
-	p.duration("idle-ttl", cfg.GetIdleTtlMs(), maxIdleTTL)
+	if ms := cfg.GetIdleTtlMs(); ms != 0 {
+		p.duration("idle-ttl", ms, maxIdleTTL)
+	}
 	p.duration("start-timeout", cfg.GetStartTimeoutMs(), maxStart)
 	p.machine(cfg)
 	p.guarantees(cfg)

@@ -27,6 +27,8 @@ const (
 	// A reader pauses for dropPause after dropping dropBurst bytes. Otherwise a function
 	// could keep it busy just discarding output.
 	dropBurst, dropPause = 64 << 10, 5 * time.Millisecond
+	// maxHeld is how many lines an instance holds back until its function exists.
+	maxHeld = 500
 	// closeGrace is how long Close waits for EOF.
 	closeGrace = 250 * time.Millisecond
 )
@@ -35,7 +37,7 @@ const (
 // line to a request. Structured lines carry a request id. Plain lines belong to a call
 // only while it has the instance to itself.
 type Instance struct {
-	into     *functionLog
+	into     atomic.Pointer[functionLog]
 	source   Source
 	instance string
 
@@ -48,15 +50,49 @@ type Instance struct {
 
 	mu    sync.Mutex
 	early []byte // guarded by mu; tail of the output before the first call
+
+	heldMu sync.Mutex
+	held   []Line // guarded by heldMu; see Commit
 }
 
 // Instance returns the log of a new instance.
 func (s *Store) Instance(source Source, id string) *Instance {
+	l := &Instance{source: source, instance: id}
+	l.into.Store(s.logOf(source))
+	return l
+}
+
+// logOf returns the log that a version writes to.
+func (s *Store) logOf(source Source) *functionLog {
 	into := s.function(source.App, source.Function)
 	if s.created(source) != into.created { // a late start of a deleted function
-		into = s.newLog(source.App, source.Function, 0)
+		return s.newLog(source.App, source.Function, 0)
 	}
-	return &Instance{into: into, source: source, instance: id}
+	return into
+}
+
+// Commit tells the log that the instance's version has been deployed. If the function did not
+// exist before, its log now gets the lines that the instance has written so far.
+func (l *Instance) Commit() {
+	l.heldMu.Lock()
+	defer l.heldMu.Unlock()
+	into := l.into.Load().s.logOf(l.source)
+	if len(l.held) > 0 {
+		into.append(l.held)
+	}
+	l.held = nil
+	l.into.Store(into)
+}
+
+// store writes lines to the function's log, or holds them back while there is no such function.
+func (l *Instance) store(lines []Line) {
+	l.heldMu.Lock()
+	into := l.into.Load()
+	if into.created == 0 {
+		l.held = append(l.held, lines[:min(len(lines), maxHeld-len(l.held))]...)
+	}
+	l.heldMu.Unlock()
+	into.append(lines)
 }
 
 // Begin marks the start of a call. Pending output belongs to earlier calls.
@@ -116,8 +152,8 @@ func (l *Instance) Flush() {
 
 // append stores lines, and passes them to Config.OnLine.
 func (l *Instance) append(lines []Line) {
-	l.into.append(lines)
-	if onLine := l.into.s.onLine; onLine != nil {
+	l.store(lines)
+	if onLine := l.into.Load().s.onLine; onLine != nil {
 		for _, line := range lines {
 			trace, _ := l.calls.find(line.RequestID)
 			onLine(l.source, line, trace)
@@ -132,7 +168,7 @@ func (l *Instance) Platform(message string) {
 
 // Notice is Platform for a message that the function can provoke, so the rate limit applies.
 func (l *Instance) Notice(message string) {
-	if l.into.admit(len(message), 1) {
+	if l.into.Load().admit(len(message), 1) {
 		l.keepTail(message) // it may be why the start fails
 		l.Platform(message)
 	}
@@ -152,7 +188,7 @@ func (l *Instance) Exited(message string) {
 // Failure logs a function's error, which counts as its output. An asynchronous call has
 // no caller to see the error otherwise.
 func (l *Instance) Failure(requestID string, e *plugins.FunctionError) {
-	if l.into.admit(len(e.Type)+len(e.Message)+len(e.Stack), 1) {
+	if l.into.Load().admit(len(e.Type)+len(e.Message)+len(e.Stack), 1) {
 		l.CallError(requestID, strings.TrimSpace("call failed: "+e.Type+": "+e.Message+"\n"+e.Stack))
 	}
 }
@@ -169,7 +205,7 @@ func (l *Instance) CallError(requestID, message string) {
 func (l *Instance) line(stream, message string) Line {
 	owner, _ := l.calls.current()
 	return Line{
-		Time: l.into.s.clock.Now().UTC(), Version: l.source.Version, Instance: l.instance, RequestID: owner, Stream: stream, Message: message,
+		Time: l.into.Load().s.clock.Now().UTC(), Version: l.source.Version, Instance: l.instance, RequestID: owner, Stream: stream, Message: message,
 	}
 }
 
@@ -347,8 +383,8 @@ func (o *output) drain(fd int) (empty, ended bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// Thousands of quiet instances must not each hold a buffer.
-	buf := o.l.into.s.buffers.Get().(*[readSize]byte)
-	defer o.l.into.s.buffers.Put(buf)
+	buf := o.l.into.Load().s.buffers.Get().(*[readSize]byte)
+	defer o.l.into.Load().s.buffers.Put(buf)
 	// Check done, because a closed pipe's descriptor may have been reused.
 	for reads := 0; reads < maxReads && !o.done; reads++ {
 		n, err := syscall.Read(fd, buf[:])
@@ -367,7 +403,7 @@ func (o *output) drain(fd int) (empty, ended bool) {
 
 // splitLinesLocked buffers b and logs any complete lines that the rate limit allows.
 func (o *output) splitLinesLocked(b []byte) {
-	admitted := o.l.into.admit(len(b), bytes.Count(b, []byte("\n")))
+	admitted := o.l.into.Load().admit(len(b), bytes.Count(b, []byte("\n")))
 	if !admitted {
 		o.dropped.Add(int64(len(b)))
 		if o.handshake == nil { // otherwise the lines must still be searched

@@ -46,7 +46,7 @@ func TestOutputBelongsToItsOwnCall(t *testing.T) {
 			l.Sync()
 			var got []string
 			// A line that was filed under its own timestamp would be missing.
-			l.into.read(t.Context(), &Query{Since: time.Now().Add(-time.Hour)}, func(line Line, _ error) bool {
+			l.into.Load().read(t.Context(), &Query{Since: time.Now().Add(-time.Hour)}, func(line Line, _ error) bool {
 				got = append(got, line.RequestID+":"+line.Message+string(line.Fields))
 				return true
 			})

@@ -400,7 +400,7 @@ func TestALogBelongsToOneFunction(t *testing.T) {
 	old := start(1)
 	old.Platform("old")
 	// A follower is told when to move on to the next function.
-	if !old.into.read(t.Context(), &Query{Follow: true}, func(Line, error) bool {
+	if !old.into.Load().read(t.Context(), &Query{Follow: true}, func(Line, error) bool {
 		created.Store(2)
 		start(2).Platform("new")
 		return true
@@ -415,5 +415,26 @@ func TestALogBelongsToOneFunction(t *testing.T) {
 	dirs, _ := filepath.Glob(filepath.Join(s.dir, "*", "*"))
 	if got := query(t, s, hello); !slices.Equal(got, []string{"new"}) || len(dirs) != 1 {
 		t.Errorf("the log is %q, and the directories are %v", got, dirs)
+	}
+}
+
+func TestFirstInstanceLogsOnceItsFunctionExists(t *testing.T) {
+	t.Parallel()
+	var created atomic.Int64
+	s := testStore(t, func(cfg *Config) { cfg.Created = func(Source) int64 { return created.Load() } })
+	source := Source{App: "default", Function: "hello", Version: 1}
+	failed, checked := s.Instance(source, "a"), s.Instance(source, "b")
+	failed.Platform("of another deploy")
+	checked.Platform("before")
+	created.Store(1)
+	checked.Commit()
+	checked.Platform("after")
+	var got []string
+	s.function("default", "hello").read(t.Context(), &Query{Since: time.Unix(1, 0)}, func(line Line, _ error) bool {
+		got = append(got, line.Message)
+		return true
+	})
+	if text := strings.Join(got, ", "); text != "before, after" {
+		t.Errorf("the log has %q", text)
 	}
 }

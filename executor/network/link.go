@@ -116,6 +116,22 @@ func (l *Link) PeakFlows() int {
 	return l.mostFlows
 }
 
+// Connections returns the number of open TCP connections, except those to the node's own
+// services. It is 0 for a nil Link.
+func (l *Link) Connections() (n int) {
+	if l == nil {
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for f := range l.flows {
+		if !f.local && !f.to.UDP {
+			n++
+		}
+	}
+	return n
+}
+
 // Recheck closes the connections that the owner's policy no longer allows.
 func (l *Link) Recheck() {
 	policy := l.owner.Load().Policy()

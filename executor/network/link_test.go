@@ -58,6 +58,9 @@ func testStreams(t *testing.T, _ *testnet.Net) {
 		conn := in.reaches(address, "hi")
 		must(conn.Write(data))
 		testenv.Until(t, "an open connection is metered", func() bool { return sent.CompareAndSwap(int64(len(data)), 0) })
+		if n := in.Connections(); n != 1 {
+			t.Errorf("%d connections are open, want 1", n)
+		}
 		check(conn.CloseWrite())
 		if got, err := io.ReadAll(conn); err != nil || !bytes.Equal(got, data) {
 			t.Errorf("%s echoed %d of %d bytes: %v", address, len(got), len(data), err)

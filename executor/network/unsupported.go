@@ -21,3 +21,6 @@ func (*Link) Recheck() {}
 
 // PeakFlows returns 0.
 func (*Link) PeakFlows() int { return 0 }
+
+// Connections returns 0.
+func (*Link) Connections() int { return 0 }

@@ -24,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/keys/secrets"
 	"github.com/covey-dev/covey/node/telemetry/access"
@@ -68,8 +69,7 @@ func (n *fakeNode) Nodes(context.Context) []wire.NodeStatus {
 	return []wire.NodeStatus{{ID: "n1", Name: "one"}}
 }
 
-func (n *fakeNode) Warm(_ context.Context, v *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport {
-	return wire.WarmReport{Version: uint64(v.Key.Number), Ready: len(like) > 0, Nodes: []wire.WarmNode{{Node: "n1", Wanted: in.Instances}}}
+func (n *fakeNode) Warm(context.Context, *state.View, deploy.Move) {
 }
 
 func (n *fakeNode) Status(context.Context) wire.Status {
@@ -133,7 +133,9 @@ func (n *fakeNode) Access(context.Context, state.FunctionKey) map[state.NodeID]a
 	return nil
 }
 
-func (n *fakeNode) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
+func (n *fakeNode) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) error {
+	return nil
+}
 
 func (n *fakeNode) Release(context.Context, state.NodeID, bool) error { return nil }
 

@@ -1449,30 +1449,6 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Matches a version's packages against the current advisories
       tags: [advisories]
-  /v1/apps/{app}/functions/{name}/versions/{version}/warm:
-    post:
-      description: Poll with the nodes from the response until it reports ready or failed.
-      operationId: warm
-      parameters:
-        - {$ref: '#/components/parameters/path.app'}
-        - {$ref: '#/components/parameters/path.name'}
-        - {$ref: '#/components/parameters/path.version'}
-        - {$ref: '#/components/parameters/consistent'}
-      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/WarmRequest'}}}}
-      responses:
-        "200":
-          content: {application/json: {schema: {$ref: '#/components/schemas/WarmReport'}}}
-          description: The result.
-        "400": {$ref: '#/components/responses/BadRequest'}
-        "401": {$ref: '#/components/responses/Unauthenticated'}
-        "403": {$ref: '#/components/responses/Denied'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "409": {$ref: '#/components/responses/Conflict'}
-        "413": {$ref: '#/components/responses/TooLarge'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-        default: {$ref: '#/components/responses/Problem'}
-      summary: Starts instances of a version ahead of traffic, and returns the progress at once
-      tags: [functions]
   /v1/apps/{app}/grants:
     get:
       operationId: grants
@@ -3551,7 +3527,10 @@ components:
           description: Host name that the health check asks for (default the function's first domain).
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
-        idle_ttl_ms: {description: How long an idle instance is kept (default 10m)., minimum: 0, type: integer}
+        idle_ttl_ms:
+          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
+          minimum: 0
+          type: integer
         job:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
@@ -4117,7 +4096,10 @@ components:
           description: Host name that the health check asks for (default the function's first domain).
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
-        idle_ttl_ms: {description: How long an idle instance is kept (default 10m)., minimum: 0, type: integer}
+        idle_ttl_ms:
+          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
+          minimum: 0
+          type: integer
         job:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
@@ -4425,7 +4407,10 @@ components:
           description: Host name that the health check asks for (default the function's first domain).
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
-        idle_ttl_ms: {description: How long an idle instance is kept (default 10m)., minimum: 0, type: integer}
+        idle_ttl_ms:
+          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
+          minimum: 0
+          type: integer
         job:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
@@ -5154,6 +5139,9 @@ components:
           type: string
         force: {description: '`force` plans a new version of every function.', type: boolean}
         functions: {additionalProperties: {$ref: '#/components/schemas/AppFunction'}, type: object}
+        no_check:
+          description: '`no_check` moves the traffic at once, without starting instances for it first.'
+          type: boolean
         only:
           description: '`only` limits the release to one function, its triggers and the sources that they use.'
           type: string
@@ -6213,49 +6201,6 @@ components:
           type: boolean
         version: {type: string}
       required: [id, severity, ecosystem, package, version]
-      type: object
-    WarmNode:
-      description: WarmNode is one node of a warm-up.
-      properties:
-        failed:
-          description: '`problem` explains missing instances. `failed` marks the problem as permanent.'
-          type: boolean
-        name: {type: string}
-        node: {type: string}
-        problem:
-          description: '`problem` explains missing instances. `failed` marks the problem as permanent.'
-          type: string
-        ready: {description: '`wanted`, `ready` and `starting` count instances.', type: integer}
-        starting: {description: '`wanted`, `ready` and `starting` count instances.', type: integer}
-        wanted: {description: '`wanted`, `ready` and `starting` count instances.', type: integer}
-      required: [node, wanted, ready]
-      type: object
-    WarmReport:
-      description: WarmReport reports the progress of a warm-up.
-      properties:
-        failed:
-          description: '`ready` is set when every node has its instances, and `failed` when a node cannot start them.'
-          type: boolean
-        nodes: {items: {$ref: '#/components/schemas/WarmNode'}, type: array}
-        ready:
-          description: '`ready` is set when every node has its instances, and `failed` when a node cannot start them.'
-          type: boolean
-        version: {minimum: 0, type: integer}
-      required: [version, ready, nodes]
-      type: object
-    WarmRequest:
-      description: WarmRequest starts instances of a version ahead of traffic.
-      properties:
-        alias:
-          description: '`alias` is the alias that the version will take over; default "live". The version is warmed on as many nodes as the alias''s versions, and on at least one.'
-          type: string
-        instances:
-          description: '`instances` is the count per node; 0 matches the node''s instances of the alias''s versions. It is capped at the node''s share of the version''s Max.'
-          type: integer
-        nodes:
-          description: '`nodes` is copied from the previous report when polling. If it is empty, nodes are chosen again.'
-          items: {$ref: '#/components/schemas/WarmNode'}
-          type: array
       type: object
   securitySchemes:
     signature:

@@ -132,7 +132,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	s.port.ServeDomain = calls.ServeDomain
 	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, AppsDomain: cfg.AppsDomain, Clock: cfg.Clock}
 	deployer := &deploy.Deployer{
-		View: cfg.Control.View, Storage: cfg.Storage, Scanner: cfg.Scanner, Secrets: cfg.Secrets, CheckStart: cfg.Instances.CheckStart,
+		View: cfg.Control.View, Storage: cfg.Storage, Scanner: cfg.Scanner, Secrets: cfg.Secrets, Instances: cfg.Instances,
 		Missing: cfg.Code.Missing, MaxCode: cfg.MaxCode,
 	}
 	triggers := &management.Triggers{

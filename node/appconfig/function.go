@@ -61,7 +61,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 			Name: "healthHost", Value: &c.HealthHost, Validate: matching(hostSyntax, "a host name"), Keywords: setting.Schema{"pattern": hostSyntax.String()},
 			Help: "host name that the health check asks for (default the function's first domain)",
 		},
-		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Default: setting.Millis(state.DefaultIdleTTL.Milliseconds()).String(), Help: "how long an idle instance is kept"},
+		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Help: "how long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start"},
 		{Name: "idempotent", Value: &c.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
 
 		{Name: "concurrency", Value: &c.Concurrency, Min: 1, Help: "number of calls that one instance handles at a time; by default up to 256 for Go, gRPC plugins and Workers modules, 80 for http, otherwise 1"},

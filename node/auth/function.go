@@ -60,9 +60,10 @@ func (k *FunctionKeys) Issue(caller func() Caller) (id, secret string, release f
 	case <-time.After(rootWait):
 		k.settle()
 	}
-	v := caller().Version
+	c := caller()
+	v := c.Version
 	id = fmt.Sprintf("%s%s.%s.%d.%s", functionKeyPrefix, v.App, v.Function, v.Number, rand.Text()[:16])
-	secret, err := k.derive(id, v)
+	secret, err := k.derive(id, c.Nonce)
 	if err != nil {
 		secret = rand.Text()
 	}
@@ -91,25 +92,22 @@ func (k *FunctionKeys) find(id string, presigned bool) (Principal, string, error
 	if !ok || !presigned {
 		return Principal{}, "", ErrUnknownKey
 	}
-	secret, err := k.derive(id, version)
 	stored := k.guard.View().Version(version)
 	if stored == nil {
 		return Principal{}, "", ErrUnknownKey
 	}
+	secret, err := k.derive(id, stored.Nonce)
 	return k.guard.Principal(Caller{Version: version, Config: stored.Config}), secret, err
 }
 
-func (k *FunctionKeys) derive(id string, key state.VersionKey) (secret string, err error) {
-	root, version := k.root.Load(), k.guard.View().Version(key)
-	switch {
-	case version == nil:
-		return "", ErrUnknownKey
-	case root == nil:
+// derive returns a key's secret. The nonce keeps it from working for another version with the same number.
+func (k *FunctionKeys) derive(id string, nonce uint64) (secret string, err error) {
+	root := k.root.Load()
+	if root == nil {
 		return "", ErrNoVoter
 	}
-	// The time distinguishes a new function from a deleted one with the same name.
 	mac := hmac.New(sha256.New, *root)
-	mac.Write(fmt.Appendf(nil, "%s %d", id, version.Created.UnixMilli()))
+	mac.Write(fmt.Appendf(nil, "%s %d", id, nonce))
 	return base64.StdEncoding.EncodeToString(mac.Sum(nil)[:keySecretSize]), nil
 }
 

@@ -18,6 +18,7 @@ func TestOnlyPresignedURLsOutliveAnInstance(t *testing.T) {
 	keys := NewFunctionKeys(&Guard{View: c.View})
 	keys.SetRoot([]byte("root"))
 	caller := Caller{Version: state.VersionKey{App: "shop", Function: "f", Number: 1}, Depth: 3}
+	caller.Nonce = c.View().Version(caller.Version).Nonce
 	id, secret, release := keys.Issue(func() Caller { return caller })
 	if who, got, err := keys.find(id, false); err != nil || got != secret || who.Function.Depth != caller.Depth || who.Sees("bank") {
 		t.Errorf("while it runs: %+v, %v", who, err)
@@ -31,5 +32,21 @@ func TestOnlyPresignedURLsOutliveAnInstance(t *testing.T) {
 	}
 	if _, got, _ := keys.find(strings.Replace(id, "shop", "bank", 1), true); got == secret {
 		t.Error("the secret is valid for another app")
+	}
+}
+
+func TestKeyFromBeforeTheCommitWorksOnlyForItsOwnDeploy(t *testing.T) {
+	t.Parallel()
+	before, after := statetest.New(t), statetest.New(t)
+	after.Deploy("shop", "f", &clusterpb.VersionConfig{})
+	version := after.View().Version(state.VersionKey{App: "shop", Function: "f", Number: 1})
+	here, elsewhere := NewFunctionKeys(&Guard{View: before.View}), NewFunctionKeys(&Guard{View: after.View})
+	here.SetRoot([]byte("root"))
+	elsewhere.SetRoot([]byte("root"))
+	for nonce, valid := range map[uint64]bool{version.Nonce: true, version.Nonce + 1: false} {
+		id, secret, _ := here.Issue(func() Caller { return Caller{Version: version.Key, Nonce: nonce} })
+		if _, got, err := elsewhere.find(id, true); err != nil || (got == secret) != valid {
+			t.Errorf("the URL is valid: %v, want %v: %v", got == secret, valid, err)
+		}
 	}
 }

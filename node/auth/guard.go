@@ -19,6 +19,8 @@ type Caller struct {
 	// Depth and Trace apply to the invocations and events that the request causes.
 	Depth uint8
 	Trace string
+	// Nonce is that of the version. Only [FunctionKeys.Issue] needs it.
+	Nonce uint64
 	// Log, if set, writes to the function's log.
 	Log func(message string)
 
@@ -27,7 +29,7 @@ type Caller struct {
 
 // CallerOf returns the caller that an instance is.
 func CallerOf(g executor.Guest) Caller {
-	return Caller{Version: g.Source.Key, Config: g.Source.Config, Log: g.Log}
+	return Caller{Version: g.Source.Key, Config: g.Source.Config, Nonce: g.Source.Nonce, Log: g.Log}
 }
 
 // ID returns "app/function:version".

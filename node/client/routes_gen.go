@@ -318,13 +318,6 @@ func (c *Client) Version(ctx context.Context, app, name string, version uint64) 
 	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10), nil, &out, true)
 }
 
-// Warm starts instances of a version ahead of traffic, and returns the progress at once. Poll with the nodes from
-// the response until it reports ready or failed.
-func (c *Client) Warm(ctx context.Context, app, name string, version uint64, in wire.WarmRequest) (*wire.WarmReport, error) {
-	var out wire.WarmReport
-	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10)+"/warm", in, &out, true)
-}
-
 // DeleteVersion deletes a version that no alias points to and no open execution runs on.
 func (c *Client) DeleteVersion(ctx context.Context, app, name string, version uint64) error {
 	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/versions/"+strconv.FormatUint(version, 10), nil, nil, true)

@@ -1,10 +1,12 @@
 // Package deploy takes a new version from a request to running instances. [Deployer] checks
-// and commits it. [Instances] starts it for a test, fetches its code and warms it up.
+// and commits it. [Instances] starts it ahead of its calls, and fetches its code.
 package deploy
 
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"net/http"
 	"slices"
@@ -33,14 +35,19 @@ type Scanner interface {
 	Scan(ctx context.Context, view *state.View, key state.VersionKey, cfg *clusterpb.VersionConfig) *wire.Scan
 }
 
+// Starter starts versions ahead of their calls. [Instances] implements and documents it.
+type Starter interface {
+	CheckStart(ctx context.Context, view *state.View, version *state.Version, able []*state.Member) error
+	Warm(ctx context.Context, view *state.View, move Move)
+}
+
 // Deployer creates versions. All its fields are required. It is safe for concurrent use.
 type Deployer struct {
-	View    func() *state.View
-	Storage Storage
-	Scanner Scanner
-	Secrets *secrets.Store
-	// CheckStart is [Instances.CheckStart].
-	CheckStart func(ctx context.Context, version *state.Version, able []*state.Member) error
+	View      func() *state.View
+	Storage   Storage
+	Scanner   Scanner
+	Secrets   *secrets.Store
+	Instances Starter
 	// Missing returns those digests that no reachable node has.
 	Missing func(ctx context.Context, digests []string) []string
 	// MaxCode is the largest artifact, in bytes.
@@ -49,6 +56,8 @@ type Deployer struct {
 
 // Request asks for one version.
 type Request struct {
+	// ID is the same for each attempt of a request.
+	ID string
 	// Op is the command to commit. Deploy completes its configuration.
 	Op *clusterpb.Deploy
 	// Env holds the values of the variables, which Deploy seals.
@@ -56,7 +65,7 @@ type Request struct {
 	Caller auth.Principal
 	// FailOn is the severity of advisories that refuses the version, or empty.
 	FailOn string
-	// NoCheck skips the start of a test instance.
+	// NoCheck starts no instances ahead of calls.
 	NoCheck bool
 	// Propose commits a command in the caller's name, and returns a refusal as an error.
 	Propose func(*clusterpb.Command) (*clusterpb.Result, error)
@@ -76,8 +85,11 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 				return &http.MaxBytesError{Limit: d.MaxCode}
 			}
 		}
+		if err := in.setNonce(); err != nil {
+			return err
+		}
 		// The code runs only once it has passed every limit and network rule.
-		version, err := view.Preview(in.Op)
+		next, version, err := view.Preview(in.Op)
 		if err != nil {
 			return err
 		}
@@ -91,7 +103,10 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 		}
 		able, err := nodesFor(view, cfg)
 		if err == nil && !in.NoCheck {
-			err = d.CheckStart(ctx, version, able)
+			err = d.Instances.CheckStart(ctx, next, version, able)
+		}
+		if goesLive := !in.Op.GetStaged() && !in.Op.GetKeepLive(); err == nil && goesLive && !in.NoCheck {
+			d.Instances.Warm(ctx, next, ToLive(view, version))
 		}
 		if err == nil {
 			err = d.Secrets.SealEnv(ctx, key, cfg, in.Env) // the key may have been rotated during the check
@@ -116,11 +131,22 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 	return out, nil
 }
 
+// setNonce identifies the version. A random nonce would make a repeated request a second deploy.
+func (r *Request) setNonce() error {
+	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(r.Op)
+	if err != nil {
+		return rest.BadRequest("a name or a value cannot be stored: " + err.Error())
+	}
+	sum := sha256.Sum256(append(content, r.ID...))
+	r.Op.Nonce = binary.BigEndian.Uint64(sum[:])
+	return nil
+}
+
 // Recheck verifies that an older version can still run. If start is set, it starts an instance.
 func (d *Deployer) Recheck(ctx context.Context, view *state.View, v *state.Version, start bool) error {
 	able, err := nodesFor(view, v.Config)
 	if err = cmp.Or(err, CheckCode(ctx, d.Missing, v.Config)); err == nil && start {
-		err = d.CheckStart(ctx, v, able)
+		err = d.Instances.CheckStart(ctx, view, v, able)
 	}
 	return err
 }

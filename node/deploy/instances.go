@@ -10,7 +10,6 @@ import (
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
-	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/scheduler"
 )
 
@@ -19,8 +18,6 @@ type Config struct {
 	Cluster   *cluster.Cluster
 	Executor  *executor.Executor
 	Scheduler *scheduler.Scheduler
-	// Nodes returns the members, with the instances of those that respond.
-	Nodes func(context.Context) []wire.NodeStatus
 	// Lend is keys.Vault.Lend.
 	Lend   func(state.NodeID, *state.Version) (end func())
 	Logger zerolog.Logger
@@ -29,15 +26,17 @@ type Config struct {
 // Instances prepares versions ahead of their calls, on any node. It is safe for concurrent use.
 type Instances struct {
 	Config
-	check *query.Query[checkRequest, string]
-	warm  *query.Query[warmRequest, wire.WarmNode]
+	check *query.Query[startRequest, string]
+	warm  *query.Query[startRequest, bool]
+	need  *query.Query[needRequest, int]
 }
 
 // NewInstances returns Instances that also serve other nodes. Call it before the cluster runs.
 func NewInstances(cfg Config) *Instances {
 	s := &Instances{Config: cfg}
 	s.check = query.New(cfg.Cluster, "CheckStart", query.Voter, time.Hour, s.checkHere) // CheckStart sets a shorter limit
-	s.warm = query.New(cfg.Cluster, "Warm", query.Voter, warmTimeout, s.warmHere)
+	s.warm = query.New(cfg.Cluster, "Warm", query.Voter, askTimeout, s.warmHere)
+	s.need = query.New(cfg.Cluster, "InstancesInUse", query.Voter, askTimeout, s.needHere)
 	return s
 }
 

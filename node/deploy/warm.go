@@ -3,122 +3,163 @@ package deploy
 import (
 	"cmp"
 	"context"
+	"maps"
+	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/invoke"
 )
 
-// warmRequest asks a node for instances of a version. The node's share caps their number.
-type warmRequest struct {
-	Key       state.VersionKey
-	Instances int
+const (
+	// warmTimeout is how long traffic waits for the instances of a new version.
+	warmTimeout = time.Minute
+	// warmPoll is how often Warm asks for progress, which also renews its request.
+	warmPoll = 100 * time.Millisecond
+	// askTimeout bounds a request to one node. None of them waits for a start.
+	askTimeout = 2 * time.Second
+	// inUseFor is how long after its last call an instance counts as needed.
+	inUseFor = 5 * time.Second
+)
+
+// Move describes traffic that is about to reach a version.
+type Move struct {
+	// From is the alias before the move, or nil if it is new.
+	From *state.Alias
+	To   *state.Version
+	// Weight is the part of the alias's calls that To will get, up to 1.
+	Weight float64
 }
 
-// warmHere starts instances of a version on this node, and reports their progress without waiting.
-// An unknown version is not a failure, because the caller polls until this node has caught up.
-func (s *Instances) warmHere(_ context.Context, req warmRequest) (wire.WarmNode, error) {
-	view := s.Cluster.View()
-	reply := wire.WarmNode{Wanted: req.Instances}
-	ver := view.Version(req.Key)
-	if ver == nil {
-		reply.Problem = "does not know the version yet"
-		return reply, nil
+// ToLive returns the move of all calls to a version, from the alias "live" as it is in view.
+func ToLive(view *state.View, to *state.Version) Move {
+	move := Move{To: to, Weight: 1}
+	if f := view.Function(to.Key.App, to.Key.Function); f != nil {
+		move.From = f.Alias(state.Live)
 	}
-	spec, ok := invoke.SpecOn(view, s.Cluster.ID(), ver)
-	if !ok {
-		reply.Problem = "may not run it now"
-		return reply, nil
-	}
-	if spec.Max > 0 {
-		reply.Wanted = min(reply.Wanted, spec.Max)
-	}
-	if err := s.Executor.Warm(&spec, reply.Wanted); err != nil {
-		reply.Problem = err.Error()
-		return reply, nil
-	}
-	load := s.Executor.Load(spec.Key)
-	reply.Ready, reply.Starting = load.Instances, load.Starting
-	for _, f := range s.Executor.Failing() {
-		if f.Key == spec.Key && load.Instances < reply.Wanted {
-			reply.Problem = f.Reason
-			reply.Failed = load.Starting == 0 && !f.Until.IsZero() // the version is in backoff
-		}
-	}
-	return reply, nil
+	return move
 }
 
-// warmTimeout bounds one round of requests. None of them waits for a start.
-const warmTimeout = 5 * time.Second
-
-// Warm starts instances of a version on the nodes where the versions in like are warm. It reports
-// progress without waiting.
-func (s *Instances) Warm(ctx context.Context, ver *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport {
-	plan := in.Nodes
-	if len(plan) == 0 {
-		plan = s.warmPlan(ctx, ver, like, in.Instances)
-	}
-	report := wire.WarmReport{Version: uint64(ver.Key.Number), Ready: len(plan) > 0, Nodes: make([]wire.WarmNode, len(plan))}
-	var asked sync.WaitGroup
-	for i, at := range plan {
-		asked.Go(func() { report.Nodes[i] = s.warmOn(ctx, ver.Key, at) })
-	}
-	asked.Wait()
-	for _, at := range report.Nodes {
-		report.Ready = report.Ready && at.Ready >= at.Wanted
-		report.Failed = report.Failed || at.Failed
-	}
-	return report
+// needRequest asks how many instances would replace those that a node is using.
+type needRequest struct {
+	Outgoing []executor.Key
+	// Concurrency is that of the new version, or 0 if it is automatic.
+	Concurrency int
 }
 
-// warmPlan chooses the nodes on which to warm up a version: as many as the outgoing
-// versions are warm on, and at least one. It prefers those same nodes and fills up from
-// the hash ring. By default, each node gets as many instances as it has of the outgoing
-// versions.
-func (s *Instances) warmPlan(ctx context.Context, ver *state.Version, like []state.VersionNumber, instances int) []wire.WarmNode {
-	view := s.Cluster.View()
-	has := map[state.NodeID]int{}
-	for _, node := range s.Nodes(ctx) {
-		for _, f := range node.Functions {
-			if f.App == string(ver.Key.App) && f.Function == string(ver.Key.Function) && f.Instances > 0 &&
-				slices.Contains(like, state.VersionNumber(f.Version)) {
-				has[state.NodeID(node.ID)] += f.Instances
-			}
+// Warm starts as many instances of a version as its coming traffic is using now, and waits for
+// them. view must contain the version, which need not be committed. A node that is full, fails
+// or is too slow does not prevent the move, because the move may be what repairs the function.
+func (s *Instances) Warm(ctx context.Context, view *state.View, move Move) {
+	if move.From == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, warmTimeout)
+	defer cancel()
+	plan := spread(s.needs(ctx, move), s.runners(view, move.To))
+	for node, n := range plan {
+		defer s.Lend(node, move.To)()
+		if spec, _ := invoke.SpecOn(view, node, move.To); spec.Max > 0 {
+			plan[node] = min(n, spec.Max)
 		}
 	}
-	runners := s.Scheduler.Runners(ver, view.Assignment(ver.Key))
-	// A stable sort keeps the ring's order among nodes without instances.
-	slices.SortStableFunc(runners, func(a, b state.NodeID) int { return cmp.Compare(has[b], has[a]) })
-	var plan []wire.WarmNode
-	for _, id := range runners[:min(len(runners), max(len(has), 1))] {
-		at := wire.WarmNode{Node: string(id), Wanted: instances}
-		if at.Wanted == 0 {
-			at.Wanted = max(has[id], 1)
+	for !s.warmOnce(ctx, move.To, plan) {
+		if !backoff.Sleep(ctx, warmPoll) {
+			s.Logger.Warn().Str("function", move.To.Key.String()).Msg("stopped waiting for the instances of a new version")
+			return
 		}
-		plan = append(plan, at)
+	}
+}
+
+// needs returns the instances that the traffic of a move needs, by the node that serves it now.
+func (s *Instances) needs(ctx context.Context, move Move) map[state.NodeID]int {
+	req := needRequest{Concurrency: int(move.To.Config.GetConcurrency())}
+	for _, number := range []state.VersionNumber{move.From.Version, move.From.Other} {
+		key := move.To.Key
+		key.Number = number
+		req.Outgoing = append(req.Outgoing, invoke.KeyOf(key))
+	}
+	needs := map[state.NodeID]int{}
+	for _, r := range s.need.Live(ctx, req) {
+		if n := int(math.Ceil(float64(r.Reply) * move.Weight)); r.Err == nil && n > 0 {
+			needs[r.Member.ID] = n
+		}
+	}
+	return needs
+}
+
+// needHere counts the instances in use. Those left over from a spike need no replacement, and
+// a version with a higher concurrency needs fewer.
+func (s *Instances) needHere(_ context.Context, req needRequest) (int, error) {
+	instances, slots := 0, 0
+	for _, in := range s.Executor.Instances() {
+		inUse := in.State == executor.StateBusy || in.State == executor.StateReady && time.Since(in.LastUsed) < inUseFor
+		if inUse && slices.Contains(req.Outgoing, in.Key) {
+			instances++
+			slots += s.Executor.Load(in.Key).Concurrency
+		}
+	}
+	if req.Concurrency > 0 {
+		instances = min(instances, (slots+req.Concurrency-1)/req.Concurrency)
+	}
+	return instances, nil
+}
+
+// spread places the needed instances on runners, without raising their number. Nodes keep their
+// own where possible. The first runner always gets some, because it has checked the version.
+func spread(needs map[state.NodeID]int, runners []state.NodeID) map[state.NodeID]int {
+	if len(runners) == 0 {
+		return nil
+	}
+	chosen := slices.Clone(runners)
+	slices.SortStableFunc(chosen[1:], func(a, b state.NodeID) int { return cmp.Compare(needs[b], needs[a]) })
+	chosen = chosen[:min(len(chosen), len(needs))]
+	var moved []int
+	for _, node := range slices.Sorted(maps.Keys(needs)) {
+		if !slices.Contains(chosen, node) {
+			moved = append(moved, needs[node])
+		}
+	}
+	plan := map[state.NodeID]int{}
+	for _, node := range chosen {
+		plan[node] = needs[node]
+		if plan[node] == 0 {
+			plan[node], moved = moved[0], moved[1:]
+		}
 	}
 	return plan
 }
 
-// warmOn asks one node to start instances and returns its progress.
-func (s *Instances) warmOn(ctx context.Context, key state.VersionKey, at wire.WarmNode) wire.WarmNode {
-	out := wire.WarmNode{Node: at.Node, Wanted: at.Wanted}
-	id := state.NodeID(at.Node)
-	m := s.Cluster.View().Member(id)
-	if m == nil {
-		out.Problem, out.Failed = "is no longer a member", true
-		return out
+// warmOnce asks each node of a plan for its instances, and reports whether all have finished.
+func (s *Instances) warmOnce(ctx context.Context, ver *state.Version, plan map[state.NodeID]int) bool {
+	var asked sync.WaitGroup
+	var starting atomic.Bool
+	for node, n := range plan {
+		req := newStartRequest(ver)
+		req.Instances = n
+		asked.Go(func() {
+			done, err := s.warm.Ask(ctx, node, req)
+			if err != nil {
+				s.Logger.Debug().Str("peer", string(node)).Err(err).Msg("node did not warm up")
+			} else if !done {
+				starting.Store(true)
+			}
+		})
 	}
-	out.Name = m.Name
-	reply, err := s.warm.Ask(ctx, id, warmRequest{key, at.Wanted})
+	asked.Wait()
+	return !starting.Load()
+}
+
+// warmHere starts instances on this node, and reports whether it has finished. It does not wait.
+func (s *Instances) warmHere(_ context.Context, req startRequest) (done bool, _ error) {
+	spec, err := s.specOf(s.Cluster.View(), req)
 	if err != nil {
-		s.Logger.Debug().Str("peer", at.Node).Err(err).Msg("node did not warm up")
-		out.Problem = "did not respond"
-		return out
+		return false, err
 	}
-	reply.Node, reply.Name = out.Node, out.Name
-	return reply
+	return s.Executor.WarmSpare(&spec, req.Instances)
 }

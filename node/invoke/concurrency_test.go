@@ -50,7 +50,7 @@ func TestInstancesAreNoMoreThanTheShareFills(t *testing.T) {
 	if !ok || spec.Max != 2 {
 		t.Errorf("a share of 3 with 2 calls an instance has %d instances, max allows 2: %v", spec.Max, ok)
 	}
-	a := assignmentOf(w.store.View(), w.version())
+	a := AssignmentOf(w.store.View(), w.version())
 	if a.Everywhere || len(a.Shares) != 3 || a.Shares[0].Max != 2 {
 		t.Errorf("calls may go to %+v", a)
 	}

@@ -57,7 +57,7 @@ func (r *run) awaitShare(ctx context.Context, last error) bool {
 // all on their way from draining nodes to others.
 func (r *run) sharesMove() bool {
 	view, fleet, ver := r.path.cfg.View(), r.path.cfg.Fleet, r.target.version
-	now := assignmentOf(view, ver)
+	now := AssignmentOf(view, ver)
 	if now == nil || !now.Equal(r.target.assignment) {
 		return true
 	}

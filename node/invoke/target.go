@@ -70,7 +70,7 @@ func (ts *tables) find(view *state.View, ver *state.Version) *target {
 
 func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target {
 	t := &target{
-		version: ver, name: ver.Key.String(), assignment: assignmentOf(view, ver),
+		version: ver, name: ver.Key.String(), assignment: AssignmentOf(view, ver),
 		timeout: ver.Timeout(), idempotent: ver.Config.GetIdempotent() && !ver.Config.GetJob(),
 	}
 	if f := view.Function(ver.Key.App, ver.Key.Function); f != nil {
@@ -101,29 +101,39 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 		share = capped(share, entered, ver.Config)
 	}
 	spec.Queue, spec.Max, spec.Min, spec.Capped = share.Queue, share.Max, share.Provisioned, limited
-	spec.Replaced = spec.Runtime == plugins.RuntimeHTTP && replaced(view, ver)
+	spec.Live = live(view, ver)
+	spec.Replaced = !spec.Live && passedOver(view, ver)
 	if ver.Config.GetJob() {
 		spec.Queue = 0 // jobs wait in the broker, where any node can take them
 	}
 	return spec, true
 }
 
-// replaced reports whether a deploy or a rollback has passed over a version, so that no alias or
-// trigger leads to it.
-func replaced(view *state.View, ver *state.Version) bool {
+// live reports whether an alias or a trigger leads to a version.
+func live(view *state.View, ver *state.Version) bool {
 	f := view.Function(ver.Key.App, ver.Key.Function)
 	if f == nil {
-		return true
-	}
-	if f.Aliased(ver.Key.Number) || !slices.ContainsFunc(f.Aliases, func(a *state.Alias) bool { return a.Updated.After(ver.Created) }) {
 		return false
+	}
+	if f.Aliased(ver.Key.Number) {
+		return true
 	}
 	for t := range view.FunctionTriggers(f.Key()) {
 		if to, err := view.Resolve(ver.Key.App, ver.Key.Function, t.GetQualifier(), 0); err == nil && to.Key == ver.Key {
-			return false
+			return true
 		}
 	}
-	return true
+	return false
+}
+
+// passedOver reports whether an alias has moved, or the function was removed, since a version was
+// created. Until then, the version may be waiting for its release.
+func passedOver(view *state.View, ver *state.Version) bool {
+	f := view.StoredFunction(ver.Key.FunctionKey())
+	if f.Dormant() {
+		return f.Updated.After(ver.Created)
+	}
+	return slices.ContainsFunc(f.Aliases, func(a *state.Alias) bool { return a.Updated.After(ver.Created) })
 }
 
 // BaseSpec is SpecOn without the node's share, so ver need not be in the view.
@@ -153,6 +163,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Sessions:     hasSessions(ver),
 		Concurrency:  int(c.GetConcurrency()),
 		Source:       ver,
+		Nonce:        ver.Nonce,
 		Revision:     view.SecretsRevision(ver),
 		Network:      view.NetworkPolicy(ver.Key.App, c),
 		MinLevel:     sandbox.Level(c.GetMinSandbox()),
@@ -177,9 +188,9 @@ func capped(p state.NodeShare, share int, cfg *clusterpb.VersionConfig) state.No
 	return p
 }
 
-// assignmentOf returns the nodes that may receive the version's calls. With a
+// AssignmentOf returns the nodes that may receive the version's calls. With a
 // concurrency limit, a node needs a share of both the assignment and the reservation.
-func assignmentOf(view *state.View, ver *state.Version) *state.Assignment {
+func AssignmentOf(view *state.View, ver *state.Version) *state.Assignment {
 	if !isCapped(view, ver) {
 		return view.Assignment(ver.Key)
 	}

@@ -74,7 +74,7 @@ func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
 	}
 	for _, tc := range []struct{ file, code, flags, want string }{
 		{"main.py", "def handler(:", "", "invalid syntax"},
-		{"main.py", "import nope", "--warm auto", "No module named 'nope'"},
+		{"main.py", "import nope", "", "No module named 'nope'"},
 		{"main.py", "app = 1", "--keep-live", "has no handler"},
 		{"main.py", good, "", "KeyError: 'A'"},
 		{"main.py", "exit('no database')", "", "no database"},

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -30,22 +29,15 @@ func (g aliasCommands) command() *cobra.Command {
 
 func (g aliasCommands) createCommand() *cobra.Command {
 	var split string
-	var warm warmUp
 	cmd := &cobra.Command{
 		Use: "create [APP/]FUNCTION ALIAS VERSION", Short: "Create an alias, or point it to another version",
 		Example: `  covey alias create hello canary 4
-  covey alias create hello live 3 --split 4=0.1  # send 10% of calls to version 4
-  covey alias create hello live 4 --warm auto    # switch once version 4 is warm`,
+  covey alias create hello live 3 --split 4=0.1  # send 10% of calls to version 4`,
 		Args: exactly(3, "FUNCTION, ALIAS and VERSION"),
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			change, err := aliasChange(args[2], split)
-			if err := cmp.Or(err, warm.check()); err != nil {
+			if err != nil {
 				return err
-			}
-			if warm.wanted() {
-				if err := warm.alias(cmd.Context(), c, app, name, args[1], &change); err != nil {
-					return fmt.Errorf("move alias %s: %w", args[1], err)
-				}
 			}
 			alias, err := c.PutAlias(cmd.Context(), app, name, args[1], change, 0)
 			if err != nil {
@@ -55,7 +47,6 @@ func (g aliasCommands) createCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&split, "split", "", "send a fraction of the calls to a second version (`VERSION=WEIGHT`, between 0 and 1)")
-	warm.register(cmd, &g.printer)
 	return cmd
 }
 

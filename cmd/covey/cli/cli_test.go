@@ -143,7 +143,6 @@ func fakeCluster() http.Handler {
 	reply("GET /v1/apps/default/functions/hello", 200, described)
 	reply("GET /v1/apps/default/functions/hello/versions", 200, wire.List[wire.Version]{Items: []wire.Version{version}})
 	reply("GET /v1/apps/default/functions/hello/aliases", 200, wire.List[wire.Alias]{Items: []wire.Alias{live}})
-	mux.HandleFunc("POST /v1/apps/default/functions/hello/versions/{version}/warm", fakeWarm)
 	mux.HandleFunc("GET /v1/apps/default/functions/fresh", func(w http.ResponseWriter, _ *http.Request) { fail(w, 404, wire.CodeNotFound) })
 	reply("DELETE /v1/apps/default/functions/hello", 204, nil)
 	reply("POST /v1/apps/default/functions/hello/rollback", 200, wire.Alias{Name: "live", Version: 1, Revision: 4, Updated: when})
@@ -267,23 +266,6 @@ func fakeDeploy(w http.ResponseWriter, r *http.Request) {
 		out.Warnings = []string{"only 1 of 2 nodes can run it (rack-1); rack-2: no nodejs, only go"}
 	}
 	writeJSON(w, 201, out)
-}
-
-// fakeWarm reports version 3 as warm on the second request. Version 9 never starts.
-func fakeWarm(w http.ResponseWriter, r *http.Request) {
-	var in wire.WarmRequest
-	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
-		fail(w, 400, wire.CodeBadRequest)
-		return
-	}
-	at := wire.WarmNode{Node: "n1", Name: "rack-1", Wanted: max(in.Instances, 1), Starting: 1}
-	switch {
-	case r.PathValue("version") == "9":
-		at.Problem, at.Failed = "exit code 1 before it was ready", true
-	case len(in.Nodes) > 0:
-		at.Ready = at.Wanted
-	}
-	writeJSON(w, 200, wire.WarmReport{Ready: at.Ready == at.Wanted, Failed: at.Failed, Nodes: []wire.WarmNode{at}})
 }
 
 // fakeInvoke selects its behavior by the function's name.

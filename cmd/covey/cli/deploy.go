@@ -28,10 +28,9 @@ import (
 
 // deployFlags holds the flags of `covey deploy`.
 type deployFlags struct {
-	function  functionFlags
-	platforms []string
-	registry  pull.Options
-	warmUp
+	function    functionFlags
+	platforms   []string
+	registry    pull.Options
 	keepLive    bool
 	noCheck     bool
 	prune       bool
@@ -73,8 +72,8 @@ Flags override the covey.yaml of one function. Anything you
 leave out gets its default, and Covey prints the settings that change. To change only some,
 use covey function update.
 
-With --warm, Covey first starts the new version on as many nodes as the current one is
-warm on. If those instances fail to start, "live" does not move.`,
+Covey first starts one instance of a new version. If that fails, nothing is deployed. Before
+the traffic moves, it starts as many as the current version is using, where memory allows.`,
 		Example: `  covey deploy                                # the app in ./covey.yaml
   covey deploy --environment staging --dry-run
   covey deploy ./resize                       # settings come from ./resize/covey.yaml
@@ -86,14 +85,14 @@ warm on. If those instances fail to start, "live" does not move.`,
   covey deploy legacy function.zip --handler lambda_function.lambda_handler
   covey deploy web --image nginx:1.27
   covey deploy report --image ./report.tar --command app.handler
-  covey deploy hello ./hello --warm auto      # live moves once the new version is warm
   covey deploy report ./report --node-selector disk=ssd
   covey deploy hello ./hello --platform linux/amd64,linux/arm64`,
 		Args: between(0, 2, "at most a NAME and a PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error { return deploy(sess, cmd, d, orHere(args)) },
 	}
 	d.function.register(cmd, new(manifest.Manifest).Settings())
-	d.warmUp.register(cmd, &sess.printer)
+	cmd.Flags().String("warm", "", "")
+	_ = cmd.Flags().MarkDeprecated("warm", "every deploy starts the instances that its traffic needs") // the flag exists
 	versionFlags(cmd, &d.keepLive, &d.noCheck)
 	failOnFlag(cmd, &d.failOn)
 	d.environment, d.confirm = environmentFlag(cmd), sess.confirmation(cmd)
@@ -119,12 +118,6 @@ func environmentFlag(cmd *cobra.Command) *string {
 }
 
 func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) error {
-	if d.keepLive && d.wanted() {
-		return usagef("--warm and --keep-live cannot be used together")
-	}
-	if err := d.warmUp.check(); err != nil {
-		return err
-	}
 	if cmd.Flags().Changed("image") && len(args) == 1 && !strings.HasPrefix(args[0], ".") && !filepath.IsAbs(args[0]) {
 		if _, err := os.Stat(manifest.FileName); err == nil {
 			sess.say("note: ./%s is not read; add . after the name to use it", manifest.FileName)
@@ -168,7 +161,7 @@ func (r *release) deploy(ctx context.Context) error {
 	}
 	steps := []func(context.Context) error{r.stage}
 	if !r.keepLive {
-		steps = append(steps, r.warm, r.commit)
+		steps = append(steps, r.commit)
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -208,7 +201,7 @@ func (r *release) print(ctx context.Context) error {
 // versionFlags registers the flags of the commands that create a version.
 func versionFlags(cmd *cobra.Command, keepLive, noCheck *bool) {
 	cmd.Flags().BoolVar(keepLive, "keep-live", false, "create the version, and change nothing live")
-	cmd.Flags().BoolVar(noCheck, "no-check", false, "do not check that the versions start")
+	cmd.Flags().BoolVar(noCheck, "no-check", false, "do not start the versions before they go live")
 }
 
 // showChanges prints a new version's changed settings and warnings.

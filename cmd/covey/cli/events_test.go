@@ -32,6 +32,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
+	deployment "github.com/covey-dev/covey/node/deploy"
 )
 
 // control is the real state machine without Raft.
@@ -78,7 +79,11 @@ type noInstances struct{ management.Instances }
 
 func (noInstances) PrepareSDK(context.Context, string) error { return nil }
 
-func (noInstances) CheckStart(context.Context, *state.Version, []*state.Member) error { return nil }
+func (noInstances) Warm(context.Context, *state.View, deployment.Move) {}
+
+func (noInstances) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) error {
+	return nil
+}
 
 // eventCluster gives a script a real API, state machine and single-node broker.
 // Functions do not run.

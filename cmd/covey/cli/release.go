@@ -332,27 +332,9 @@ func (r *release) createMissing(ctx context.Context, failure error, tried map[st
 	return again
 }
 
-// warm starts the new versions of the functions that have traffic.
-func (r *release) warm(ctx context.Context) error {
-	var names []string
-	for _, s := range r.plan.Steps {
-		if r.warmUp.wanted() && r.needsVersion(s) && s.Action == "changed" {
-			names = append(names, s.Name)
-		}
-	}
-	return r.each(ctx, parallelStages, names, func(ctx context.Context, name string) error {
-		w := r.warmUp
-		w.out = &r.about(name).printer
-		if err := w.run(ctx, r.c, r.app, name, "live", r.staged[name].Number); err != nil {
-			return fmt.Errorf("version %d is deployed, but live stays as it was: %w", r.staged[name].Number, err)
-		}
-		return nil
-	})
-}
-
 // commit makes the plan live. The steps that delete data must have been confirmed.
 func (r *release) commit(ctx context.Context) error {
-	in := wire.ReleaseRequest{AppSpec: r.spec, Base: r.plan.Base}
+	in := wire.ReleaseRequest{AppSpec: r.spec, Base: r.plan.Base, NoCheck: r.noCheck}
 	in.Force, in.FailOn = false, ""
 	for _, s := range r.plan.Steps {
 		if s.Deletes != "" {
@@ -365,7 +347,9 @@ func (r *release) commit(ctx context.Context) error {
 	if len(r.plan.Steps) > 0 && r.sources != nil {
 		in.Commit = gitCommit(ctx, r.sources[0].Dir)
 	}
+	waited := r.sayIfSlow("waiting for the cluster to start instances and move the traffic")
 	done, err := r.c.CreateRelease(ctx, r.app, in)
+	waited()
 	if err != nil {
 		return fmt.Errorf("release %s: %w", r.app, err)
 	}

@@ -68,7 +68,7 @@ func (s *Functions) putAlias(c *rest.Request) error {
 
 // moveAlias commits an alias and sends it as the response.
 func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange, expected uint64, rollback bool) error {
-	if err := s.checkTargets(c, name, in, rollback); err != nil {
+	if err := s.prepareTargets(c, name, in, rollback); err != nil {
 		return err
 	}
 	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutAlias{PutAlias: &clusterpb.PutAlias{
@@ -86,8 +86,9 @@ func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange,
 	})
 }
 
-// checkTargets refuses to send an alias's calls to a version whose code no reachable node has.
-func (s *Functions) checkTargets(c *rest.Request, name string, in wire.AliasChange, rollback bool) error {
+// prepareTargets refuses to send an alias's calls to a version whose code no reachable node has.
+// It starts the instances that those calls need.
+func (s *Functions) prepareTargets(c *rest.Request, name string, in wire.AliasChange, rollback bool) error {
 	view, err := s.Control.Consistent(c.R.Context())
 	if err != nil {
 		return err
@@ -107,6 +108,11 @@ func (s *Functions) checkTargets(c *rest.Request, name string, in wire.AliasChan
 			if err := deploy.CheckCode(c.R.Context(), s.Code.Missing, v.Config); err != nil {
 				return fmt.Errorf("version %d: %w", n, err)
 			}
+		}
+	}
+	for i, weight := range []float64{1 - in.OtherWeight, in.OtherWeight} {
+		if v := f.Version(targets[i]); v != nil && weight <= 1 { // the state refuses other weights
+			s.Instances.Warm(c.R.Context(), view, deploy.Move{From: f.Alias(state.AliasName(name)), To: v, Weight: weight})
 		}
 	}
 	return nil
@@ -148,44 +154,4 @@ func (s *Functions) rollback(c *rest.Request) error {
 		return state.ErrNoAlias
 	}
 	return s.moveAlias(c, in.Alias, wire.AliasChange{Version: in.Version, Description: a.Description}, 0, in.Version == 0)
-}
-
-// Limits of a warm-up request.
-const (
-	maxWarmNodes     = 1000
-	maxWarmInstances = 1000
-)
-
-// warmVersion serves POST …/versions/{version}/warm. It starts instances on the nodes
-// where the alias is warm, so the alias can move without cold starts. It returns the
-// progress immediately. The client polls, passing back the nodes from each response,
-// until the version is ready.
-func (s *Functions) warmVersion(c *rest.Request) error {
-	var in wire.WarmRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
-	f, v, err := findVersion(c)
-	if err != nil {
-		return err
-	}
-	if in.Alias == "" {
-		in.Alias = string(state.Live)
-	}
-	if in.Instances < 0 || in.Instances > maxWarmInstances || len(in.Nodes) > maxWarmNodes {
-		return rest.BadRequest("instances must be from 0 to 1000 per node, on at most 1000 nodes")
-	}
-	for _, at := range in.Nodes {
-		if at.Wanted < 0 || at.Wanted > maxWarmInstances {
-			return rest.BadRequest("wanted must be from 0 to 1000 per node")
-		}
-	}
-	var like []state.VersionNumber
-	if a := f.Alias(state.AliasName(in.Alias)); a != nil { // a new alias has no versions to match
-		like = append(like, a.Version)
-		if a.Other != 0 {
-			like = append(like, a.Other)
-		}
-	}
-	return c.Reply(http.StatusOK, s.Instances.Warm(c.R.Context(), v, like, in))
 }

@@ -77,8 +77,8 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	}
 	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))
 	out, err := s.Deployer.Deploy(c.R.Context(), view, deploy.Request{
-		Op:  &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, Staged: in.Staged, ExpectedLiveRevision: liveRevision},
-		Env: in.Env, Caller: c.Caller, FailOn: in.FailOn, NoCheck: in.NoCheck, Propose: c.Propose,
+		Op: &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, Staged: in.Staged, ExpectedLiveRevision: liveRevision},
+		ID: c.ID, Env: in.Env, Caller: c.Caller, FailOn: in.FailOn, NoCheck: in.NoCheck, Propose: c.Propose,
 	})
 	if err != nil {
 		return err

@@ -49,8 +49,7 @@ type Code interface {
 
 // Instances prepares versions ahead of their calls. Package deploy implements and documents it.
 type Instances interface {
-	CheckStart(ctx context.Context, version *state.Version, able []*state.Member) error
-	Warm(ctx context.Context, version *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport
+	deploy.Starter
 	PrepareSDK(ctx context.Context, digest string) error
 }
 
@@ -113,12 +112,6 @@ func (s *Functions) Routes() []rest.Route {
 		{
 			Method: "GET", Path: function + "/versions/{version}/code", Action: auth.Deploy, Handle: s.downloadCode,
 			Out: rest.Media("application/octet-stream"), Params: "arch",
-		},
-		// Warm starts instances of a version ahead of traffic, and returns the progress at once. Poll with the nodes from
-		// the response until it reports ready or failed.
-		{
-			Method: "POST", Path: function + "/versions/{version}/warm", Action: auth.Deploy, Unaudited: true, Handle: s.warmVersion,
-			In: wire.WarmRequest{}, Out: wire.WarmReport{}, Params: "consistent",
 		},
 		// DeleteVersion deletes a version that no alias points to and no open execution runs on.
 		{Method: "DELETE", Path: function + "/versions/{version}", Action: auth.Deploy, Handle: s.deleteVersion},

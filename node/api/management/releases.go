@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -83,6 +84,8 @@ type ReleaseRequest struct {
 	Confirmed []string `json:"confirmed,omitempty"`
 	// Commit is the Git commit, for display.
 	Commit string `json:"commit,omitempty"`
+	// NoCheck moves the traffic at once, without starting instances for it first.
+	NoCheck bool `json:"no_check,omitempty"`
 }
 
 // AppRollback returns an app to an earlier release.
@@ -231,6 +234,9 @@ func (s *Releases) create(c *rest.Request) error {
 		}
 	}
 	p.op.Release.Commit = fmt.Sprintf("%.80s", in.Commit)
+	if !in.NoCheck {
+		s.warm(p)
+	}
 	return s.commit(p)
 }
 
@@ -259,7 +265,21 @@ func (s *Releases) rollback(c *rest.Request) error {
 	if err := checks.Wait(); err != nil {
 		return err
 	}
+	if !in.NoCheck {
+		s.warm(p)
+	}
 	return s.commit(p)
+}
+
+// warm starts the instances that the traffic of a plan's versions needs.
+func (s *Releases) warm(p *planner) {
+	var warming sync.WaitGroup
+	for _, v := range p.op.GetVersions() {
+		if version := p.version(v.GetFunction(), v.GetVersion()); version != nil {
+			warming.Go(func() { s.Deployer.Instances.Warm(p.c.R.Context(), p.view, deploy.ToLive(p.view, version)) })
+		}
+	}
+	warming.Wait()
 }
 
 // commit proposes a plan's release, if it changes anything, and waits for all that follows from it.

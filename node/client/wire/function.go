@@ -148,42 +148,6 @@ type AliasChange struct {
 	Description string  `json:"description,omitempty"`
 }
 
-// WarmRequest starts instances of a version ahead of traffic.
-type WarmRequest struct {
-	// Alias is the alias that the version will take over; default "live". The version
-	// is warmed on as many nodes as the alias's versions, and on at least one.
-	Alias string `json:"alias,omitempty"`
-	// Instances is the count per node; 0 matches the node's instances of the alias's
-	// versions. It is capped at the node's share of the version's Max.
-	Instances int `json:"instances,omitempty"`
-	// Nodes is copied from the previous report when polling. If it is empty, nodes are
-	// chosen again.
-	Nodes []WarmNode `json:"nodes,omitempty"`
-}
-
-// WarmReport reports the progress of a warm-up.
-type WarmReport struct {
-	Version uint64 `json:"version"`
-	// Ready is set when every node has its instances, and Failed when a node cannot
-	// start them.
-	Ready  bool       `json:"ready"`
-	Failed bool       `json:"failed,omitempty"`
-	Nodes  []WarmNode `json:"nodes"`
-}
-
-// WarmNode is one node of a warm-up.
-type WarmNode struct {
-	Node string `json:"node"`
-	Name string `json:"name,omitempty"`
-	// Wanted, Ready and Starting count instances.
-	Wanted   int `json:"wanted"`
-	Ready    int `json:"ready"`
-	Starting int `json:"starting,omitempty"`
-	// Problem explains missing instances. Failed marks the problem as permanent.
-	Problem string `json:"problem,omitempty"`
-	Failed  bool   `json:"failed,omitempty"`
-}
-
 // RollbackRequest moves an alias back.
 type RollbackRequest struct {
 	// Alias to move; default "live".

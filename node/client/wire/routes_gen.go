@@ -194,6 +194,8 @@ type ReleaseRequest struct {
 	Confirmed []string `json:"confirmed,omitempty"`
 	// Commit is the Git commit, for display.
 	Commit string `json:"commit,omitempty"`
+	// NoCheck moves the traffic at once, without starting instances for it first.
+	NoCheck bool `json:"no_check,omitempty"`
 }
 
 // Release is what was live in an app after a deploy or a rollback.
