@@ -75,7 +75,7 @@ const sharedCalls = 256
 // handler returns the path of bench-handler.
 func (b *bench) handler() string { return filepath.Join(b.functions, "bench-handler") }
 
-// deployWaiter deploys the function "wait" with the command line, as a user would. It then lets
+// deployWaiter deploys the function "wait" with the command line, and leaves it cold. It then lets
 // the node finish its background work.
 func (b *bench) deployWaiter(ctx context.Context, w waiter, flags ...string) error {
 	code, err := os.MkdirTemp(b.dir, "code-")
@@ -101,7 +101,7 @@ func (b *bench) deployWaiter(ctx context.Context, w waiter, flags ...string) err
 	if w.runtime == "nodejs" || w.runtime == "python" {
 		flags = append(flags, "--concurrency", fmt.Sprint(sharedCalls))
 	}
-	args := append([]string{"deploy", "wait", code, "--runtime", w.runtime, "--data-dir", b.cluster.members[0].dir}, flags...)
+	args := append([]string{"deploy", "wait", code, "--no-check", "--runtime", w.runtime, "--data-dir", b.cluster.members[0].dir}, flags...)
 	if out, err := exec.CommandContext(ctx, b.covey, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("deploy: %w: %s", err, out)
 	}
