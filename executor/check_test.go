@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -84,7 +85,7 @@ func TestCheckSurvivesLosingItsNumber(t *testing.T) {
 	onFakes(t, slowStarts, func(t *testing.T, r *rig) {
 		var check sync.WaitGroup
 		check.Go(func() { r.mustCheck(t, provisional(7)) })
-		time.Sleep(time.Second)
+		synctest.Wait()
 		r.wantCold(t, committed(1, 8), true)
 		check.Wait()
 	})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
@@ -21,6 +22,7 @@ func (r *rig) mustCall(t *testing.T, spec *Spec) {
 
 func (r *rig) wantLiving(t *testing.T, want int) {
 	t.Helper()
+	synctest.Wait()
 	if got := r.l.living(); got != want {
 		t.Fatalf("%d instances are running, want %d", got, want)
 	}

@@ -132,7 +132,7 @@ Another rollback goes further back.`,
 	cmd.Flags().StringVar(&alias, "alias", "", "the function's alias to move (default live)")
 	cmd.Flags().Uint64Var(&in.To, "to", 0, "release or version to return to (default the previous one)")
 	cmd.Flags().BoolVar(&in.DryRun, "dry-run", false, "print the plan, and change nothing")
-	cmd.Flags().BoolVar(&in.NoCheck, "no-check", false, "do not check that the versions start")
+	cmd.Flags().BoolVar(&in.NoCheck, "no-check", false, "do not start the versions before they go live")
 	return cmd
 }
 
