@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/covey-dev/covey/scheduler/sim/sweep"
+	"github.com/covey-dev/covey/cmd/covey-sim/sweep"
 )
 
 func main() {

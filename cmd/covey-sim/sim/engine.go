@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/covey-dev/covey/cmd/covey-sim/workload"
 	"github.com/covey-dev/covey/internal/startlimit"
-	"github.com/covey-dev/covey/scheduler/sim/workload"
 )
 
 // Config describes one run. Failures, FailFor and Entries are optional. DefaultConfig

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/scheduler/sim/workload"
+	"github.com/covey-dev/covey/cmd/covey-sim/workload"
 )
 
 const (

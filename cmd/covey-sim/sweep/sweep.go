@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/covey-dev/covey/scheduler/sim"
-	"github.com/covey-dev/covey/scheduler/sim/workload"
+	"github.com/covey-dev/covey/cmd/covey-sim/sim"
+	"github.com/covey-dev/covey/cmd/covey-sim/workload"
 )
 
 // Options configures a sweep.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/scheduler/sim"
+	"github.com/covey-dev/covey/cmd/covey-sim/sim"
 )
 
 // Insert replaces the text between the named pair of markers in a document.

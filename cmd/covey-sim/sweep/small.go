@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/covey-dev/covey/scheduler/sim"
+	"github.com/covey-dev/covey/cmd/covey-sim/sim"
 )
 
 // smallSeeds is how many runs each row of Small averages. A small cluster has few functions, so

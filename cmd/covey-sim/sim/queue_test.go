@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/scheduler/sim/workload"
+	"github.com/covey-dev/covey/cmd/covey-sim/workload"
 )
 
 // poisson generates calls to one function with no cold start time.
