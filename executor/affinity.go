@@ -33,7 +33,7 @@ func (p *pool) pinnedLocked(req *plugins.Call) *instance {
 	}
 	id := cmp.Or(req.Instance, p.sessions.recent[req.Session], p.sessions.older[req.Session])
 	for in := range p.all {
-		if in.id == id && in.state == StateReady && in.yielding == 0 {
+		if in.id == id && in.state == StateReady {
 			return in
 		}
 	}
@@ -43,11 +43,9 @@ func (p *pool) pinnedLocked(req *plugins.Call) *instance {
 // takePinnedLocked admits a call even to a full instance, up to the length of the queue. If the
 // call waited for a slot, WebSockets could keep their own pages from loading.
 func (p *pool) takePinnedLocked(in *instance, req *plugins.Call) (grant, error) {
-	if spec := p.spec.Load(); in.busy >= in.concurrency+spec.Queue {
+	if spec := p.spec.Load(); in.busy >= p.concurrency()+spec.Queue {
 		p.m.drops.Inc()
 		return grant{}, tooManyQueued(spec)
 	}
-	s := p.takeLocked(in, int64(len(req.Body)))
-	p.recountLocked(in)
-	return grant{slot: s}, nil
+	return grant{slot: p.takeLocked(in, int64(len(req.Body)))}, nil
 }

@@ -36,17 +36,12 @@ type slot struct {
 	payload   int64         // in bytes
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
-	// overdue drops the call's demand; see addDemandLocked.
-	overdue   *time.Timer
-	cpuDemand int64         // the call's estimated demand
-	company   int           // calls in the instance when this one began, including itself
-	stats     plugins.Stats // as the instance reported them, within bounds
 }
 
 // arm starts the slot's timer.
 func (s *slot) arm(limit time.Duration) {
 	s.limit = limit
-	if s.in.forks {
+	if s.in.forks() {
 		limit += workerBackstop
 	} else if s.cancelsAtDeadline() {
 		limit = min(limit+cancelGrace, s.in.spec.Timeout)
@@ -65,7 +60,7 @@ func (s *slot) arm(limit time.Duration) {
 // keeps an impatient caller from retiring an instance that others share. A worker is killed at
 // any deadline, which leaves its instance alone.
 func (s *slot) cancelsAtDeadline() bool {
-	return s.in.forks || s.limit < s.in.spec.Timeout && s.in.p.fixedConcurrency() != 1
+	return s.in.forks() || s.limit < s.in.spec.Timeout && s.in.sharing != nil
 }
 
 // failsAlone reports whether the call is a web request that a timeout only disconnects. An
@@ -96,10 +91,12 @@ func (s *slot) lacksWorker(err error) error {
 	in, p := s.in, s.in.p
 	if failed, ok := errors.AsType[*plugins.NoWorkerError](err); ok {
 		p.mu.Lock()
-		p.limitSharingLocked(failed.Running, time.Now())
+		if in.sharing != nil {
+			in.sharing.window.Hold(time.Now(), failed.Running)
+		}
 		p.mu.Unlock()
 		if failed.Running == 0 {
-			in.retire("it cannot start a worker")
+			in.stop(stop{when: afterCalls, reason: "it cannot start a worker"})
 		}
 	}
 	if errors.As(err, new(*plugins.ExitError)) {
@@ -114,7 +111,6 @@ func (s *slot) lacksWorker(err error) error {
 // slot when the call finishes, which for a stream is when the reader is done.
 func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Result, error) {
 	in, began := s.in, time.Now()
-	in.lastBegun.Store(int64(began.Sub(in.readyAt)))
 	if err := ctx.Err(); err != nil {
 		in.p.release(s, began, 0)
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, err, plugins.ErrNotStarted)
@@ -125,7 +121,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, context.DeadlineExceeded, plugins.ErrNotStarted)
 	}
 	var worker *plugins.Worker
-	if in.forks { // the wait for a worker is no part of the function's time
+	if in.forks() { // the wait for a worker is no part of the function's time
 		var err error
 		if worker, err = in.plane.Claim(ctx, req.Deadline); err != nil {
 			return nil, s.lacksWorker(err)
@@ -162,9 +158,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		return s.failed(resp, took, reported)
 	}
 	in.observe(resp, g, took)
-	s.stats = plugins.Stats{CPU: resp.Usage.CPU, Run: min(max(resp.Stats.Run, time.Microsecond), took), Loop: resp.Stats.Loop}
 	if resp.Stream != nil {
-		s.stats.Run = 0 // it is still running
 		longLived := req.Proxied && resp.LongLived()
 		if longLived {
 			s.markLongLived()
@@ -189,11 +183,8 @@ func (s *slot) markLongLived() {
 	p := s.in.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.dropDemandLocked()
 	s.longLived = true
-	if s.in.longLived++; s.in.yielding > 0 {
-		s.in.stopSoon("another function needs its memory")
-	}
+	s.in.longLived++
 }
 
 // fill copies the call into the slot and sets the executor's fields. The data plane
@@ -260,18 +251,13 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	started := !errors.Is(err, plugins.ErrNotStarted)
 	// The data plane or the function may notice the deadline before the timer does.
 	late := started && !s.call.Proxied && !time.Now().Before(s.call.Deadline)
-	if late && in.forks {
-		p.mu.Lock()
-		s.countTimeoutLocked()
-		p.mu.Unlock()
-	}
 	if !s.disarm() || late && !s.cancelsAtDeadline() && !s.failsAlone() {
 		return s.timeOut()
 	}
 	fnErr, failed := errors.AsType[*plugins.FunctionError](err)
 	switch {
 	case late, errors.Is(err, plugins.ErrTimeout):
-		timeout := timeoutError(in.spec, s.limit)
+		timeout := s.timeoutError()
 		in.log.CallError(s.call.RequestID, timeout.Error())
 		if s.failsAlone() {
 			in.replaceIfHung()
@@ -310,7 +296,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		return s.lacksWorker(err)
 	}
 	if gaveUp(err) {
-		in.retire("it asked to be replaced")
+		in.stop(stop{when: afterCalls, reason: "it asked to be replaced"})
 	}
 	// Only this call was refused; the instance is still healthy.
 	p.release(s, time.Now(), 0)
@@ -322,9 +308,9 @@ func (s *slot) workerExited(worker *plugins.WorkerExitError) error {
 	in := s.in
 	exit := &Exit{Instance: in.id, State: sandbox.State{Exited: true, Code: worker.Code, Signal: worker.Signal}, Memory: in.spec.Memory, Worker: true}
 	if state := in.process.State(); state.OOM && worker.Signal == syscall.SIGKILL {
-		exit.OOM, exit.Pressure = true, state.Pressure
-		in.crashed(state)
-		in.retire("a worker ran out of memory")
+		exit.OOM, exit.Pressure, exit.Calls = true, state.Pressure, in.log.Running()
+		in.p.crashed(state)
+		in.stop(stop{when: afterCalls, reason: "a worker ran out of memory"})
 	}
 	in.log.CallError(s.call.RequestID, exit.Error())
 	in.p.release(s, time.Now(), 0)
@@ -334,12 +320,24 @@ func (s *slot) workerExited(worker *plugins.WorkerExitError) error {
 // timeOut ends a call that ran out of time. If the instance has no other calls, its
 // processes are gone when timeOut returns.
 func (s *slot) timeOut() error {
-	in, id, err := s.in, s.call.RequestID, timeoutError(s.in.spec, s.limit)
+	in, id, err := s.in, s.call.RequestID, s.timeoutError()
 	if s.expire() || !in.p.e.spawn(s.releaseWhenDead) {
 		s.releaseWhenDead()
 	}
 	in.log.CallError(id, err.Error())
 	return err
+}
+
+// timeoutError says when another call may be to blame.
+func (s *slot) timeoutError() error {
+	in := s.in
+	in.p.mu.Lock()
+	defer in.p.mu.Unlock()
+	if in.busy > 1 && in.sharing != nil && in.sharing.blocked(time.Now()) {
+		return fmt.Errorf("%w after %v in an instance that had stopped responding (%d calls shared it, and any of them may have blocked it; a lower --concurrency keeps them apart)",
+			plugins.ErrTimeout, s.limit.Round(time.Millisecond), in.busy)
+	}
+	return timeoutError(in.spec, s.limit)
 }
 
 // releaseWhenDead holds the slot until its dying or retired instance is gone. The
@@ -371,7 +369,7 @@ func (s *slot) abandon(err error) {
 	}
 	wait := func() {
 		timer := time.NewTimer(p.e.cancelGrace)
-		if in.forks {
+		if in.forks() {
 			timer.Reset(p.e.cancelGrace + workerBackstop)
 		}
 		defer timer.Stop()

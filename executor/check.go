@@ -72,7 +72,7 @@ func (s Spec) successor() Spec {
 // check waits for an instance as a call would. A provisional pool does not survive a failure.
 func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
 	p.requestWarm(0)
-	if p.ready.Load() > 0 {
+	if p.load().Instances > 0 {
 		return nil
 	}
 	spec, call := p.spec.Load(), &plugins.Call{Wait: memoryWait > 0}
@@ -138,7 +138,7 @@ func (p *pool) commitLocked(spec *Spec) {
 
 // discardIfAbandonedLocked ends a provisional pool whose deploy was not committed in time.
 func (p *pool) discardIfAbandonedLocked(now time.Time) {
-	checking := p.queue.n > 0 || p.inFlight.Load() > 0
+	checking := p.queue.n > 0 || p.inFlight > 0
 	expired := !p.warmRequest.until.IsZero() && !p.warmRequest.active(now)
 	if p.spec.Load().Provisional && expired && !checking {
 		p.discardLocked()
@@ -153,6 +153,6 @@ func (p *pool) discardLocked() {
 	p.closed = errPoolGone
 	p.refuseLocked(0, errPoolGone)
 	for in := range p.all {
-		p.stopLocked(in, stopGraceful, "its version was not deployed here")
+		in.stopLocked(stop{when: afterCalls, reason: "its version was not deployed here"})
 	}
 }

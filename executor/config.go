@@ -18,7 +18,6 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
-	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/plugins"
@@ -45,11 +44,6 @@ type Config struct {
 	Unseal func(context.Context, *Spec) (Secrets, error)
 	// Attach is called before each instance starts. Optional.
 	Attach func(Guest) Attachment
-	// Scale decides whether the queued calls justify another instance. It is called
-	// often, so it must be fast, and it must not call the executor. It is bypassed for
-	// the first instance and when the queue is full. If nil, the executor always scales
-	// up.
-	Scale func(capacity.ScaleInput) bool
 	// Share returns this node's current share of a function's concurrency limit, or
 	// an error wrapping plugins.ErrNotStarted if no call may start. It applies to
 	// functions with Spec.Capped. It runs under a lock, so it must be fast and must
@@ -76,11 +70,9 @@ type Config struct {
 	// Overcommit admits instances by the memory that their version was seen to use, instead of
 	// by their limit. It is the default, but has no effect unless the kernel enforces limits.
 	Overcommit bool
-	// Starts is the base limit on concurrent instance starts. The default is the number
-	// of CPUs, and at least 2. If CPU pressure can be measured, the limit adapts
-	// between half and eight times this value. Too many starts slow each other down;
-	// too few delay a burst of cold calls.
-	Starts int
+	// CPUs is how many the node may use. The default respects the daemon's cgroup quota. Too high a
+	// value starts instances that only slow each other down; too low a value leaves CPUs idle.
+	CPUs int
 	// StartTimeout applies to versions that do not set their own. The default is 10s.
 	StartTimeout time.Duration
 	// MaxBody limits an event or buffered response, in bytes. The default is 6 MiB.
@@ -104,7 +96,7 @@ func DefaultConfig() Config {
 	return Config{
 		Memory:       budget.Memory(os.DirFS("/")) / 5 * 4,
 		Overcommit:   true,
-		Starts:       max(2, runtime.GOMAXPROCS(0)),
+		CPUs:         budget.CPUs(os.DirFS("/"), runtime.NumCPU()),
 		StartTimeout: 10 * time.Second,
 		MaxBody:      6 << 20,
 		LogBytes:     8 << 20,
@@ -130,8 +122,8 @@ func (c *Config) Validate() error {
 	if c.Code == nil {
 		bad("Code is nil")
 	}
-	if c.Memory <= 0 || c.Starts <= 0 || c.StartTimeout <= 0 || c.MaxBody <= 0 {
-		bad("Memory, Starts, StartTimeout and MaxBody must be above 0")
+	if c.Memory <= 0 || c.CPUs <= 0 || c.StartTimeout <= 0 || c.MaxBody <= 0 {
+		bad("Memory, CPUs, StartTimeout and MaxBody must be above 0")
 	}
 	if c.LogBytes < logs.MinBytes {
 		bad("LogBytes is %d, want at least %d", c.LogBytes, int64(logs.MinBytes))
@@ -203,9 +195,11 @@ type Spec struct {
 	// trial is set for the instance that Check starts.
 	trial bool
 
-	// Concurrency is the number of concurrent calls per instance. With 0, it follows the
-	// memory and CPU time that calls use, or is 1 if the instance asks for that.
+	// Concurrency is the most calls that an instance runs at once. 0 means state.SharedConcurrency,
+	// or 1 if the instance asks for that.
 	Concurrency int
+	// Shareable means that the author could raise a Concurrency of 1, so the status may suggest it.
+	Shareable bool
 	// Queue is the maximum number of calls waiting for a slot.
 	Queue int
 	// Max limits the instances on this node; with 0, only memory limits them.

@@ -16,5 +16,5 @@
 //     or a callback.
 //
 // The executor is unaware of the cluster. Its caller supplies the versions, the
-// instance limits and the code, and the Scale hook decides when to add an instance.
+// instance limits and the code. Package scale decides when to add an instance.
 package executor

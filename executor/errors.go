@@ -32,11 +32,18 @@ var (
 
 // overloaded returns an ErrQueueFull with the given reason and a remedy.
 func overloaded(spec *Spec, format string, args ...any) error {
-	remedy := "retry later or add nodes"
+	return plugins.WithMessage(ErrQueueFull, "queue is full: "+fmt.Sprintf(format, args...)+"; retry later or "+moreCapacity(spec))
+}
+
+func moreCapacity(spec *Spec) string {
 	if spec.Max > 0 {
-		remedy = fmt.Sprintf("retry later or raise --max (this node's share is %d)", spec.Max)
+		return fmt.Sprintf("raise --max (this node's share is %d)", spec.Max)
 	}
-	return plugins.WithMessage(ErrQueueFull, "queue is full: "+fmt.Sprintf(format, args...)+"; "+remedy)
+	return "add nodes"
+}
+
+func tooManyCalls(spec *Spec) error {
+	return overloaded(spec, "calls keep arriving faster than they finish")
 }
 
 func tooManyQueued(spec *Spec) error {

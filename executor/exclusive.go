@@ -17,14 +17,12 @@ func (in *instance) awaitStop(ctx context.Context, err error) {
 	}
 	var settled <-chan struct{}
 	if in.spec.Runtime == plugins.RuntimeHTTP { // a server does not say when it has dropped a request
-		const why = "it may still be processing an ordered event that timed out or was cancelled"
-		in.retire(why)
-		in.stopSoon(why)
+		in.stop(stop{afterCalls, "it may still be processing an ordered event that timed out or was cancelled", in.spec.Timeout})
 	} else if c, ok := errors.AsType[settler](err); ok {
 		settled = c.Settled()
 	}
 	grace := in.p.e.cancelGrace
-	if in.forks {
+	if in.forks() {
 		grace += plugins.WorkerGrace // killing the worker spares the other calls
 	}
 	var kill <-chan time.Time
@@ -42,7 +40,7 @@ func (in *instance) awaitStop(ctx context.Context, err error) {
 		case <-cancelled:
 			cancelled, kill = nil, time.After(grace)
 		case <-kill:
-			in.stop(stopNow, "the call of an ordered event or a job kept running after its cancellation")
+			in.stop(stop{when: killNow, reason: "the call of an ordered event or a job kept running after its cancellation"})
 		}
 	}
 }

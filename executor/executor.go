@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +22,6 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
-	"github.com/covey-dev/covey/internal/startlimit"
 	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -70,15 +68,13 @@ type Executor struct {
 	shortages  shortages
 	cpuShares  cpuShares
 	startSlots startLimiter // limits concurrent starts
-	// pressure measures CPU pressure for waiters. If nil, the limit stays at its
-	// base.
-	pressure func(now time.Time) (float64, bool)
-	serial   atomic.Uint64 // last instance number
-	boot     string        // keeps instance ids unique across restarts
+	waiters    waiters
+	serial     atomic.Uint64 // last instance number
+	boot       string        // keeps instance ids unique across restarts
 
-	wake       chan struct{} // wakes Run when a pool's instances or demand change
-	scaleRetry atomic.Bool   // the Scale hook declined while calls were queued
-	cpuDemand  cpuDemand     // from running calls and starts
+	wake    chan struct{} // wakes Run when a pool's instances or demand change
+	demand  atomic.Int64  // of all pools, in thousandths of a CPU
+	sampled atomic.Int32  // pools that have rounds of samples
 	// contended is the last logged state of memory contention. Only Run's goroutine
 	// uses it.
 	contended bool
@@ -105,7 +101,6 @@ func New(cfg Config) (*Executor, error) {
 		return nil, err
 	}
 	e.hosts = pool
-	e.pressure = startlimit.NewPressure("/proc", runtime.NumCPU()).Measure
 	return e, nil
 }
 
@@ -125,8 +120,8 @@ func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error
 		machine:     machine,
 		logs:        store,
 		log:         cfg.Logger.With().Str("component", "executor").Logger(),
-		memory:      &memoryBudget{budget: cfg.Memory, safe: budget.Memory(os.DirFS("/")) / 100 * 85, apps: map[string]int{}},
-		startSlots:  startLimiter{limit: startlimit.NewLimit(cfg.Starts)},
+		memory:      &memoryBudget{budget: cfg.Memory, safe: budget.Memory(os.DirFS("/")) / 100 * 85, apps: map[string]int{}, yielding: map[*instance]int64{}},
+		startSlots:  startLimiter{limit: cfg.CPUs},
 		boot:        bootID(),
 		cancelGrace: cancelGrace,
 		wake:        make(chan struct{}, 1),
@@ -360,7 +355,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 		p.replaced.Store(spec.Replaced)
 		p.recheckNetwork()
 		p.revive()
-		p.ensureMin()
+		p.scale()
 	}
 	for key, p := range *e.pools.Load() {
 		if !wanted[key] && !p.spec.Load().Provisional {
@@ -458,15 +453,14 @@ func poll(ctx context.Context, every time.Duration, done func() bool) error {
 	return nil
 }
 
-// Load returns a version's load on this node. It does not lock the pool, so the counts
-// are not a consistent snapshot. They are zero for an unknown version.
+// Load returns a version's load on this node. The counts are zero for an unknown version.
 func (e *Executor) Load(key Key) capacity.Load {
-	p := (*e.pools.Load())[key]
+	p, busy := (*e.pools.Load())[key], int((e.demand.Load()+milliCPU/2)/milliCPU)
 	if p == nil {
-		return capacity.Load{Busy: e.cpuDemand.cpus()}
+		return capacity.Load{Busy: busy}
 	}
 	l := p.load()
-	l.Busy = e.cpuDemand.cpus()
+	l.Busy = busy
 	if p.spec.Load().Capped {
 		g := e.functionLimiters.of(e, key)
 		l.Entered, l.Waiting = int(g.running.Load()), int(g.waiting.Load())

@@ -17,12 +17,11 @@ import (
 )
 
 func TestLimitsHoldUnderABurst(t *testing.T) {
-	for _, scale := range []bool{false, true} {
-		t.Run(fmt.Sprintf("scale hook says %v", scale), func(t *testing.T) {
+	for _, cpus := range []int{2, 64} {
+		t.Run(fmt.Sprintf("%d CPUs", cpus), func(t *testing.T) {
 			var b *barrier
 			onFakes(t, func(cfg *Config, l *fakeLauncher) {
-				cfg.Scale = func(capacity.ScaleInput) bool { return scale }
-				b = newBarrier()
+				cfg.CPUs, b = cpus, newBarrier()
 				l.handler, l.initTime = b.handle, 3*time.Millisecond
 			}, func(t *testing.T, r *rig) {
 				spec := testSpec(func(s *Spec) { s.Max, s.Queue, s.IdleTTL = 8, 64, 2*time.Second })

@@ -43,14 +43,15 @@ type fakeLauncher struct {
 
 // fakeInstance implements both the process and the data plane.
 type fakeInstance struct {
-	l        *fakeLauncher
-	n        int
-	id       string
-	readyErr error
-	gone     chan struct{}
-	once     sync.Once
-	state    sandbox.State
-	drains   bool // exits when drained
+	l         *fakeLauncher
+	n         int
+	id        string
+	readyErr  error
+	gone      chan struct{}
+	once      sync.Once
+	hostCalls sync.WaitGroup // Close waits for them
+	state     sandbox.State
+	drains    bool // exits when drained
 
 	mu      sync.Mutex
 	memory  int64         // guarded by mu
@@ -60,9 +61,10 @@ type fakeInstance struct {
 	calls   int           // guarded by mu
 	killed  bool
 
-	computing           bool  // guarded by mu
-	descriptors, weight int   // guarded by mu
-	expected            int64 // guarded by mu
+	computing bool  // guarded by mu
+	blocked   bool  // guarded by mu; it answers no pings
+	weight    int   // guarded by mu
+	expected  int64 // guarded by mu
 
 	closed  bool
 	drained bool
@@ -172,10 +174,17 @@ func (p fakeProcess) Waiting() (waiting bool) {
 	return waiting
 }
 
-func (p fakeProcess) Descriptors() (n int) {
-	p.set(func() { n = p.descriptors })
+// Runnable counts a thread for each call of an instance that computes.
+func (p fakeProcess) Runnable() (n int) {
+	p.set(func() {
+		if p.computing {
+			n = p.running
+		}
+	})
 	return n
 }
+
+func (p fakeProcess) RecentMemory() int64 { return p.Usage().Peak }
 
 func (p fakeProcess) Expect(memory int64) { p.set(func() { p.expected = memory }) }
 func (p fakeProcess) DivideWeight(n int)  { p.set(func() { p.weight = n }) }
@@ -200,7 +209,7 @@ func (p fakePlane) Kill() {
 type fakePlane struct{ *fakeInstance }
 
 func (p fakePlane) Done() <-chan struct{} { return p.gone }
-func (p fakePlane) Close() error          { return nil }
+func (p fakePlane) Close() error          { p.hostCalls.Wait(); return nil }
 
 func (p fakePlane) Wait()        {}
 func (p fakePlane) Serial() bool { return p.l.serial }
@@ -210,7 +219,16 @@ func (p fakePlane) MaxWorkers() int { return 0 }
 
 func (p fakePlane) Claim(context.Context, time.Time) (*plugins.Worker, error) { return nil, nil }
 
-func (p fakePlane) Ping(ctx context.Context) error { return p.l.ping(ctx) }
+func (p fakePlane) Ping(ctx context.Context) error {
+	var blocked bool
+	if p.set(func() { blocked = p.blocked }); blocked {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return p.l.ping(ctx)
+}
+
+func (p fakePlane) Unread() (int, time.Duration) { return 0, 0 }
 
 func (p fakePlane) Drain() {
 	p.set(func() { p.drained = true })
@@ -305,7 +323,7 @@ func testConfig(t testing.TB) Config {
 	cfg.DataDir = t.TempDir()
 	cfg.Node = "node-1"
 	cfg.Memory = 64 << 30
-	cfg.Starts = 1000
+	cfg.CPUs = 1000
 	cfg.Registerer = prometheus.NewRegistry()
 	cfg.Logger = zerolog.Nop()
 	return cfg
@@ -437,3 +455,6 @@ func (s *fakeStream) Close() error             { s.closed = true; return nil }
 func (s *fakeStream) Settled() <-chan struct{} { return s.settled }
 
 var errInjected = errors.New("injected fault")
+
+// rampTime is enough for a new instance to take a few calls.
+const rampTime = 200 * time.Millisecond

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/executor/network"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -42,7 +44,8 @@ type process interface {
 	Memory() (int64, error)
 	Usage() sandbox.Usage
 	Waiting() bool
-	Descriptors() int
+	Runnable() int
+	RecentMemory() int64
 	Expect(memory int64)
 	DivideWeight(n int)
 }
@@ -52,6 +55,7 @@ type plane interface {
 	Ready(ctx context.Context) error
 	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error)
 	Ping(ctx context.Context) error
+	Unread() (calls int, longest time.Duration)
 	Workers() int
 	MaxWorkers() int
 	Serial() bool
@@ -75,7 +79,7 @@ type launched struct {
 	// hung is [plugins.Client.Hung], and database [sandbox.Process.WrittenDatabase]. Both may be nil.
 	hung     func(ctx context.Context, deadline time.Time) bool
 	database func(since time.Time, workDir bool, volumes ...string) string
-	// close releases the remaining resources after process and plane have stopped, and
+	// close releases the remaining resources after the process has stopped, and
 	// waits for their output to be logged. It may be nil.
 	close func()
 }
@@ -89,16 +93,6 @@ type launcher interface {
 	limitsMemory() bool
 }
 
-// stopMode selects how an instance is stopped.
-type stopMode int
-
-const (
-	// stopNow kills the process immediately.
-	stopNow stopMode = iota
-	// stopGraceful gives an idle process its Spec.StopTimeout to exit.
-	stopGraceful
-)
-
 const (
 	// drainGrace is the default of Spec.StopTimeout.
 	drainGrace = time.Second
@@ -109,66 +103,41 @@ const (
 	exitGrace = 250 * time.Millisecond
 )
 
-// reasonDisconnected applies to a process that closed or corrupted its connection but
-// kept running.
-const reasonDisconnected = "its connection to the node broke"
-
 // instance is one execution environment of a version. Its supervise goroutine owns the
 // process; other goroutines can only request a stop.
 type instance struct {
 	id   string
 	p    *pool
 	spec *Spec
-	// When the instance was requested, began launching and became ready.
-	requestedAt, began, readyAt time.Time
+	startup
+	*launched // set by the supervisor once the process is running
+	log       *logs.Instance
+	secrets   Secrets // set by the supervisor before the instance is ready
 
-	*launched              // set by the supervisor once the process is running
-	spawned   chan process // the launcher sends the process before it waits for the handshake
-	// The launcher takes these from the image, before it sends the process.
-	startPeriod time.Duration
-	volumes     []string
-	log         *logs.Instance
-	attached    Attachment // supervisor only
-	secrets     Secrets    // set by the supervisor before the instance is ready
-
-	// ctx is cancelled when a stop is requested or the instance exits.
+	// ctx is cancelled when the supervisor should end the process, or that has exited.
 	ctx    context.Context
 	cancel context.CancelFunc
-	dead   chan struct{} // closed when cleanup is complete
+	dead   chan struct{} // closed when its processes are gone and its memory is free
 	exit   *Exit         // set before dead is closed; nil if the process never ran
 
-	forks     bool          // runs its calls in workers; set before the instance is ready
-	woken     chan struct{} // tells the supervisor that a dormant instance has a call
-	charged   atomic.Int64  // bytes of the memory budget; once it is ready, written under p.mu
-	probing   atomic.Bool   // see replaceIfHung
-	pressed   atomic.Bool   // killed by killForPressure
-	cpuRate   atomic.Int64  // millionths of a CPU between the latest samples
-	lastBegun atomic.Int64  // when the latest call began, as a time.Duration since readyAt
-	peak      atomic.Int64  // highest memory reading
+	sharing *sharing      // nil if it runs one call at a time; set before it is ready
+	woken   chan struct{} // tells the supervisor that the instance has had a call
+	charged atomic.Int64  // bytes of the memory budget; once it is ready, written under p.mu
+	probing atomic.Bool   // see replaceIfHung
+	cpuRate atomic.Int64  // millionths of a CPU between the latest samples
+	peak    atomic.Int64  // highest memory reading
 
 	// Guarded by p.mu.
-	state       State
-	concurrency int     // number of slots
-	busy        int     // slots in use
-	room        int     // free slots, as counted in pool.free
-	longLived   int     // calls that have no timeout
-	expired     int     // calls that only a kill can stop
-	payload     int64   // bytes of the running calls
-	spare       []*slot // for reuse
-	footprint   footprint
-	seen        reading // the latest
-	observed    bool    // has shown what a call needs
-	dormant     bool    // is not being sampled
-	runnable    bool    // counts in pool.runnable
-	timeouts    int     // calls that have exceeded the version's timeout
-	calls       uint64  // total calls received
-	replacement bool    // takes the place of an instance with old secrets
-	retirement  string  // why it stops when idle; see retireLocked
-	yielding    int64   // bytes that it will free for another version by stopping when idle
-	lastUsed    time.Time
-	clock       keepalive.Clock // at the last use
-	stopMode    stopMode
-	stopReason  string // set by the first stopLocked
+	state     State
+	stopping  stop
+	open      bool    // is in pool.open
+	busy      int     // slots in use
+	longLived int     // calls that have no timeout
+	expired   int     // calls that only a kill can stop
+	spare     []*slot // for reuse
+	calls     uint64  // total calls received
+	lastUsed  time.Time
+	clock     keepalive.Clock // at the last use
 }
 
 // Exit describes how an instance exited. It is the Cause of a *plugins.ExitError.
@@ -182,10 +151,19 @@ type Exit struct {
 	Memory int64
 	// Worker is true if only the call's worker process has exited.
 	Worker bool
+	// Calls is the number of calls that were sharing the instance.
+	Calls int
 }
 
 // Error describes the exit for the function's author.
 func (e *Exit) Error() string {
+	if e.Calls < 2 || e.Pressure {
+		return e.cause()
+	}
+	return fmt.Sprintf("%s (%d calls shared the instance, and any of them may be the cause; a lower --concurrency keeps them apart)", e.cause(), e.Calls)
+}
+
+func (e *Exit) cause() string {
 	switch {
 	case e.Pressure:
 		return "instance was killed because its node ran short of memory, and it had outgrown what its version used before; " +
@@ -216,53 +194,16 @@ func (e *Exit) ExitCode() int {
 	return e.Code
 }
 
-// stopLocked takes the instance out of service and asks its supervisor to stop it. Only
-// the first request has any effect.
-func (p *pool) stopLocked(in *instance, how stopMode, why string) {
-	if in.stopReason != "" {
-		return
-	}
-	in.stopMode, in.stopReason = how, why
-	p.detachLocked(in)
-	in.cancel()
-}
-
-// stop acquires the pool's lock and calls stopLocked.
-func (in *instance) stop(how stopMode, why string) {
-	in.p.mu.Lock()
-	defer in.p.mu.Unlock()
-	in.p.stopLocked(in, how, why)
-}
-
-// stopSoon kills an instance that takes no new calls after one more timeout. A web app's
-// calls could otherwise keep it forever.
-func (in *instance) stopSoon(why string) {
-	timer := time.AfterFunc(in.spec.Timeout, func() { in.stop(stopNow, why) })
-	context.AfterFunc(in.ctx, func() { timer.Stop() })
-}
-
-// detachLocked takes an instance out of service without affecting its running calls.
-func (p *pool) detachLocked(in *instance) {
-	if in.state != StateReady {
-		return
-	}
-	in.state = StateDraining
-	p.ready.Add(-1)
-	p.recountLocked(in)
-}
-
 // idleLocked reports whether the instance is ready and has no calls.
 func (in *instance) idleLocked() bool { return in.state == StateReady && in.busy == 0 }
+
+// forks reports whether the instance runs its calls in workers.
+func (in *instance) forks() bool { return in.plane.Workers() > 0 }
 
 // supervise runs an instance from start to cleanup.
 func (in *instance) supervise() {
 	p := in.p
-	defer func() {
-		in.cancel()
-		if in.launched != nil {
-			in.plane.Wait()
-		}
-	}()
+	defer in.disconnect()
 	if err := in.start(); err != nil {
 		in.removeDead(in.startFailed(err))
 		return
@@ -271,46 +212,55 @@ func (in *instance) supervise() {
 	if in.link != nil {
 		in.link.Recheck() // the policy may have changed during the start
 	}
-	p.grow() // large payloads may have left calls in the queue
 	in.watch()
 	p.mu.Lock()
-	p.detachLocked(in)
-	in.setRunnableLocked(false)
-	how, why := in.stopMode, in.stopReason
-	crashed := in.busy > 0 && why == ""
-	p.mu.Unlock()
-	if crashed {
-		in.crashed(in.process.State())
+	in.detachLocked()
+	var asked stop
+	if in.endingLocked() {
+		asked = in.stopping
 	}
-	in.finish(how, why)
+	calls := in.busy
+	p.mu.Unlock()
+	if calls > 0 && asked.when == notStopping {
+		p.crashed(in.process.State())
+	}
+	in.finish(asked.when, asked.reason)
+	if asked.when == notStopping {
+		in.exit.Calls = calls
+	}
 	in.removeDead(nil)
 }
 
-// crashed protects the version's next calls from what has just killed some of the instance's.
-func (in *instance) crashed(state sandbox.State) {
-	p := in.p
+// disconnect closes the data plane of a dead instance. That waits for its host calls, one of which
+// may be a call of this very instance, so calls must not wait for it.
+func (in *instance) disconnect() {
+	in.cancel()
+	if in.launched == nil {
+		return
+	}
+	if err := in.plane.Close(); err != nil && !errors.Is(err, plugins.ErrClosed) {
+		in.p.e.log.Debug().Str("instance", in.id).Err(err).Msg("close data plane")
+	}
+	in.plane.Wait()
+}
+
+// crashed records that a process has died during a call, which is not a failed start.
+func (p *pool) crashed(state sandbox.State) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.failing.succeed()
-	switch {
-	case state.Pressure:
+	if state.Pressure {
 		p.distrustLocked(time.Now())
-	case in.spec.Runtime != plugins.RuntimeHTTP: // each WebSocket would reconnect to its own instance
-		p.isolateLocked(time.Now())
-	}
-	if state.OOM && !state.Pressure { // too many calls may have shared the instance
-		p.measured.Store(1)
-		p.cost.memory = max(p.cost.memory, in.spec.Memory/int64(max(in.busy, 1)))
 	}
 }
 
-// finish stops the process and the data plane, and records the exit status.
-func (in *instance) finish(how stopMode, why string) {
+// finish ends the process and records its exit status.
+func (in *instance) finish(how when, why string) {
 	grace := time.Duration(0)
 	switch {
 	case why == "":
 		grace = disconnectGrace // it exited or disconnected on its own
-	case how == stopGraceful:
+	case how == afterCalls:
 		in.plane.Drain()
 		grace = cmp.Or(in.spec.StopTimeout, drainGrace)
 	}
@@ -336,14 +286,11 @@ func (in *instance) finish(how stopMode, why string) {
 	case <-timer.C:
 	}
 	timer.Stop()
-	if err := in.plane.Close(); err != nil && !errors.Is(err, plugins.ErrClosed) {
-		in.p.e.log.Debug().Str("instance", in.id).Err(err).Msg("close data plane")
-	}
 	if in.close != nil {
 		in.close()
 	}
 	in.exit = &Exit{Instance: in.id, State: in.process.State(), Reason: why, Memory: in.spec.Memory}
-	in.exit.Pressure = in.exit.Pressure || in.pressed.Load()
+	in.exit.Pressure = in.exit.Pressure || why == reasonPressure
 	in.exit.OOM = in.exit.OOM || in.exit.Pressure
 	in.observePeak(in.exit.Peak)
 }
@@ -357,8 +304,8 @@ func (in *instance) removeDead(cause error) {
 	// first call counts as a failed start.
 	switch {
 	case in.state == StateStarting:
-		p.starting.Add(-1)
-	case in.exit != nil && (in.stopReason == "" || in.exit.OOM) && !in.exit.Pressure && in.calls == 0:
+		p.starting--
+	case in.exit != nil && (!in.endingLocked() || in.exit.OOM) && !in.exit.Pressure && in.calls == 0:
 		p.failing.fail(time.Now(), in.requestedAt, "", in.exit.Error())
 	}
 	in.state = StateDead
@@ -371,7 +318,7 @@ func (in *instance) removeDead(cause error) {
 	charged := in.charged.Load()
 	if charged > 0 {
 		p.holders.Add(-1)
-		p.e.memory.release(in.spec, charged, in.yielding, time.Now())
+		p.e.memory.release(in, charged, time.Now())
 	}
 	close(in.dead)
 	if charged > 0 && p.e.memory.contended.Load() > 0 {
@@ -419,25 +366,33 @@ type health struct{ interval, timeout time.Duration }
 // within half a minute.
 func defaultHealth() health { return health{interval: 15 * time.Second, timeout: 10 * time.Second} }
 
-// watch samples the instance's usage and checks its health until it exits, disconnects or is stopped.
+// watch measures the instance and checks its health until it exits, disconnects or is stopped.
 func (in *instance) watch() {
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	ctx, cancel := context.WithCancel(in.ctx)
+	defer cancel()
+	probing.Go(func() { in.probe(ctx) })
+
 	checks, next := time.Tick(in.health.interval), time.NewTimer(minSampleInterval)
 	defer next.Stop()
-	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.footprint.base, weight: 1, told: in.charged.Load()}
+	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.process.Usage(), weight: 1, told: in.charged.Load()}
 	files := newFileWatch(in)
 	defer files.early.Stop()
 	defer files.clearHealth()
-	for dormant := false; ; {
+	var woken <-chan struct{} // nil unless the instance is dormant
+	for {
 		select {
 		case <-files.early.C:
 			files.look()
 		case <-next.C:
-			wait := in.sample(s)
-			if dormant = wait == 0; !dormant {
+			woken = in.woken
+			if wait := in.sample(s); wait > 0 {
+				woken = nil
 				next.Reset(wait)
 			}
-		case <-in.woken:
-			s.interval, s.at, dormant = minSampleInterval, time.Now(), false
+		case <-woken:
+			s.interval, s.at, woken = minSampleInterval, time.Now(), nil
 			next.Reset(s.interval)
 		case <-in.plane.Done():
 			return
@@ -446,11 +401,34 @@ func (in *instance) watch() {
 		case <-in.ctx.Done():
 			return
 		case <-checks:
-			in.checkHealth()
 			files.look()
-			if dormant { // it may have begun to work in the background
+			if woken != nil { // it may have begun to work in the background
 				next.Reset(0)
 			}
+		}
+	}
+}
+
+// probe sends the instance's pings, which must not overlap, until ctx is done.
+func (in *instance) probe(ctx context.Context) {
+	var asked chan struct{}
+	if in.sharing != nil {
+		asked = in.sharing.ping
+	}
+	for checks := time.Tick(in.health.interval); ctx.Err() == nil; {
+		select {
+		case <-ctx.Done():
+		case <-checks:
+			in.checkHealth(ctx)
+		case <-asked:
+			attempt, cancel := context.WithTimeout(ctx, defaultHealth().timeout)
+			_ = in.plane.Ping(attempt) // an error is an answer too
+			in.p.mu.Lock()
+			if in.sharing.answered = attempt.Err() == nil; !in.sharing.answered {
+				wake.Up(asked)
+			}
+			in.p.mu.Unlock()
+			cancel()
 		}
 	}
 }
@@ -458,7 +436,7 @@ func (in *instance) watch() {
 // checkHealth kills an idle instance that fails a ping. A busy one is left to its
 // call's timeout, because a single-threaded runtime cannot respond while the function
 // computes.
-func (in *instance) checkHealth() {
+func (in *instance) checkHealth(ctx context.Context) {
 	p := in.p
 	p.mu.Lock()
 	idle, calls := in.idleLocked(), in.calls
@@ -466,13 +444,13 @@ func (in *instance) checkHealth() {
 	if !idle {
 		return
 	}
-	ctx, cancel := context.WithTimeout(in.ctx, in.health.timeout)
+	attempt, cancel := context.WithTimeout(ctx, in.health.timeout)
 	defer cancel()
-	err := in.plane.Ping(ctx)
+	err := in.plane.Ping(attempt)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil && in.ctx.Err() == nil && in.idleLocked() && in.calls == calls {
-		p.stopLocked(in, stopNow, "health check failed: "+err.Error())
+	if err != nil && ctx.Err() == nil && in.idleLocked() && in.calls == calls {
+		in.stopLocked(stop{when: killNow, reason: "health check failed: " + err.Error()})
 	}
 }
 
@@ -485,7 +463,7 @@ func (in *instance) replaceIfHung() {
 	in.p.e.spawn(func() {
 		defer in.probing.Store(false)
 		if in.hung(in.ctx, time.Now().Add(in.health.timeout)) {
-			in.stop(stopNow, fmt.Sprintf("a request timed out, and the server then answered nothing for %v", in.health.timeout))
+			in.stop(stop{when: killNow, reason: fmt.Sprintf("a request timed out, and the server then answered nothing for %v", in.health.timeout)})
 		}
 	})
 }

@@ -12,43 +12,20 @@ import (
 const (
 	// maintainEvery is the maintenance interval, and so the precision of idle timeouts.
 	maintainEvery = 200 * time.Millisecond
-	// scaleRetryEvery is how often the Scale hook is retried after it declines while
-	// calls are queued.
-	scaleRetryEvery = 5 * time.Millisecond
 	// replacedTTL is the idle TTL of a replaced version. It covers the nodes that learn of a deploy late.
 	replacedTTL = 2 * time.Second
 )
-
-// retryScale schedules another call to the Scale hook.
-func (e *Executor) retryScale() {
-	if !e.scaleRetry.Swap(true) {
-		e.notify()
-	}
-}
 
 // maintain is Run's background loop.
 func (e *Executor) maintain(ctx context.Context) {
 	slow := time.NewTicker(maintainEvery)
 	defer slow.Stop()
-	fast := time.NewTimer(scaleRetryEvery)
-	defer fast.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-e.wake:
 			e.announce()
-			if e.scaleRetry.Load() {
-				fast.Reset(scaleRetryEvery)
-			}
-		case <-fast.C:
-			// Clear the flag first, so that a retry requested by grow is not lost.
-			e.scaleRetry.Store(false)
-			for _, p := range *e.pools.Load() {
-				if p.queued.Load() > 0 {
-					p.grow()
-				}
-			}
 		case <-slow.C:
 			e.maintainOnce()
 		}
@@ -62,17 +39,17 @@ func (e *Executor) maintainOnce() {
 	apps := map[string]appUse{}
 	for _, p := range *e.pools.Load() {
 		p.reap(now)
-		p.endIsolation(now)
-		p.shed(now)
+		p.advise(now)
 		p.replaceStale(now)
-		p.ensureMin()
+		p.scale()
 		p.addCPUUse(apps)
 		if p.dropIfUnused() {
 			unused = append(unused, p)
 		}
 	}
 	e.cpuShares.update(apps)
-	e.measure(now)
+	e.divideCPUs()
+	e.startSlots.forget(now)
 	e.keepWarm(now)
 	e.pruneMemoryWaiters(now)
 	e.announce()
@@ -81,16 +58,6 @@ func (e *Executor) maintainOnce() {
 	if len(unused) > 0 {
 		e.dropPools(unused)
 	}
-}
-
-// measure adjusts the start limit to the CPU pressure.
-func (e *Executor) measure(now time.Time) {
-	var pressure float64
-	var ok bool
-	if e.pressure != nil {
-		pressure, ok = e.pressure(now)
-	}
-	e.startSlots.observe(pressure, ok, now)
 }
 
 // pruneMemoryWaiters drops expired memory requests and logs when contention starts or
@@ -115,7 +82,7 @@ func (e *Executor) pruneMemoryWaiters(now time.Time) {
 // reordered. Only Run's goroutine calls it.
 func (e *Executor) announce() {
 	for key, p := range *e.pools.Load() {
-		warm := p.ready.Load() > 0 && !p.spec.Load().Provisional
+		warm := p.load().Instances > 0 && !p.spec.Load().Provisional
 		if warm == p.warm {
 			continue
 		}
@@ -130,7 +97,7 @@ func (e *Executor) announce() {
 // start, but its others are left over from a spike.
 func (p *pool) idleTTLLocked(in *instance, now time.Time) time.Duration {
 	spec := p.spec.Load()
-	ttl, last := cmp.Or(spec.IdleTTL, defaultIdleTTL), p.ready.Load() == 1
+	ttl, last := cmp.Or(spec.IdleTTL, defaultIdleTTL), p.ready == 1
 	// A replaced version frees its connections, except for one instance for the calls that name it
 	// by number. A web app keeps none, so that the old code's timers stop too.
 	spared := last && in.calls > 0 && spec.Runtime != plugins.RuntimeHTTP
@@ -148,7 +115,7 @@ func (p *pool) reap(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.discardIfAbandonedLocked(now)
-	for int(p.ready.Load()) > p.minInstancesLocked(now) && !p.keepsLocked() {
+	for p.ready > p.minInstancesLocked(now) && !p.keepsLocked() {
 		in := p.idlestLocked()
 		if in == nil || now.Sub(in.lastUsed) < p.idleTTLLocked(in, now) {
 			return
@@ -161,20 +128,20 @@ func (p *pool) reap(now time.Time) {
 type eviction struct {
 	label string // metric label
 	why   string
-	how   stopMode
+	when  when
 }
 
 // Evictions that free memory for a waiting call skip the graceful shutdown.
 var (
-	evictIdle   = eviction{"idle", "idle", stopGraceful}
-	evictMemory = eviction{"memory", "memory was needed for another function", stopNow}
-	evictShare  = eviction{"share", "memory was yielded to another function", stopNow}
+	evictIdle   = eviction{"idle", "idle", afterCalls}
+	evictMemory = eviction{"memory", "memory was needed for another function", killAfterCalls}
+	evictShare  = eviction{"share", "memory was yielded to another function", killAfterCalls}
 )
 
-// evictLocked stops an idle instance.
+// evictLocked stops an instance after its calls, if it has any.
 func (p *pool) evictLocked(in *instance, ev eviction) {
 	p.m.evictions.WithLabelValues(ev.label).Inc()
-	p.stopLocked(in, ev.how, ev.why)
+	in.stopLocked(stop{ev.when, ev.why, in.longestCall()})
 }
 
 // idlestLocked returns the least recently used idle instance, or nil.
@@ -198,11 +165,11 @@ func (p *pool) idlePriority(extra bool) (float64, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	in := p.idlestLocked()
-	if in == nil || int(p.ready.Load()) <= p.minInstancesLocked(time.Now()) {
+	if in == nil || p.ready <= p.minInstancesLocked(time.Now()) {
 		return 0, false
 	}
 	idleFor := time.Since(in.lastUsed)
-	if inUse := in.calls > 0 && idleFor < inUseFor; inUse && extra && p.ready.Load() == 1 {
+	if inUse := in.calls > 0 && idleFor < inUseFor; inUse && extra && p.ready == 1 {
 		return 0, false
 	}
 	if p.keepsLocked() && idleFor >= defaultIdleTTL {
@@ -222,7 +189,7 @@ func (p *pool) evict() *instance {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	in := p.idlestLocked()
-	if in == nil || int(p.ready.Load()) <= p.minInstancesLocked(time.Now()) {
+	if in == nil || p.ready <= p.minInstancesLocked(time.Now()) {
 		return nil
 	}
 	p.evictLocked(in, evictMemory)

@@ -63,7 +63,7 @@ func (e *Executor) keepWarm(now time.Time) {
 func (p *pool) keepsLocked() bool {
 	spec := p.spec.Load()
 	live := spec.Live && !p.replaced.Load()
-	return live && spec.IdleTTL == 0 && p.ready.Load() == 1
+	return live && spec.IdleTTL == 0 && p.ready == 1
 }
 
 // candidate returns the idle instance that the keeper decides on, or zero values.

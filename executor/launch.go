@@ -16,6 +16,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
@@ -226,7 +227,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	}
 	setup := &plugins.Setup{
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
-		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, maxAutoConcurrency)),
+		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, state.SharedConcurrency)),
 	}
 	env := functionEnvironment(in, h.Env, h.Image)
 	switch {

@@ -28,7 +28,7 @@ type memoryBudget struct {
 	shares    fairshare.Shares[Key] // guarded by mu; memory held and wanted by each version
 	apps      map[string]int        // guarded by mu; instances of each app
 	// yielding is the memory about to be freed by yielding instances.
-	yielding int64 // guarded by mu
+	yielding map[*instance]int64 // guarded by mu
 	// pressedUntil is when instances are admitted again, after memory has run short.
 	pressedUntil time.Time // guarded by mu
 	// contended counts the versions waiting for memory. It may briefly overcount.
@@ -105,11 +105,13 @@ func (m *memoryBudget) adjustHelpers(n int64) bool {
 	return true
 }
 
-// release frees the n bytes that an instance was charged, of which it had promised to yield some.
-func (m *memoryBudget) release(spec *Spec, n, yielded int64, now time.Time) {
+// release frees the n bytes that an instance was charged.
+func (m *memoryBudget) release(in *instance, n int64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.used, m.limits, m.instances, m.yielding = m.used-n, m.limits-spec.Memory, m.instances-1, m.yielding-yielded
+	spec := in.spec
+	m.used, m.limits, m.instances = m.used-n, m.limits-spec.Memory, m.instances-1
+	delete(m.yielding, in)
 	if m.apps[spec.App]--; m.apps[spec.App] == 0 {
 		delete(m.apps, spec.App)
 	}
@@ -169,17 +171,20 @@ func (m *memoryBudget) next(now time.Time) (Key, bool) {
 	return key, wants > 0
 }
 
-// yields reports whether an n-byte instance of key should stop in favour of a waiting
+// yields reports whether an instance should stop in favour of a waiting
 // version with lower recent usage. It frees no more instances than that version needs.
-func (m *memoryBudget) yields(key Key, n int64, now time.Time) bool {
+func (m *memoryBudget) yields(in *instance, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, wants := m.shares.First(now)
-	coming := m.freeLocked() + m.yielding
-	if float64(coming) >= wants || !m.shares.Yields(key, now) {
+	coming := m.freeLocked()
+	for _, n := range m.yielding {
+		coming += n
+	}
+	if float64(coming) >= wants || !m.shares.Yields(in.p.key, now) {
 		return false
 	}
-	m.yielding += n
+	m.yielding[in] = in.charged.Load()
 	return true
 }
 
@@ -208,7 +213,7 @@ func (m *memoryBudget) evicted(priority float64) {
 // unless the app may overdraw. Descriptors and process ids are freed in the same way.
 func (e *Executor) reserve(in *instance, extra bool) error {
 	for {
-		n, taken, next := in.p.expected.Load(), false, true
+		n, taken, next := in.p.profile.expected.Load(), false, true
 		short := e.machine.Shortage(e.memory.count())
 		if short == nil {
 			taken, next = e.memory.reserve(in.spec, n, time.Now())
@@ -270,13 +275,13 @@ func (e *Executor) chargeHelper(p process) {
 }
 
 // recharge makes the instance's charge follow the version's estimate, and reports whether it could.
-func (in *instance) recharge() bool {
+func (in *instance) recharge(peak int64) bool {
 	p, before := in.p, in.charged.Load()
 	p.mu.Lock()
-	want := p.expected.Load()
+	want := p.profile.expected.Load()
 	// Provisioned instances of a version that has had no call would otherwise fill the node.
 	if in.calls == 0 && p.profile.observations == 0 && p.e.cfg.Overcommit {
-		want = capacity.ExpectedMemory(in.spec.Memory, in.seen.Peak, 1)
+		want = capacity.ExpectedMemory(in.spec.Memory, peak, 1)
 	}
 	funded := in.chargeLocked(want)
 	p.mu.Unlock()
@@ -300,8 +305,8 @@ func (in *instance) chargeLocked(n int64) bool {
 // fundedLocked reports whether the instance may take another call, which it may not if the node
 // cannot spare what the version is now expected to use. A version may always run one call.
 func (in *instance) fundedLocked() bool {
-	want := in.p.expected.Load()
-	return in.charged.Load() >= want || in.chargeLocked(want) || in.p.inFlight.Load() == 0
+	want := in.p.profile.expected.Load()
+	return in.charged.Load() >= want || in.chargeLocked(want) || in.p.inFlight == 0
 }
 
 // evictOne stops and returns the idle instance with the lowest priority, or nil.
@@ -337,10 +342,10 @@ const (
 // denyMemoryLocked starts the memory backoff. If calls remain queued or the pool is
 // below its minimum, the version joins the queue for memory.
 func (p *pool) denyMemoryLocked(now time.Time) {
-	p.memoryDeniedUntil = now.Add(memoryBackoff)
+	p.denied = denial{until: now.Add(denialBackoff)}
 	spec := p.spec.Load()
-	if p.queue.memoryWaiters > 0 || int(p.ready.Load()) < spec.Min {
-		p.e.memory.want(p.key, p.expected.Load(), now)
+	if p.queue.memoryWaiters > 0 || p.ready < spec.Min {
+		p.e.memory.want(p.key, p.profile.expected.Load(), now)
 	}
 }
 
@@ -356,32 +361,20 @@ func (e *Executor) wakeMemoryWaiter() {
 		return
 	}
 	p.mu.Lock()
-	p.memoryDeniedUntil = now // allow one probing start immediately
+	p.denied.until = now // allow one probing start immediately
 	p.mu.Unlock()
-	p.grow()
-	p.ensureMin()
+	p.scale()
 }
 
 // yieldLocked decides, after a call, whether the instance should stop to free memory
-// for a waiting version with lower recent usage. A yielding instance finishes its other
-// calls but gets no new ones. It reports whether the slot was withdrawn.
-func (p *pool) yieldLocked(in *instance, now time.Time) bool {
-	if in.yielding == 0 {
-		lifetime := max(minLifetime, minLifetimeFactor*p.meanCold)
-		if in.idleLocked() && p.queue.n == 0 {
-			return false // normal idle eviction applies
-		}
-		if in.longLived > 0 || now.Sub(in.readyAt) < lifetime || int(p.ready.Load()) <= p.spec.Load().Min ||
-			!p.e.memory.yields(p.key, in.charged.Load(), now) {
-			return false
-		}
-		in.yielding = in.charged.Load()
-		p.recountLocked(in)
-	}
-	if in.busy == 0 {
+// for a waiting version with lower recent usage.
+func (p *pool) yieldLocked(in *instance, now time.Time) {
+	needed := in.state == StateReady && in.busy+p.queue.n > 0 // otherwise eviction applies
+	young := now.Sub(in.readyAt) < max(minLifetime, minLifetimeFactor*p.meanCold)
+	protected := young || in.longLived > 0 || p.ready <= p.spec.Load().Min
+	if needed && !protected && p.e.memory.yields(in, now) {
 		p.evictLocked(in, evictShare)
 	}
-	return true
 }
 
 // neverFits reports whether waiting for memory is pointless, because p's instances

@@ -44,7 +44,7 @@ func (r *rig) flood(t *testing.T, wg *sync.WaitGroup, spec *Spec, calls int, don
 	for range calls {
 		wg.Go(func() { done(r.call(t.Context(), spec, "f")) })
 	}
-	synctest.Wait()
+	time.Sleep(rampTime)
 }
 
 func TestThousandSlowCallsDoNotStarveASingleOne(t *testing.T) {

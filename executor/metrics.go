@@ -22,7 +22,7 @@ type metrics struct {
 
 	depth, limit, inFlight, instances, used, expected, kept, budget, logLines *prometheus.Desc
 	share, entered, waiting                                                   *prometheus.Desc
-	startLimit, startQueue, memoryQueue                                       *prometheus.Desc
+	demand, startQueue, memoryQueue                                           *prometheus.Desc
 }
 
 // poolMetrics caches the metrics of one function.
@@ -80,7 +80,7 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		share:       desc("concurrency_share", "This node's share of the concurrency limit.", "function"),
 		entered:     desc("concurrency_in_use", "Calls admitted under the concurrency limit.", "function"),
 		waiting:     desc("concurrency_waiting", "Calls waiting for the concurrency limit.", "function"),
-		startLimit:  desc("start_limit", "Limit on concurrent instance starts, adjusted for CPU pressure."),
+		demand:      desc("cpu_demand", "CPUs that calls and starts want: their threads that run or wait for one."),
 		startQueue:  desc("start_queue_depth", "Starts waiting for the start limiter."),
 		memoryQueue: desc("memory_queue_depth", "Versions waiting for memory."),
 		logLines:    desc("log_lines_dropped_total", "Lines of function output that exceeded the rate limit or could not be written."),
@@ -148,7 +148,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 	for _, d := range []*prometheus.Desc{
 		m.depth, m.limit, m.inFlight, m.instances, m.used, m.expected, m.kept, m.budget, m.logLines, m.share, m.entered, m.waiting,
-		m.startLimit, m.startQueue, m.memoryQueue,
+		m.demand, m.startQueue, m.memoryQueue,
 	} {
 		ch <- d
 	}
@@ -194,9 +194,8 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(m.expected, int(memory.Expected))
 	gauge(m.kept, int(m.e.keeper.bytes.Load()))
 	gauge(m.budget, int(memory.Limit))
-	limit, queued := m.e.startSlots.stats()
-	gauge(m.startLimit, limit)
-	gauge(m.startQueue, queued)
+	ch <- prometheus.MustNewConstMetric(m.demand, prometheus.GaugeValue, float64(m.e.demand.Load())/milliCPU)
+	gauge(m.startQueue, m.e.startSlots.waiting())
 	gauge(m.memoryQueue, int(m.e.memory.contended.Load()))
 	ch <- prometheus.MustNewConstMetric(m.logLines, prometheus.CounterValue, float64(m.e.logs.Dropped()))
 }

@@ -53,6 +53,7 @@ func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 			synctest.Wait()
 		}
 		want := map[string]float64{
+			"cpu_demand[]":                            1,
 			"in_flight[default/hello]":                1,
 			"instances[default/hello busy]":           1,
 			"memory_limit_bytes[]":                    1 << 30,
@@ -60,7 +61,6 @@ func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 			"memory_expected_bytes[]":                 128 << 20,
 			"queue_depth[default/hello]":              1,
 			"queue_limit[default/hello]":              1,
-			"start_limit[]":                           1000,
 			"refused_total[default/hello queue_full]": 1,
 			"starts_total[default/hello ok]":          1,
 		}
@@ -79,7 +79,6 @@ func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 			"memory_used_bytes[]":                     1 << 20,
 			"memory_expected_bytes[]":                 128 << 20,
 			"queue_limit[default/hello]":              1,
-			"start_limit[]":                           1000,
 			"refused_total[default/hello queue_full]": 1,
 			"starts_total[default/hello ok]":          1,
 		}
@@ -88,7 +87,7 @@ func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 		}
 		r.Reconcile(nil)
 		time.Sleep(2 * time.Second)
-		if diff := cmp.Diff(map[string]float64{"memory_limit_bytes[]": 1 << 30, "start_limit[]": 1000}, series(t, registry)); diff != "" {
+		if diff := cmp.Diff(map[string]float64{"memory_limit_bytes[]": 1 << 30}, series(t, registry)); diff != "" {
 			t.Errorf("without the function (-want +got):\n%s", diff)
 		}
 	})

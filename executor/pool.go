@@ -1,14 +1,15 @@
 package executor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
@@ -19,26 +20,16 @@ var errPoolGone = errors.New("pool was dropped")
 
 // pool holds one version's instances and queued calls.
 //
-// Invariants under mu: calls are queued only while no free slot fits the oldest, and the
-// queue never exceeds Spec.Queue plus the slots of starting instances.
+// Under mu, the queue never exceeds queueLimitLocked.
 type pool struct {
+	e       *Executor
+	key     Key
 	created int64 // from Config.Created; guarded by Executor.mu
+	m       *poolMetrics
+	spec    atomic.Pointer[Spec]
 
-	e    *Executor
-	key  Key
-	m    *poolMetrics
-	spec atomic.Pointer[Spec]
-
-	// Counters for Load. Written under mu, read without it.
-	ready, starting, inFlight, free, queued atomic.Int32
-	// measured is the latest automatic concurrency of any instance, and isolated is set
-	// after a crash. Both are written under mu.
-	measured atomic.Int32
-	isolated atomic.Bool
 	// serial is set once an instance has asked for one call at a time.
 	serial atomic.Bool
-	// expected is the memory by which instances are admitted. It is written under mu.
-	expected atomic.Int64
 	// holders counts the instances that hold memory or are trying to reserve it.
 	holders atomic.Int32
 	// replaced is Spec.Replaced as of the last Reconcile. A late call may bring an older spec.
@@ -46,37 +37,26 @@ type pool struct {
 	// warm is the last value passed to OnWarm. Only Run's goroutine uses it.
 	warm bool
 
-	mu                sync.Mutex
-	closed            error                  // guarded by mu; if set, calls are refused with it
-	retired           bool                   // guarded by mu; instances stop when idle
-	retirement        *time.Timer            // guarded by mu; see limitRetirementLocked
-	open              []*instance            // guarded by mu; instances with a free slot, most recently full last
-	isolatedUntil     time.Time              // guarded by mu
-	firstReady        time.Time              // guarded by mu; when the pool last went from no ready instance to one
-	lastGrant         time.Time              // guarded by mu; when the queue last moved
-	all               map[*instance]struct{} // guarded by mu; every instance that is not dead
-	queue             waitQueue              // guarded by mu
-	failing           crashLoop              // guarded by mu
-	warmRequest       warmRequest            // guarded by mu; set by Warm
-	sealedUntil       time.Time              // guarded by mu; until then, the memory backoff may be for lack of secrets
-	memoryDeniedUntil time.Time              // guarded by mu; end of the memory backoff, or zero
-	meanRun           time.Duration          // guarded by mu; moving average, 0 while unknown
-	meanHandler       time.Duration          // guarded by mu; like meanRun, but as instances report it
-	meanCold          time.Duration          // guarded by mu; moving average, 0 while unknown
-	lost              time.Duration          // guarded by mu; see ScaleInput.Lost
-	cpuFraction       cpuFraction            // guarded by mu
-	profile           memoryProfile          // guarded by mu
-	cost              callCost               // guarded by mu
-	learner           *instance              // guarded by mu; see learningLocked
-	learningUntil     time.Time              // guarded by mu
-	ceiling           atomic.Int32           // on the calls per instance, or 0; written under mu
-	ceilingSince      time.Time              // guarded by mu
-	computes          int                    // guarded by mu; positive if lone calls were lately seen to want a CPU
-	forks             bool                   // guarded by mu; its instances have workers
-	runnable          int                    // guarded by mu; instances last seen wanting a CPU
+	mu sync.Mutex // guards the fields below
 
-	sessions sessions // guarded by mu
-	waiters  waiters
+	closed      error       // if set, calls are refused with it
+	retired     bool        // instances stop when idle
+	retirement  *time.Timer // see limitRetirementLocked
+	warmRequest warmRequest // set by Warm
+
+	all                       map[*instance]struct{} // every instance that is not dead
+	open                      []*instance            // those with a free slot, most recently full last
+	ready, starting, inFlight int
+	queue                     waitQueue
+	sessions                  sessions
+
+	failing crashLoop
+	denied  denial
+	profile memoryProfile
+
+	cpu               scale.CPU
+	meanRun, meanCold time.Duration // moving averages, 0 while unknown
+	rounds            rounds
 }
 
 // newPool returns an empty pool.
@@ -85,7 +65,10 @@ func newPool(e *Executor, spec *Spec) *pool {
 	p := &pool{e: e, key: spec.Key, created: created, m: e.m.pool(spec.Key), all: map[*instance]struct{}{}}
 	p.spec.Store(spec)
 	p.replaced.Store(spec.Replaced)
-	p.expect(0, 0)
+	p.profile.expected.Store(spec.Memory)
+	p.cpu = scale.CPU{Share: float64(e.cfg.CPUs), Each: 1}
+	p.rounds.timer = time.AfterFunc(time.Hour, func() { e.spawn(p.round) })
+	p.rounds.timer.Stop()
 	return p
 }
 
@@ -121,112 +104,89 @@ func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 	if err != nil {
 		return grant{}, err
 	}
-	p.grow()
 	return p.await(ctx, req.Deadline, w)
 }
 
-// takeFreeLocked takes a free slot that fits the payload size, or returns nil. It fills
-// one instance before the next, so that surplus instances go idle and are evicted.
+// takeFreeLocked takes a free slot that fits the payload size, or returns nil.
 func (p *pool) takeFreeLocked(payload int64) *slot {
-	for i := len(p.open) - 1; i >= 0; i-- {
-		if in := p.open[i]; in.fitsLocked(payload) && in.fundedLocked() {
-			s := p.takeLocked(in, payload)
-			p.recountLocked(in)
-			return s
+	if p.cpu.Saturated(p.inFlight, p.meanRun) {
+		return nil
+	}
+	var least *instance
+	for _, in := range slices.Backward(p.open) {
+		switch {
+		case !in.fitsLocked(payload) || !in.fundedLocked():
+		case in.busy == 0 || !in.sharing.window.Computing():
+			return p.takeLocked(in, payload)
+		case least == nil || in.busy < least.busy:
+			least = in
 		}
 	}
-	return nil
+	if least == nil {
+		return nil
+	}
+	return p.takeLocked(least, payload)
 }
 
 // takeLocked takes one of the instance's slots for a call with the given payload size.
-// The caller must recount the free slots.
 func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	if n := len(in.spare); n > 0 {
 		s, in.spare = in.spare[n-1], in.spare[:n-1]
 	} else {
 		s = &slot{in: in}
 	}
-	s.payload = payload
-	in.payload += payload
-	in.busy++
-	in.calls++
-	in.footprint.begin(in.busy)
-	if s.company = in.busy; in.busy == 1 {
-		in.footprint.progress = time.Time{}
-		in.wakeLocked()
+	if s.payload = payload; in.sharing != nil {
+		in.sharing.payload += payload
 	}
-	s.addDemandLocked()
-	p.inFlight.Add(1)
+	in.calls++
+	if in.busy++; in.busy == 1 {
+		p.changeCPULocked(func(cpu *scale.CPU) { cpu.Busy++ })
+		wake.Up(in.woken)
+	}
+	p.inFlight++
+	p.changedLocked()
+	p.queue.policy.Served()
+	p.recountLocked(in)
 	p.retired = false // a call revives the pool
 	return s
 }
 
-// wakeLocked has the supervisor sample an instance that was idle. If no call of the version has
-// been measured, further instances wait for this one's.
-func (in *instance) wakeLocked() {
-	if p := in.p; p.fixedConcurrency() == 0 && p.measured.Load() == 0 && p.learner == nil {
-		p.learningUntil, p.learner = time.Now().Add(learnFor), in
-	}
-	if in.dormant {
-		in.dormant = false
-		wake.Up(in.woken)
-	}
-}
-
-// enqueueLocked queues or refuses a call. If the queue is full it starts an instance
-// when allowed, because a cold start is better than a refusal.
+// enqueueLocked queues or refuses a call.
 func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) {
 	if p.closed != nil {
 		return nil, p.closed
 	}
 	spec := p.spec.Load()
-	if p.ready.Load()+p.starting.Load() == 0 && p.failing.active(now) {
+	if p.ready+p.starting == 0 && p.failing.active(now) {
 		p.m.crashLoop.Inc()
 		return nil, p.failing.err(p.key)
 	}
-	if err := p.overloadLocked(spec, now, int64(len(req.Body))); err != nil {
+	if err := p.admitLocked(spec, now, int64(len(req.Body))); err != nil {
 		p.m.drops.Inc()
 		return nil, err
 	}
-	if p.queue.n >= p.queueLimitLocked(spec) {
-		if !p.mayStartLocked(spec, now) || p.thrashingLocked() {
-			p.m.drops.Inc()
-			return nil, tooManyQueued(spec)
-		}
-		if p.startLocked(spec, now); p.closed != nil {
-			return nil, p.closed
-		}
-	}
-	w := p.waiters.get(now)
+	w := p.e.waiters.get(now)
 	// A call queued behind running instances keeps its place even if they are evicted.
-	w.waitForMemory = req.Wait || p.ready.Load() > 0
+	w.waitForMemory = req.Wait || p.ready > 0
 	w.payload = int64(len(req.Body))
 	p.queue.push(w)
-	p.queued.Store(int32(p.queue.n))
 	p.retired = false
+	p.scaleLocked(now)
+	if p.queue.n > p.queueLimitLocked(spec) {
+		p.m.drops.Add(float64(p.refuseLocked(p.queue.n-1, tooManyQueued(spec))))
+	}
+	p.changedLocked()
 	return w, nil
 }
 
-// queueLimitLocked returns how many calls may wait. Calls that a starting instance will
-// take do not count against Spec.Queue.
+// queueLimitLocked returns how many calls may wait. Calls that an instance will take once it has
+// started or ramped up do not count against Spec.Queue.
 func (p *pool) queueLimitLocked(spec *Spec) int {
-	return spec.Queue + int(p.starting.Load())*p.concurrency()
-}
-
-// mayStartLocked reports whether the hard limits allow another instance.
-func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
-	count := int(p.ready.Load() + p.starting.Load())
-	starved := (count > 0 || p.queue.memoryWaiters > 0) && now.Before(p.memoryDeniedUntil)
-	// After a memory shortage, probe with one start at a time.
-	starved = starved || p.probingLocked(now) && p.starting.Load() > 0
-	// Up to Max retired instances may finish their calls beside their replacements.
-	belowMax := spec.Max == 0 || count < spec.Max && len(p.all)/2 < spec.Max
-	return p.closed == nil && belowMax && !p.failing.active(now) && !starved
-}
-
-// probingLocked reports whether the pool was recently denied memory.
-func (p *pool) probingLocked(now time.Time) bool {
-	return now.Before(p.memoryDeniedUntil.Add(probeFor))
+	slots, coming := p.concurrency(), p.starting
+	if coming > 0 { // the others up to Max wait their turn for a CPU
+		coming = max(coming, spec.Max-p.ready)
+	}
+	return spec.Queue + coming*slots + max(p.ready*slots-p.inFlight, 0)
 }
 
 // await waits for the grant of a queued call.
@@ -252,7 +212,7 @@ func (p *pool) await(ctx context.Context, deadline time.Time, w *waiter) (grant,
 		g, err = p.leave(w), context.DeadlineExceeded
 	}
 	g.waited = time.Since(w.since)
-	p.waiters.put(w)
+	p.e.waiters.put(w)
 	if err != nil {
 		p.m.gone.Inc()
 		return grant{}, fmt.Errorf("wait for an instance of %s: %w: %w", p.key, err, plugins.ErrNotStarted)
@@ -265,8 +225,7 @@ func (p *pool) leave(w *waiter) grant {
 	p.mu.Lock()
 	// If w has been dequeued, its grant was already sent under the lock.
 	left := p.queue.remove(w)
-	p.serveLocked(time.Now())
-	p.queued.Store(int32(p.queue.n))
+	p.serveLocked()
 	if p.queue.n == 0 && p.e.memory.contended.Load() > 0 {
 		p.e.memory.want(p.key, 0, time.Now())
 	}
@@ -283,42 +242,44 @@ func (p *pool) leave(w *waiter) grant {
 // duration of a completed call, for the pool's statistics, or 0 if the call did not
 // complete.
 func (p *pool) release(s *slot, now time.Time, took time.Duration) {
-	in, entered, stats := s.in, s.functionLimiter, s.stats
-	s.functionLimiter, s.stats = nil, plugins.Stats{} // reset before another call gets the slot
+	in, entered := s.in, s.functionLimiter
+	s.functionLimiter = nil // reset before another call gets the slot
 	s.call.Body, s.call.Upload = nil, nil
 	if s.begun {
 		s.begun = false
 		in.log.End(s.call.RequestID)
 	}
 	p.mu.Lock()
-	in.busy--
+	if in.busy--; in.busy == 0 {
+		p.changeCPULocked(func(cpu *scale.CPU) { cpu.Busy-- })
+	}
 	if s.longLived {
 		s.longLived, took = false, 0
 		in.longLived--
 	}
-	in.payload -= s.payload
+	if in.sharing != nil {
+		in.sharing.payload -= s.payload
+		in.sharing.finished++
+	}
 	in.spare = append(in.spare, s)
-	measure := took > 0 && in.state == StateReady && (p.fixedConcurrency() == 0 || p.e.cfg.Overcommit) && in.footprint.finish(now, took, s.company, in.busy, &stats)
-	p.cpuFraction.observe(stats.CPU, took, p.e.cpuDemand.loadFactor())
-	s.dropDemandLocked()
 	in.lastUsed = now
 	in.clock = p.e.memory.clock()
-	p.inFlight.Add(-1)
+	p.inFlight--
+	p.changedLocked()
 	if took > 0 {
 		if in.secrets.Revision >= p.spec.Load().Revision { // old secrets prove nothing about a start
 			p.failing.succeed()
 		}
-		p.meanRun = average(p.meanRun, took)
-		// A long average, because a handler that is cold or preempted looks slow.
-		p.meanHandler += (cmp.Or(stats.Run, took) - p.meanHandler) / 64
+		p.meanRun, p.queue.lastFinish = average(p.meanRun, took), now
 	}
 	contended := p.e.memory.contended.Load() > 0
-	if in.state == StateReady && (!contended && in.yielding == 0 || !p.yieldLocked(in, now)) {
-		p.offerLocked(in, now)
-		p.stopIfRetiredLocked(in)
+	if contended {
+		p.yieldLocked(in, now)
 	}
-	p.stopIfDoneLocked(in)
-	p.killIfExpiredLocked(in)
+	p.recountLocked(in)
+	p.serveLocked()
+	p.stopIfRetiredLocked(in)
+	in.endIfDueLocked()
 	idle := in.idleLocked()
 	if contended && p.queue.n == 0 {
 		p.e.memory.want(p.key, 0, now)
@@ -328,30 +289,20 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		p.e.wakeMemoryWaiter() // the instance can now be evicted
 	}
 	entered.leave()
-	if measure {
-		in.measure(now)
-	}
 }
 
-// offerLocked gives the instance's free slots to the oldest queued calls.
-func (p *pool) offerLocked(in *instance, now time.Time) {
-	p.recountLocked(in)
-	p.serveLocked(now)
-}
-
-// serveLocked gives free slots to queued calls. It keeps their order, or small calls
-// could starve a large one that needs an instance to itself.
-func (p *pool) serveLocked(now time.Time) {
+// serveLocked gives free slots to queued calls. It skips none, or small calls could
+// starve a large one that needs an instance to itself.
+func (p *pool) serveLocked() {
 	for p.queue.n > 0 {
-		s := p.takeFreeLocked(p.queue.head.payload)
+		w := p.queue.next()
+		s := p.takeFreeLocked(w.payload)
 		if s == nil {
 			return
 		}
-		w := p.queue.pop()
-		p.queued.Store(int32(p.queue.n))
-		p.lost += max(now.Sub(w.since), 0)
-		p.lastGrant = now
-		w.ch <- grant{slot: s}
+		p.queue.remove(w)
+		cold := !w.since.After(s.in.readyAt) && s.in.calls <= uint64(p.concurrency())
+		w.ch <- grant{slot: s, cold: cold, first: cold && s.in.calls == 1}
 	}
 }
 
@@ -370,7 +321,7 @@ func average(mean, value time.Duration) time.Duration {
 func (p *pool) reconcileQueue(cause error) {
 	neverFits := errors.Is(cause, ErrNoCapacity) && p.e.neverFits(p)
 	p.mu.Lock()
-	if p.ready.Load()+p.starting.Load() == 0 {
+	if p.ready+p.starting == 0 {
 		if cause == nil && p.failing.active(time.Now()) {
 			cause = p.failing.err(p.key)
 		}
@@ -386,8 +337,7 @@ func (p *pool) reconcileQueue(cause error) {
 		p.m.drops.Add(float64(p.refuseLocked(p.queueLimitLocked(spec), tooManyQueued(spec))))
 	}
 	p.mu.Unlock()
-	p.grow()
-	p.ensureMin()
+	p.scale()
 	p.e.notify()
 }
 
@@ -406,7 +356,6 @@ func (p *pool) refuseLocked(keep int, cause error) (refused int) {
 	for ; p.queue.n > keep; refused++ {
 		p.queue.popNewest().ch <- grant{err: cause}
 	}
-	p.queued.Store(int32(p.queue.n))
 	return refused
 }
 
@@ -420,7 +369,6 @@ func (p *pool) refuseFailFastLocked(cause error) (refused int) {
 		}
 		w = next
 	}
-	p.queued.Store(int32(p.queue.n))
 	return refused
 }
 
@@ -432,11 +380,11 @@ func (p *pool) shutdown(err error) {
 	p.closed = err
 	p.refuseLocked(0, err)
 	for in := range p.all {
-		how := stopNow
+		how := killNow
 		if errors.Is(err, ErrDraining) && in.idleLocked() {
-			how = stopGraceful // until the executor closes
+			how = afterCalls // until the executor closes
 		}
-		p.stopLocked(in, how, "node is stopping")
+		in.stopLocked(stop{when: how, reason: "node is stopping"})
 	}
 }
 
@@ -469,7 +417,7 @@ func (p *pool) limitRetirementLocked() {
 			return
 		}
 		for in := range p.all {
-			p.stopLocked(in, stopNow, "version is no longer wanted here")
+			in.stopLocked(stop{when: killNow, reason: reasonUnwanted})
 		}
 	})
 }
@@ -484,7 +432,7 @@ func (p *pool) revive() {
 // stopIfRetiredLocked stops an idle instance of a retired pool if no calls are queued.
 func (p *pool) stopIfRetiredLocked(in *instance) {
 	if p.retired && in.idleLocked() && p.queue.n == 0 {
-		p.stopLocked(in, stopGraceful, "version is no longer wanted here")
+		in.stopLocked(stop{when: afterCalls, reason: reasonUnwanted})
 	}
 }
 
@@ -494,22 +442,24 @@ func (p *pool) stopIfRetiredLocked(in *instance) {
 func (p *pool) dropIfUnused() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.retired && !p.warm && p.closed == nil && len(p.all) == 0 && p.queue.n == 0 && p.inFlight.Load() == 0 {
+	if p.retired && !p.warm && p.closed == nil && len(p.all) == 0 && p.queue.n == 0 && p.inFlight == 0 {
 		p.closed = errPoolGone
 	}
 	return p.closed != nil && errors.Is(p.closed, errPoolGone)
 }
 
-// load reads the pool's counters without locking.
+// load describes the pool to the scheduler.
 func (p *pool) load() capacity.Load {
-	spec, free, queued := p.spec.Load(), int(p.free.Load()), int(p.queued.Load())
-	if queued > 0 {
-		free = 0 // a new call would wait its turn
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	spec, slots, open := p.spec.Load(), p.concurrency(), len(p.open)
+	if p.queue.n > 0 {
+		slots, open = p.sampleLocked(time.Now()).Slots(), 0
 	}
 	return capacity.Load{
-		Instances: int(p.ready.Load()), Starting: int(p.starting.Load()),
-		Free: free, InFlight: int(p.inFlight.Load()), Queued: queued,
-		Concurrency: p.concurrency(), Max: spec.Max, Queue: spec.Queue,
+		Instances: p.ready, Starting: p.starting, InFlight: p.inFlight, Queued: p.queue.n,
+		Free: max(p.ready*slots-p.inFlight-p.queue.n, open), Full: p.queue.n >= p.queue.policy.Limit(),
+		Concurrency: slots, Max: spec.Max, Queue: spec.Queue,
 	}
 }
 

@@ -13,7 +13,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -133,7 +132,7 @@ func TestConcurrencyPacksCallsIntoOneInstance(t *testing.T) {
 			})
 			time.Sleep(time.Millisecond)
 		}
-		synctest.Wait()
+		time.Sleep(rampTime)
 		var most []int
 		for _, f := range r.l.instances() {
 			most = append(most, f.peakConcurrency())
@@ -172,51 +171,11 @@ func TestNewSharesApplyImmediately(t *testing.T) {
 	})
 }
 
-func TestScaleHookIsAskedAgainWhileCallsWait(t *testing.T) {
-	var b *barrier
-	var asked []capacity.ScaleInput
-	var mu sync.Mutex
-	onFakes(t, func(cfg *Config, l *fakeLauncher) {
-		b = newBarrier()
-		l.handler, l.initTime = b.handle, 4*time.Millisecond
-		began := time.Now()
-		cfg.Scale = func(in capacity.ScaleInput) bool {
-			mu.Lock()
-			defer mu.Unlock()
-			asked = append(asked, in)
-			return time.Since(began) > 60*time.Millisecond
-		}
-	}, func(t *testing.T, r *rig) {
-		spec := testSpec()
-		var wg sync.WaitGroup
-		for range 2 {
-			wg.Go(func() {
-				if err := r.call(t.Context(), spec, "r"); err != nil {
-					t.Error(err)
-				}
-			})
-			time.Sleep(10 * time.Millisecond)
-		}
-		if l := r.Load(spec.Key); l.Instances != 1 || l.Queued != 1 {
-			t.Errorf("load before the hook agrees is %+v", l)
-		}
-		time.Sleep(100 * time.Millisecond)
-		if l := r.Load(spec.Key); l.Instances != 2 || l.Queued != 0 {
-			t.Errorf("load after the hook agreed is %+v", l)
-		}
-		close(b.open)
-		wg.Wait()
-		if first := asked[0]; first.Cold != 4*time.Millisecond || first.Queued != 1 || first.InFlight != 1 || first.Concurrency != 1 {
-			t.Errorf("the hook was first asked about %+v", first)
-		}
-	})
-}
-
 // Starts queue at the limiter and are dropped if their calls are served in the
 // meantime.
 func TestUnneededStartsAreDropped(t *testing.T) {
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
-		cfg.Starts = 2
+		cfg.CPUs = 2
 		l.initTime = 20 * time.Millisecond
 		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 			time.Sleep(time.Millisecond)
@@ -341,7 +300,7 @@ func TestAccountsBalance(t *testing.T) {
 				}
 			}
 			wg.Wait()
-			time.Sleep(isolateFor + 2*time.Second)
+			time.Sleep(time.Minute + 2*time.Second)
 			synctest.Wait()
 			l := r.Load(spec.Key)
 			if l.InFlight != 0 || l.Queued != 0 || l.Starting != 0 || l.Free != l.Instances*concurrency || l.Instances != r.l.living() {

@@ -114,7 +114,7 @@ func (p *pool) running() (list []*instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for in := range p.all {
-		if (in.state == StateReady || in.state == StateDraining) && in.stopReason == "" {
+		if (in.state == StateReady || in.state == StateDraining) && !in.endingLocked() {
 			list = append(list, in)
 		}
 	}
@@ -126,20 +126,18 @@ func (in *instance) killForPressure() bool {
 	p := in.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if in.stopReason != "" {
+	if in.endingLocked() {
 		return false
 	}
-	in.pressed.Store(true)
 	p.distrustLocked(time.Now())
-	p.stopLocked(in, stopNow, "the node ran short of memory")
+	in.stopLocked(stop{when: killNow, reason: reasonPressure})
 	return true
 }
 
 // distrustLocked admits the version's instances by their full limit, after one has outgrown its
 // estimate and was killed. The retries of its calls then cannot be killed in the same way.
 func (p *pool) distrustLocked(now time.Time) {
-	p.profile.peak, p.profile.since = p.spec.Load().Memory, now
-	p.expect(p.profile.peak, p.profile.observations)
+	p.recordLocked(p.spec.Load().Memory, 0, now)
 	p.e.shortages.note("memory "+p.key.App+"/"+p.key.Function, errdefs.WithRemedy(
 		fmt.Errorf("the node ran short of memory and killed instances of %s/%s, which had outgrown their estimate", p.key.App, p.key.Function),
 		fmt.Sprintf("it now reserves %v for each; add nodes, or start this one with --no-overcommit", setting.Bytes(p.profile.peak))))

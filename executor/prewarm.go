@@ -32,16 +32,16 @@ func (e *Executor) WarmSpare(spec *Spec, n int) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	holders := int(p.holders.Load())
 	free := max(e.memory.budget-e.memory.expected()+e.keeper.bytes.Load(), 0)
-	n = min(n, holders+int(free/p.expected.Load()))
 	p.mu.Lock()
-	if p.failing.failures > 0 || p.probingLocked(time.Now()) {
-		n = min(n, int(p.ready.Load()))
+	n = min(n, len(p.all)+int(free/p.profile.expected.Load()))
+	if p.failing.failures > 0 || p.denied.recent(time.Now()) {
+		n = min(n, p.ready)
 	}
 	p.mu.Unlock()
 	p.requestWarm(n)
-	return p.starting.Load() == 0 || int(p.ready.Load()) >= n, nil
+	load := p.load()
+	return load.Starting == 0 || load.Instances >= n, nil
 }
 
 // requestWarm announces calls, and starts n instances for them.
@@ -50,7 +50,7 @@ func (p *pool) requestWarm(n int) {
 	p.warmRequest = warmRequest{instances: n, until: time.Now().Add(warmTTL)}
 	p.retired = false
 	p.mu.Unlock()
-	p.ensureMin()
+	p.scale()
 }
 
 // endWarm leaves the number of instances to the calls that have now arrived.

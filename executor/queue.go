@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -12,25 +13,25 @@ const (
 	maxQueueBytes = 128 << 20
 	// minQueueWait is the queue's time limit for all but slow functions.
 	minQueueWait = 15 * time.Second
-	// standingQueue is the wait beyond which a queue is more than a passing burst.
+	// standingQueue is the wait after which a queue's length predicts its time.
 	standingQueue = time.Second
 )
 
 // queueWait returns how long a call may wait behind other calls.
 func (s *Spec) queueWait() time.Duration { return max(minQueueWait, s.Timeout/2) }
 
-// overloadLocked refuses a call that exceeds the queue's size, or that would only wait
-// to be shed.
-func (p *pool) overloadLocked(spec *Spec, now time.Time, payload int64) error {
+// admitLocked refuses a call that exceeds the queue's size or time, or that meets lasting overload.
+func (p *pool) admitLocked(spec *Spec, now time.Time, payload int64) error {
 	if p.queue.n > 0 && p.queue.bytes+payload > maxQueueBytes {
 		return overloaded(spec, "waiting calls hold %d MiB, and the limit is %d MiB", p.queue.bytes>>20, maxQueueBytes>>20)
 	}
-	if p.longestWaitLocked(now) < standingQueue {
-		return nil
-	}
-	slots := max(int(p.inFlight.Load())+int(p.starting.Load())*p.concurrency(), 1)
-	if wait := p.meanRun * time.Duration(p.queue.n) / time.Duration(slots); wait > spec.queueWait() {
+	slots := max(p.inFlight+p.starting*p.concurrency(), 1)
+	wait := p.meanRun * time.Duration(p.queue.n) / time.Duration(slots)
+	if wait > spec.queueWait() && p.longestWaitLocked(now) >= standingQueue {
 		return overloaded(spec, "%d waiting calls need about %v, and the limit is %v", p.queue.n, wait.Round(time.Millisecond), spec.queueWait())
+	}
+	if !p.queue.policy.Admit(now, p.queue.n) {
+		return tooManyCalls(spec)
 	}
 	return nil
 }
@@ -38,27 +39,32 @@ func (p *pool) overloadLocked(spec *Spec, now time.Time, payload int64) error {
 // longestWaitLocked returns how long the oldest call has waited behind other calls.
 // Waiting for the first instance does not count, because a start has its own limit.
 func (p *pool) longestWaitLocked(now time.Time) time.Duration {
-	if p.queue.n == 0 || p.ready.Load() == 0 {
+	if p.queue.n == 0 || p.ready == 0 {
 		return 0
 	}
-	return min(now.Sub(p.queue.head.since), now.Sub(p.firstReady))
+	return min(now.Sub(p.queue.head.since), now.Sub(p.queue.firstReady))
 }
 
-// shed refuses the calls that have waited too long.
-func (p *pool) shed(now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	spec := p.spec.Load()
+// shedLocked refuses the oldest calls under overload, and those that have waited too long.
+func (p *pool) shedLocked(now time.Time) {
+	spec, q := p.spec.Load(), &p.queue
+	var waited time.Duration
+	if q.n > 0 {
+		waited = now.Sub(q.head.since)
+	}
+	q.policy.Observe(now, q.n+p.inFlight, waited, p.meanRun)
+	for q.n > q.policy.Limit() {
+		p.m.drops.Inc()
+		q.pop().ch <- grant{err: tooManyCalls(spec)}
+	}
 	awaited := 0 // calls that starting web servers will take, within their own time limit
 	if spec.Runtime == plugins.RuntimeHTTP {
-		awaited = int(p.starting.Load()) * p.concurrency()
+		awaited = p.starting * p.concurrency()
 	}
 	for p.queue.n > awaited && p.longestWaitLocked(now) > spec.queueWait() {
 		p.m.drops.Inc()
 		p.queue.pop().ch <- grant{err: overloaded(spec, "no instance became free within %v", spec.queueWait())}
 	}
-	p.serveLocked(now)
-	p.queued.Store(int32(p.queue.n))
 }
 
 // grant is the outcome of waiting: a slot or an error.
@@ -85,13 +91,25 @@ type waiter struct {
 	waitForMemory bool
 }
 
-// waitQueue is a FIFO of calls. It is a linked list because any call can be cancelled.
+// waitQueue holds calls in the order of their arrival. It is a linked list because any call can be cancelled.
 // It is guarded by pool.mu.
 type waitQueue struct {
 	head, tail    *waiter
 	n             int
 	bytes         int64 // sum of the payloads
 	memoryWaiters int   // number with waitForMemory set
+
+	policy scale.Queue
+	// firstReady is when the pool last went from no ready instance to one, and lastFinish when a call last finished.
+	firstReady, lastFinish time.Time
+}
+
+// next returns the call to serve next. The queue must not be empty.
+func (q *waitQueue) next() *waiter {
+	if q.policy.Backlog() {
+		return q.tail
+	}
+	return q.head
 }
 
 // push appends w.

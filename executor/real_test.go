@@ -51,7 +51,7 @@ func newSandbox(t testing.TB, change ...func(*sandbox.Config)) *sandbox.Sandbox 
 func newReal(t testing.TB, box *sandbox.Sandbox, change func(*Config)) *Executor {
 	t.Helper()
 	cfg := testConfig(t)
-	cfg.Starts = DefaultConfig().Starts
+	cfg.CPUs = DefaultConfig().CPUs
 	cfg.Sandbox = box
 	cfg.Code = func(_ context.Context, digest string) (*os.File, error) {
 		path, err := examples.build(digest)
@@ -313,12 +313,4 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 		t.Errorf("the neighbour got %v", err)
 	}
 	testenv.Until(t, "the instance is killed", func() bool { return len(e.Instances()) == 0 })
-
-	spec = realSpec("conformance", automatic, func(s *Spec) { s.Version = 2 }).sized(0)
-	testenv.Until(t, "a measured instance takes several calls", func() bool {
-		return invoke(program.OpEcho, time.Time{}) == nil && e.Load(spec.Key).Concurrency > 2
-	})
-	if err := invoke(program.OpExit, time.Time{}); !isExit(err) || e.Load(spec.Key).Concurrency != 1 {
-		t.Errorf("a crash gave %v and left %+v", err, e.Load(spec.Key))
-	}
 }

@@ -56,6 +56,7 @@ func TestShareCountsAllVersionsAndSlots(t *testing.T) {
 		for i := range 10 {
 			calls = append(calls, r.start(t.Context(), []*Spec{one, two}[i%2], fmt.Sprint(i)))
 		}
+		time.Sleep(rampTime)
 		if got := b.held(); got != 3 {
 			t.Errorf("%d calls run, the share is 3", got)
 		}
@@ -65,7 +66,7 @@ func TestShareCountsAllVersionsAndSlots(t *testing.T) {
 		// A larger share takes effect immediately.
 		s.Store(5)
 		r.Reconcile([]Spec{*one, *two})
-		synctest.Wait()
+		time.Sleep(rampTime)
 		if got := b.held(); got != 5 {
 			t.Errorf("%d calls run, the share is 5", got)
 		}

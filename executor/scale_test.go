@@ -1,77 +1,152 @@
 package executor
 
 import (
-	"runtime"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
 )
 
-func TestCPUDemandTracksUtilisation(t *testing.T) {
-	t.Parallel()
-	var c cpuFraction
-	if c.millis() != 0 {
-		t.Errorf("an unknown version counts for %d", c.millis())
-	}
-	c.observe(0, time.Second, 1) // no CPU time reported
-	c.observe(time.Second, time.Second, 1)
-	if c.millis() != milliCPU {
-		t.Errorf("one that computes all the time counts for %d", c.millis())
-	}
-	for range 100 {
-		c.observe(100*time.Millisecond, time.Second, 1)
-	}
-	if p := c.millis(); p < 95 || p > 110 {
-		t.Errorf("one that mostly waits counts for %d, want about 100", p)
-	}
-	// Four calls per CPU take four times as long, but their demand is unchanged.
-	for range 100 {
-		c.observe(250*time.Millisecond, time.Second, 4)
-	}
-	if p := c.millis(); p < 990 {
-		t.Errorf("in a crowd it counts for %d, want about %d", p, milliCPU)
+// onFourCPUs runs calls that take the given time, computing or waiting.
+func onFourCPUs(took time.Duration, computing bool) func(*Config, *fakeLauncher) {
+	return func(cfg *Config, l *fakeLauncher) {
+		cfg.CPUs, l.initTime = 4, 50*time.Millisecond
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			f.set(func() { f.computing = computing })
+			return slow(took)(ctx, f, call)
+		}
+		l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error {
+			f.set(func() { f.computing = true })
+			return nil
+		}
 	}
 }
 
-func TestBusyCountsAllVersionsAndIsZeroAgain(t *testing.T) {
-	var b *barrier
-	onFakes(t, func(_ *Config, l *fakeLauncher) { b = newBarrier(); l.handler = b.handle }, func(t *testing.T, r *rig) {
-		spec := testSpec(func(s *Spec) { s.Concurrency = 8 })
-		calls := []<-chan error{r.start(t.Context(), spec, "first")}
-		p := (*r.pools.Load())[spec.Key]
-		p.mu.Lock()
-		p.cpuFraction = cpuFraction{mean: milliCPU, known: true}
-		p.mu.Unlock()
-		for range 3 {
-			calls = append(calls, r.start(t.Context(), spec, "more"))
+func TestOnlyCallsThatWaitGetMoreInstancesThanCPUs(t *testing.T) {
+	for computing, want := range map[bool][2]int{true: {4, 5}, false: {20, 20}} {
+		t.Run(fmt.Sprint("computing ", computing), func(t *testing.T) {
+			onFakes(t, onFourCPUs(2*time.Second, computing), func(t *testing.T, r *rig) {
+				r.crowd(t, testSpec(), 20, nil)
+				if n := r.l.living(); n < want[0] || n > want[1] {
+					t.Errorf("%d instances, want %v", n, want)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyStartsThatWaitExceedTheCPUs(t *testing.T) {
+	for computing, want := range map[bool]int{true: 4, false: 20} {
+		t.Run(fmt.Sprint("computing ", computing), func(t *testing.T) {
+			onFakes(t, onFourCPUs(time.Second, false), func(t *testing.T, r *rig) {
+				if r.l.initTime = 5 * time.Second; !computing {
+					r.l.onLaunch = nil
+				}
+				r.Reconcile([]Spec{*testSpec(func(s *Spec) { s.Min = 20 })})
+				time.Sleep(4 * time.Second)
+				if n := r.l.living(); n != want {
+					t.Errorf("%d instances start at once, want %d", n, want)
+				}
+			})
+		})
+	}
+}
+
+func TestBusyAppLeavesAnotherItsShare(t *testing.T) {
+	onFakes(t, onFourCPUs(2*time.Second, true), func(t *testing.T, r *rig) {
+		spec, other := testSpec(func(s *Spec) { s.Min = 1 }), testSpec(func(s *Spec) { s.App = "other" })
+		r.Reconcile([]Spec{*spec})
+		var wg sync.WaitGroup
+		wg.Go(func() { r.crowd(t, other, 20, nil) })
+		time.Sleep(time.Second)
+		if busy := r.Load(spec.Key).Busy; busy < 4 {
+			t.Errorf("the node reports %d busy CPUs", busy)
 		}
-		other := *spec
-		other.Version = 2
-		if got := r.Load(other.Key).Busy; got != 3 {
-			t.Errorf("%d processors are wanted, want those of three calls", got)
+		r.crowd(t, spec, 6, nil)
+		if n := r.Load(spec.Key).Instances; n < 2 || n > 3 {
+			t.Errorf("%d instances for half of four CPUs", n)
 		}
-		if got, want := r.cpuDemand.loadFactor(), 3/float64(runtime.NumCPU()); got != want {
-			t.Errorf("crowd is %v, want %v", got, want)
-		}
-		time.Sleep(1100 * time.Millisecond)
-		calls = append(calls, r.start(t.Context(), spec, "late"))
-		if got := r.Load(other.Key).Busy; got != 1 {
-			t.Errorf("%d processors are wanted, but only one call is not overdue", got)
-		}
-		close(b.open)
-		for _, c := range calls {
-			if err := <-c; err != nil {
-				t.Error(err)
-			}
-		}
-		synctest.Wait()
-		time.Sleep(2 * startBurst)
-		if n := r.cpuDemand.calls.Load() + r.cpuDemand.starts.Load(); n != 0 {
-			t.Errorf("%d thousandths are wanted after all calls", n)
+		wg.Wait()
+		if n := r.demand.Load(); n != 0 {
+			t.Errorf("%d thousandths of a CPU are wanted after all calls", n)
 		}
 	})
+}
+
+func TestQueueBehindUnusuallyLongCallsGetsInstances(t *testing.T) {
+	onFakes(t, onFourCPUs(time.Millisecond, false), func(t *testing.T, r *rig) {
+		r.crowd(t, testSpec(), 1, nil)
+		r.crowd(t, testSpec(), 20, nil)
+		if n := r.l.living(); n != 1 {
+			t.Errorf("%d instances for a queue that is shorter than a start", n)
+		}
+		onFourCPUs(600*time.Millisecond, false)(new(Config), r.l)
+		r.crowd(t, testSpec(), 20, nil)
+		if n := r.l.living(); n != 20 {
+			t.Errorf("%d instances for 20 long calls", n)
+		}
+	})
+}
+
+func TestLastingOverloadIsRefusedEarly(t *testing.T) {
+	const service, calls = 10 * time.Millisecond, 6000
+	onFakes(t, onFourCPUs(service, true), func(t *testing.T, r *rig) {
+		spec := testSpec(func(s *Spec) { s.Max, s.Queue = 1, 10_000 })
+		var wg sync.WaitGroup
+		var good, refusedAtOnce atomic.Int32
+		for range calls {
+			wg.Go(func() {
+				began := time.Now()
+				if err := r.call(t.Context(), spec, "r"); err == nil && time.Since(began) < time.Second/2 {
+					good.Add(1)
+				} else if errors.Is(err, ErrQueueFull) && time.Since(began) == 0 {
+					refusedAtOnce.Add(1)
+				}
+			})
+			time.Sleep(service / 2)
+		}
+		if wg.Wait(); good.Load() < calls*4/10 || refusedAtOnce.Load() < calls*4/10 {
+			t.Errorf("at twice the capacity, %d of %d calls were good and %d refused at once", good.Load(), calls, refusedAtOnce.Load())
+		}
+		if status := fmt.Sprint(r.Shortages()); !strings.Contains(status, "default/hello got more calls") {
+			t.Errorf("the status says %s", status)
+		}
+		time.Sleep(3 * time.Second)
+		r.crowd(t, spec, 500, nil) // a burst may wait again
+	})
+}
+
+func TestCallersWhoWaitForTheirAnswersAreNotRefused(t *testing.T) {
+	onFakes(t, onFourCPUs(200*time.Millisecond, true), func(t *testing.T, r *rig) {
+		var wg sync.WaitGroup
+		for range 64 {
+			wg.Go(func() {
+				for range 10 {
+					r.crowd(t, testSpec(), 1, nil)
+				}
+			})
+		}
+		wg.Wait()
+	})
+}
+
+func TestStatusSuggestsSharingOnlyForCallsThatWait(t *testing.T) {
+	for _, computing := range []bool{false, true} {
+		t.Run(fmt.Sprint("computing ", computing), func(t *testing.T) {
+			onFakes(t, onFourCPUs(100*time.Millisecond, computing), func(t *testing.T, r *rig) {
+				r.crowd(t, testSpec(func(s *Spec) { s.Shareable = true }), 100, nil)
+				if status := fmt.Sprint(r.Shortages()); strings.Contains(status, "`concurrency: ") == computing {
+					t.Errorf("the status says %s", status)
+				}
+			})
+		})
+	}
 }
 
 func TestEndlessRequestDoesNotKeepADeletedWebApp(t *testing.T) {

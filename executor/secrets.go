@@ -1,7 +1,6 @@
 package executor
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -57,24 +56,23 @@ func (l *processLauncher) stageSecrets(in *instance) (mounts []sandbox.Mount, re
 // there is no room for another instance, the old one goes first.
 func (p *pool) replaceStale(now time.Time) {
 	p.mu.Lock()
-	spec, stale, replacing := p.spec.Load(), 0, 0
+	defer p.mu.Unlock()
+	sealed := p.denied.sealed && p.denied.recent(now)
+	if p.retired || p.failing.active(now) || sealed {
+		return
+	}
+	spec, stale := p.spec.Load(), 0
 	for in := range p.all {
 		if p.staleLocked(in) {
 			stale++
-		} else if in.state == StateStarting && in.replacement {
-			replacing++
 		}
 	}
-	for ; replacing < (stale+3)/4 && !p.retired && !p.failing.active(now) && !now.Before(p.sealedUntil); replacing++ {
-		if !p.probingLocked(now) && p.mayStartLocked(spec, now) {
-			p.startLocked(spec, now).replacement = true
-		} else if p.starting.Load() == 0 {
+	for range (stale+3)/4 - p.starting {
+		if !p.denied.recent(now) && p.mayStartLocked(spec, now) {
+			p.startLocked(spec, now)
+		} else if p.starting == 0 {
 			p.dropStaleLocked()
 		}
-	}
-	p.mu.Unlock()
-	if stale > 0 {
-		p.grow()
 	}
 }
 
@@ -90,13 +88,7 @@ func (p *pool) dropStaleLocked() {
 			least = in
 		}
 	}
-	if least == nil {
-		return
+	if least != nil { // a job gets its whole timeout
+		least.stopLocked(stop{afterCalls, "its secrets have changed", max(maxRetirement, least.spec.Timeout)})
 	}
-	p.retireLocked(least, reasonReplaced)
-	// A web app's calls may never end, but a job gets its whole timeout.
-	timer := time.AfterFunc(max(maxRetirement, least.spec.Timeout), func() { least.stop(stopNow, reasonReplaced) })
-	context.AfterFunc(least.ctx, func() { timer.Stop() })
 }
-
-const reasonReplaced = "its secrets have changed"

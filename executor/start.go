@@ -6,29 +6,143 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins"
 )
 
-// startBurst is how long a start may hold its start limiter slot. The limiter protects
-// the CPUs, and a start that takes longer is probably waiting on something else.
-const startBurst = 250 * time.Millisecond
+const (
+	// startBurst is how long a start that computes holds its place in the start limiter, so that
+	// a few slow ones do not hold up every other function.
+	startBurst = 250 * time.Millisecond
+	// denialBackoff is the retry delay after a denial. A pool is woken sooner if memory is freed
+	// and it is first in line.
+	denialBackoff = 50 * time.Millisecond
+	// probeFor is how long after the backoff a pool starts only one instance at a time.
+	probeFor = time.Second
+)
 
-// memoryBackoff is the retry delay after a pool with instances or memory waiters is
-// denied memory. The pool is woken sooner if memory is freed and it is first in line.
-const memoryBackoff = 50 * time.Millisecond
+// denial is the latest start that the node had no memory for, or whose secrets were sealed.
+type denial struct {
+	until  time.Time // end of the backoff
+	sealed bool
+}
 
-// probeFor is how long after the backoff a pool starts only one instance at a time.
-const probeFor = time.Second
+func (d denial) recent(now time.Time) bool { return now.Before(d.until.Add(probeFor)) }
+
+// startup is what the start of an instance produces. It does not change once the instance is ready.
+type startup struct {
+	requestedAt, began, readyAt time.Time
+
+	spawned chan process // the launcher sends the process before it waits for the handshake
+	// The launcher takes these from the image, before it sends the process.
+	startPeriod time.Duration
+	volumes     []string
+	attached    Attachment
+}
+
+// mayStartLocked reports whether the hard limits allow another instance.
+func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
+	count := p.ready + p.starting
+	backingOff := count+p.queue.memoryWaiters > 0 && now.Before(p.denied.until)
+	probing := p.starting > 0 && p.denied.recent(now)
+	if backingOff || probing || p.failing.active(now) {
+		return false
+	}
+	// Up to Max retired instances may finish their calls beside their replacements.
+	belowMax := spec.Max == 0 || count < spec.Max && len(p.all)/2 < spec.Max
+	return p.closed == nil && belowMax
+}
+
+// startLocked starts an instance on a new goroutine. If Run has stopped, it closes the
+// pool instead.
+func (p *pool) startLocked(spec *Spec, now time.Time) {
+	e := p.e
+	in := &instance{
+		id:       e.boot + "-" + strconv.FormatUint(e.serial.Add(1), 36),
+		p:        p,
+		spec:     spec,
+		startup:  startup{requestedAt: now, spawned: make(chan process, 1)},
+		lastUsed: now,
+		clock:    e.memory.clock(),
+		dead:     make(chan struct{}),
+		woken:    make(chan struct{}, 1),
+	}
+	in.ctx, in.cancel = context.WithCancel(e.ctx)
+	in.log = e.logs.Instance(p.key.logSource(), in.id)
+	if !e.spawn(in.supervise) {
+		in.cancel()
+		p.closed = ErrClosed
+		p.refuseLocked(0, ErrClosed)
+		return
+	}
+	p.starting++
+	p.changeCPULocked(func(cpu *scale.CPU) { cpu.Starts++ })
+	p.all[in] = struct{}{}
+}
+
+// markReady puts an instance into service and gives its slots to queued calls.
+func (p *pool) markReady(in *instance) {
+	if in.plane.Serial() {
+		p.serial.Store(true)
+	}
+	if n := p.concurrency(); n > 1 {
+		in.sharing = &sharing{window: scale.NewWindow(min(n, cmp.Or(in.plane.MaxWorkers(), n))), idleMemory: in.process.RecentMemory(), ping: make(chan struct{}, 1)}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.starting--
+	if in.endingLocked() {
+		in.state = StateDraining // stopped during startup
+		return
+	}
+	for other := range p.all {
+		if other.state == StateReady && in.sharing != nil && other.sharing != nil {
+			in.sharing.window.Follow(&other.sharing.window)
+			break
+		}
+	}
+	now := time.Now()
+	in.state, in.readyAt, in.lastUsed = StateReady, now, now
+	if p.ready++; p.ready == 1 {
+		p.queue.firstReady = now
+	}
+	p.meanCold, p.denied = average(p.meanCold, now.Sub(in.requestedAt)), denial{}
+	p.recountLocked(in)
+	p.serveLocked()
+	p.queue.keepAll() // the rest are now queued behind running calls
+	if !p.staleLocked(in) {
+		p.dropStaleLocked()
+	}
+	p.stopIfRetiredLocked(in)
+	p.scaleLocked(now)
+	p.e.notify()
+}
+
+// startDemand counts one start in scale.CPU.Starts while it computes.
+type startDemand struct {
+	p       *pool
+	counted int
+}
+
+func (d *startDemand) set(n int) {
+	d.p.mu.Lock()
+	defer d.p.mu.Unlock()
+	d.p.changeCPULocked(func(cpu *scale.CPU) { cpu.Starts += n - d.counted })
+	d.counted = n
+}
 
 // start launches the instance and waits for READY. On error, no process is left
 // running.
 func (in *instance) start() error {
 	p, e := in.p, in.p.e
+	demand := startDemand{p: p, counted: 1}
+	defer demand.set(0)
 	if err := e.launch.compile(in.ctx, in.spec); err != nil {
 		return fmt.Errorf("launch: %w", err)
 	}
@@ -38,29 +152,26 @@ func (in *instance) start() error {
 	if err := e.startSlots.enter(in.ctx, p.key); err != nil {
 		return err
 	}
-	e.cpuDemand.starts.Add(milliCPU)
-	leave := func() {
-		e.cpuDemand.starts.Add(-milliCPU)
-		e.startSlots.leave(p.key)
-	}
-	burst := time.AfterFunc(startBurst, leave)
-	defer func() {
-		if burst.Stop() {
-			leave()
-		}
-	}()
-	// Demand may have dropped while waiting for the limiter.
-	if !p.confirm(in) {
-		return errNotNeeded
-	}
+	leave := sync.OnceFunc(func() { e.startSlots.leave(p.key) })
+	defer leave()
+	defer time.AfterFunc(startBurst, leave).Stop()
 	if err := e.reserve(in, p.holders.Add(1) > 1); err != nil {
 		p.holders.Add(-1)
 		return err
 	}
+	sampled := func(waiting bool) {
+		if !waiting {
+			demand.set(1)
+			return
+		}
+		demand.set(0)
+		leave()
+		p.scale()
+	}
 
 	ctx, cancel := context.WithCancelCause(in.ctx)
 	var watcher sync.WaitGroup
-	watcher.Go(func() { cancel(in.awaitStartTimeout(ctx)) })
+	watcher.Go(func() { cancel(in.awaitStartTimeout(ctx, sampled)) })
 	defer watcher.Wait()
 	defer cancel(nil)
 	in.began = time.Now()
@@ -77,7 +188,7 @@ func (in *instance) start() error {
 		if _, died := errors.AsType[*plugins.ExitError](err); !died {
 			why = err.Error()
 		}
-		in.finish(stopNow, why)
+		in.finish(killNow, why)
 		if in.exit.Pressure {
 			return e.noMemory(in.charged.Load())
 		} else if why == "" {
@@ -97,17 +208,14 @@ func (in *instance) start() error {
 func (in *instance) startFailed(err error) error {
 	p := in.p
 	p.mu.Lock()
-	closed, stopped := p.closed, in.stopReason != ""
+	closed, stopped := p.closed, in.endingLocked()
 	p.mu.Unlock()
 	switch {
-	case errors.Is(err, errNotNeeded):
-		return nil
 	case stopped || in.ctx.Err() != nil: // not the function's fault
 		return closed
 	case errors.Is(err, errSealed):
 		p.mu.Lock()
-		p.memoryDeniedUntil = time.Now().Add(memoryBackoff) // calls go to other nodes meanwhile
-		p.sealedUntil = p.memoryDeniedUntil.Add(probeFor)
+		p.denied = denial{until: time.Now().Add(denialBackoff), sealed: true} // calls go to other nodes meanwhile
 		p.mu.Unlock()
 		return err
 	case errors.Is(err, ErrNoCapacity):

@@ -7,20 +7,19 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/fairshare"
-	"github.com/covey-dev/covey/internal/startlimit"
 )
 
-// startLimiter limits concurrent instance starts. The waiting version with the lowest
+// startLimiter limits the starts that compute at once. The waiting version with the lowest
 // recent usage goes first, so a thousand starts of one function cannot starve a single
 // start of another.
 type startLimiter struct {
-	mu        sync.Mutex
-	limit     startlimit.Limit      // guarded by mu
-	running   int                   // guarded by mu; slots in use
-	queued    int                   // guarded by mu; waiting starts
-	queues    []*startQueue         // guarded by mu; one per waiting version, in arrival order
-	shares    fairshare.Shares[Key] // guarded by mu; recent slot usage
-	saturated bool                  // guarded by mu; a start has waited since the last measurement
+	limit int
+
+	mu      sync.Mutex
+	running int                   // guarded by mu; slots in use
+	queued  int                   // guarded by mu; waiting starts
+	queues  []*startQueue         // guarded by mu; one per waiting version, in arrival order
+	shares  fairshare.Shares[Key] // guarded by mu; recent slot usage
 }
 
 // startQueue holds the waiting starts of one version.
@@ -36,7 +35,7 @@ func (sl *startLimiter) enter(ctx context.Context, key Key) error {
 	}
 	now := time.Now()
 	sl.mu.Lock()
-	if sl.queued == 0 && sl.running < sl.limit.Now(now) {
+	if sl.queued == 0 && sl.running < sl.limit {
 		sl.takeLocked(key, now)
 		sl.mu.Unlock()
 		return nil
@@ -69,24 +68,18 @@ func (sl *startLimiter) leave(key Key) {
 	sl.serveLocked(now)
 }
 
-// observe updates the limit from a CPU pressure sample. ok is false if there is no
-// sample.
-func (sl *startLimiter) observe(pressure float64, ok bool, now time.Time) {
+// forget drops the versions that have not started an instance lately.
+func (sl *startLimiter) forget(now time.Time) {
 	sl.mu.Lock()
 	defer sl.mu.Unlock()
-	if ok {
-		sl.limit.Observe(pressure, sl.saturated, now)
-	}
-	sl.saturated = sl.queued > 0
 	sl.shares.Forget(now)
-	sl.serveLocked(now)
 }
 
-// stats returns the current limit and the number of waiting starts.
-func (sl *startLimiter) stats() (limit, queued int) {
+// waiting returns the number of waiting starts.
+func (sl *startLimiter) waiting() int {
 	sl.mu.Lock()
 	defer sl.mu.Unlock()
-	return sl.limit.Now(time.Now()), sl.queued
+	return sl.queued
 }
 
 func (sl *startLimiter) takeLocked(key Key, now time.Time) {
@@ -96,7 +89,6 @@ func (sl *startLimiter) takeLocked(key Key, now time.Time) {
 
 func (sl *startLimiter) queueLocked(key Key, turn chan struct{}) {
 	sl.queued++
-	sl.saturated = true
 	for _, l := range sl.queues {
 		if l.key == key {
 			l.waiters = append(l.waiters, turn)
@@ -126,7 +118,7 @@ func (sl *startLimiter) dequeueLocked(key Key, turn chan struct{}) bool {
 
 // serveLocked grants the free slots.
 func (sl *startLimiter) serveLocked(now time.Time) {
-	for sl.queued > 0 && sl.running < sl.limit.Now(now) {
+	for sl.queued > 0 && sl.running < sl.limit {
 		key, _ := sl.shares.Least(func(yield func(Key) bool) {
 			for _, l := range sl.queues {
 				if !yield(l.key) {

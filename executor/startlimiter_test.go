@@ -9,14 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/covey-dev/covey/internal/startlimit"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestStartLimiterIsFairAcrossFunctions(t *testing.T) {
 	var launched []string
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
-		cfg.Starts = 1
+		cfg.CPUs = 1
 		l.initTime = 10 * time.Millisecond
 		l.handler = newBarrier().handle // nothing frees a slot
 	}, func(t *testing.T, r *rig) {
@@ -33,8 +32,8 @@ func TestStartLimiterIsFairAcrossFunctions(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		for range 50 {
-			wg.Go(func() { _ = r.call(ctx, named("many"), "m") })
+		for i := range 50 {
+			wg.Go(func() { _ = r.call(ctx, named(fmt.Sprint("many", i%2)), "m") })
 		}
 		synctest.Wait()
 		wg.Go(func() { _ = r.call(ctx, named("single"), "s") })
@@ -49,76 +48,10 @@ func TestStartLimiterIsFairAcrossFunctions(t *testing.T) {
 	})
 }
 
-func TestStartLimitFollowsCPUPressure(t *testing.T) {
-	var mu sync.Mutex
-	pressure, known := 0.0, true
-	set := func(p float64, ok bool) {
-		mu.Lock()
-		defer mu.Unlock()
-		pressure, known = p, ok
-	}
-	t.Parallel()
-	testenv.FakeTime(t, func(t *testing.T) {
-		cfg, l := testConfig(t), &fakeLauncher{handler: newBarrier().handle}
-		cfg.Starts = 4
-		var starting, most int
-		l.onLaunch = func(context.Context, int, *fakeInstance) error {
-			mu.Lock()
-			starting++
-			most = max(most, starting)
-			mu.Unlock()
-			time.Sleep(startBurst / 2)
-			mu.Lock()
-			starting--
-			mu.Unlock()
-			return nil
-		}
-		e, err := newExecutor(cfg, l, l)
-		if err != nil {
-			t.Fatal(err)
-		}
-		e.pressure = func(time.Time) (float64, bool) {
-			mu.Lock()
-			defer mu.Unlock()
-			return pressure, known
-		}
-		r := startRig(t, e, l)
-		ctx, cancel := context.WithCancel(t.Context())
-		var wg sync.WaitGroup
-		burst := func(version uint64) int {
-			for range 100 {
-				wg.Go(func() { _ = r.call(ctx, testSpec(func(s *Spec) { s.Version = version }), "r") })
-			}
-			time.Sleep(20 * time.Second)
-			mu.Lock()
-			defer mu.Unlock()
-			n := most
-			most = 0
-			return n
-		}
-		if n := burst(1); n <= 8 || n > 32 {
-			t.Errorf("%d concurrent starts on idle CPUs, base 4", n)
-		}
-		set(1, true)
-		time.Sleep(10 * time.Second)
-		if n := burst(2); n != 2 {
-			t.Errorf("%d concurrent starts on overloaded CPUs, want half of 4", n)
-		}
-		set(0, false)
-		time.Sleep(10 * time.Second)
-		if n := burst(3); n != 4 {
-			t.Errorf("%d concurrent starts without measurements, want 4", n)
-		}
-		cancel()
-		wg.Wait()
-		r.stop(t)
-	})
-}
-
 func TestCancelledStartReleasesItsSlot(t *testing.T) {
 	t.Parallel()
 	testenv.FakeTime(t, func(t *testing.T) {
-		g := startLimiter{limit: startlimit.NewLimit(1)}
+		g := startLimiter{limit: 1}
 		key := func(i int) Key { return Key{App: "a", Function: fmt.Sprint(i), Version: 1} }
 		if err := g.enter(t.Context(), key(0)); err != nil {
 			t.Fatal(err)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/covey-dev/covey/executor/scale"
 )
 
 const (
@@ -24,10 +26,11 @@ func LongestStart(timeout time.Duration) time.Duration {
 }
 
 // awaitStartTimeout returns an error when the instance has had its time to start, or nil when ctx is done.
+// It reports its samples, which come more often early in the start.
 //
 // Only idle time counts towards the timeout. Killing an instance that is slow because the node is
 // busy would waste its work, and its replacement would be no faster.
-func (in *instance) awaitStartTimeout(ctx context.Context) error {
+func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting bool)) error {
 	timeout := in.p.startTimeout(in.spec)
 	var proc process
 	select {
@@ -39,16 +42,19 @@ func (in *instance) awaitStartTimeout(ctx context.Context) error {
 	}
 	step, longest := max(timeout/startSamples, time.Millisecond), LongestStart(timeout)
 	timeout += max(0, min(in.startPeriod, longest-timeout))
-	samples, began := time.Tick(step), time.Now()
+	began := time.Now()
 	var idle time.Duration
 	for idle < timeout && time.Since(began) < longest {
+		elapsed := time.Since(began)
+		interval := min(max(elapsed/2, 2*scale.Interval), step, timeout-idle, longest-elapsed)
 		select {
-		case <-samples:
+		case <-time.After(interval):
 		case <-ctx.Done():
 			return nil
 		}
-		if proc.Waiting() {
-			idle += step
+		waiting := proc.Waiting()
+		if sampled(waiting); waiting {
+			idle += interval
 		}
 	}
 	if idle < min(timeout, longest/2) {

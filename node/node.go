@@ -321,7 +321,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 		return c, fmt.Errorf("api address: %w", err)
 	}
 	c.Info = cluster.NodeInfo{
-		OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.NumCPU(),
+		OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: budget.CPUs(os.DirFS("/"), runtime.NumCPU()),
 		MemoryBytes: uint64(n.memory()), Runtimes: n.runtimes.Names(), SandboxLevel: int(n.sandbox.Level()),
 		Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote, Network: n.networkMode(), Addresses: n.ownAddresses(), Versions: n.runtimes.Versions(),
 	}
@@ -371,7 +371,7 @@ func (n *Node) openExecutor(context.Context) error {
 	cfg := executor.DefaultConfig()
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
 	cfg.Code, cfg.Runtimes = n.blobs.OpenCode, n.runtimes.Runtimes
-	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, scheduler.ShouldStart, n.announceWarm, n.metered
+	cfg.Host, cfg.OnWarm, cfg.Meter = n.hostCall, n.announceWarm, n.metered
 	cfg.Share, cfg.Budget, cfg.Attach = n.lease.Share, n.budget, n.services.interceptor.Attach
 	cfg.Unseal = n.keys.instances.Unseal
 	cfg.Created = func(key executor.Key) int64 { return sweep.Created(n.cluster.View(), versionKey(key)) }

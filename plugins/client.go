@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"strings"
@@ -31,6 +32,8 @@ type Process interface {
 	// CPUTime and Peak are its CPU time and peak memory in bytes so far.
 	CPUTime() time.Duration
 	Peak() int64
+	// Unread returns how many bytes from client its TCP server has yet to read, or 0 if that is unknown.
+	Unread(server, client netip.AddrPort) int
 }
 
 // Spawned is a process that is about to become an instance.
@@ -136,6 +139,18 @@ func (c *Client) Ready(ctx context.Context) error {
 		c.protocol = web
 	}
 	return err
+}
+
+// Unread returns how many calls wait for the instance's web server or for a worker, and how long the
+// oldest has waited. A ping would overtake them. Unread does not block, and is safe for concurrent use.
+func (c *Client) Unread() (calls int, longest time.Duration) {
+	if web, ok := c.protocol.(*webConn); ok {
+		return web.unread.count(c.runner.process)
+	}
+	if workers := c.runner.frames.workers.Load(); workers != nil {
+		return workers.backlog()
+	}
+	return 0, 0
 }
 
 // Serial is [Conn.Serial].

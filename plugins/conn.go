@@ -31,7 +31,7 @@ const (
 	// bulkThreshold is the smallest body sent on a bulk connection. Smaller bodies are
 	// cheaper to copy.
 	bulkThreshold = 32 << 10
-	// maxHostCalls limits an instance's concurrent host calls. Up to 256 calls share them.
+	// maxHostCalls limits an instance's concurrent host calls.
 	maxHostCalls = 1024
 	agent        = "covey-node/1"
 )

@@ -39,6 +39,7 @@ const (
 type webConn struct {
 	*Conn
 	pool    webPool
+	unread  unreadRequests
 	meter   meter
 	reads   atomic.Uint64 // counts signs of life
 	settled chan struct{} // always closed: disconnecting is the only way to cancel a request
@@ -69,9 +70,11 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 		return nil, err
 	}
 	began, replayable := time.Now(), call.Replayable()
+	pending := &unreadRequest{since: began, size: len(head) + len(call.Body)}
+	defer c.unread.remove(c.unread.add(pending))
 	conn, err := c.pool.get(ctx, call.Deadline, replayable)
 	for sent := false; ; sent = true {
-		x := &webExchange{c: c, ctx: ctx, conn: conn, proxied: call.Proxied, timeout: call.Remaining}
+		x := &webExchange{c: c, ctx: ctx, conn: conn, pending: pending, proxied: call.Proxied, timeout: call.Remaining}
 		if err != nil {
 			if ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || sent {
 				return nil, x.classify(err)
@@ -122,6 +125,7 @@ type webExchange struct {
 	c       *webConn
 	ctx     context.Context
 	conn    *serverConn
+	pending *unreadRequest
 	stop    func() bool // stops watching ctx
 	proxied bool
 	timeout time.Duration
@@ -152,6 +156,7 @@ func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
 	}
 	// A server may respond without reading the whole request, so a failed write is not final.
 	x.exclusive = x.conn.write(head) != nil
+	x.pending.conn.Store(x.conn)
 	if upload != nil && upload.Length != 0 {
 		x.startUpload(upload)
 	}

@@ -34,9 +34,6 @@ type Config struct {
 	// 0.1.
 	Noise float64
 
-	// IdleHintTTL is how long an idle hint is valid. Default 1s.
-	IdleHintTTL time.Duration
-
 	// HopCost is the latency of forwarding a call to another node. Default 100µs.
 	HopCost time.Duration
 
@@ -56,7 +53,6 @@ func DefaultConfig() Config {
 		MaxRefusals:  10,
 		Epsilon:      0.25,
 		Noise:        0.1,
-		IdleHintTTL:  time.Second,
 		HopCost:      100 * time.Microsecond,
 		FunctionsMax: 1 << 16,
 	}
@@ -70,7 +66,6 @@ func (c *Config) Validate() error {
 	errs.Check(c.MaxRefusals >= 0, "MaxRefusals: %d is negative", c.MaxRefusals)
 	errs.Check(c.Epsilon > 0, "Epsilon: %v is not positive", c.Epsilon)
 	errs.Check(c.Noise >= 0 && c.Noise < 1, "Noise: %v is not in [0,1)", c.Noise)
-	errs.Check(c.IdleHintTTL > 0, "IdleHintTTL: %v is not positive", c.IdleHintTTL)
 	errs.Check(c.HopCost >= 0, "HopCost: %v is negative", c.HopCost)
 	errs.Check(c.FunctionsMax >= shardCount, "FunctionsMax: %d is less than %d", c.FunctionsMax, shardCount)
 	return errs.Err()

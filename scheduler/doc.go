@@ -6,7 +6,6 @@
 // ring, or to the next node if that one refuses. Other calls are placed in this order:
 //
 //   - Use a free warm slot on this node.
-//   - Use a node that sent an idle hint.
 //   - Pick the cheapest of a few warm nodes, provided that its load is within (1+ε) of
 //     the mean. A little noise prevents herding. If no warm node qualifies, also
 //     consider the first k eligible nodes on a consistent hash ring, where k grows with
@@ -16,8 +15,7 @@
 // and the sender tries the next warm node. When none is left, the sender weighs
 // queueing on one of them, which must then accept, against a cold start elsewhere. If
 // queueing is faster, it may still ask for an instance that later calls can use. A call
-// that nodes cannot accept at all is forwarded at most twice. ShouldStart tells a node
-// when another instance is worth its cold start.
+// that nodes cannot accept at all is forwarded at most twice.
 //
 // A node on which a version keeps failing is ejected for that version, and gets only
 // probes until one succeeds. See outlier.go.

@@ -17,8 +17,6 @@ const (
 	durationWeight = 1.0 / 8
 	// orderFirst is the initial number of ring nodes cached per version.
 	orderFirst = 16
-	// maxIdleHints limits the idle hints kept per version.
-	maxIdleHints = 8
 	// minHalfLife is the minimum time for a reported load to lose half its weight.
 	minHalfLife = 50 * time.Millisecond
 	// unknownTook and unknownCold are used until there is a measurement.
@@ -48,9 +46,6 @@ type function struct {
 	// longer than warmScan.
 	warm    []int32
 	warmSet bits
-
-	hints     [maxIdleHints]idleHint
-	hintCount int
 
 	// estimates holds the load of each node that was sent a call.
 	estimates estimates
@@ -122,12 +117,6 @@ func (f *function) setWarmLocked(index int32, warm bool) {
 		f.warmSet = f.warmSet.grown(i)
 		f.warmSet.set(i)
 	}
-}
-
-// idleHint records that a node had an idle slot.
-type idleHint struct {
-	node int32
-	at   int64
 }
 
 // refreshLocked rebuilds the fields derived from the membership and assignment.
@@ -208,16 +197,6 @@ func (f *function) loadLocked(index int32, now int64) (load float64, e *estimate
 	halfLife := max(f.tookLocked(), float64(minHalfLife))
 	age := max(float64(now-e.at), 0)
 	return float64(e.sent) + e.others*halfLife/(halfLife+age), e
-}
-
-// pushHintLocked records an idle hint, evicting the oldest if necessary.
-func (f *function) pushHintLocked(index int32, now int64) {
-	if f.hintCount == maxIdleHints {
-		copy(f.hints[:], f.hints[1:])
-		f.hintCount--
-	}
-	f.hints[f.hintCount] = idleHint{node: index, at: now}
-	f.hintCount++
 }
 
 // nextLocked returns the next splitmix64 random number.

@@ -46,7 +46,7 @@ func TestCallsWithAKeyKeepTheirNode(t *testing.T) {
 	// Warm instances, load and the choice of entry node make no difference.
 	v := keyed(1).Version
 	s.SetWarm(nodeID(3), v.Hash, true)
-	s.Idle(nodeID(4), v.Hash, start)
+	s.SetWarm(nodeID(4), v.Hash, true)
 	cfg := DefaultConfig()
 	cfg.Self = nodeID(7)
 	other, err := New(cfg)

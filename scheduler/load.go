@@ -6,12 +6,17 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 )
 
+// coldCalls is how many calls for each CPU may always wait for a version's first instance on a node.
+const coldCalls = 8
+
 // ShouldTake reports whether a node should accept a forwarded call. It does if the
 // sender forces it. Otherwise it needs a free CPU and either a free slot or no
 // instances at all, in which case the sender expects a cold start. A refusal costs a
 // round trip but updates the sender's load estimate.
 func ShouldTake(l capacity.Load, cpus int, force bool) bool {
-	return force || (l.Busy < max(cpus, 1) && (l.Free > 0 || l.Instances == 0))
+	cpus = max(cpus, 1)
+	cold := l.Instances == 0 && l.Queued < cpus*max(l.Concurrency, coldCalls)
+	return force || l.Busy < cpus && (l.Free > 0 || cold)
 }
 
 // ShouldPrestart reports whether a node should follow Decision.Prestart. The instance must be
@@ -45,37 +50,6 @@ type Outcome struct {
 	Refused bool
 	// Health counts towards ejecting the node or restoring it.
 	Health Health
-}
-
-// ShouldStart reports whether another instance is worth its cold start, which is the
-// case when past and expected queueing time exceeds the cost of starting. As in the ski
-// rental problem, recurring short waits eventually trigger a start, at no more than
-// twice the optimal cost. Starting instances count as capacity, so a burst starts only
-// as many as it needs. It is a pure function.
-func ShouldStart(in capacity.ScaleInput) bool {
-	concurrency := max(in.Concurrency, 1)
-	if in.Queued <= 0 || (in.Max > 0 && in.Instances+in.Starting >= in.Max) {
-		return false
-	}
-	uncovered := in.Queued - in.Starting*concurrency
-	if uncovered <= 0 {
-		return false // starting instances cover every queued call
-	}
-	slots := in.Instances * concurrency
-	if slots == 0 {
-		return true
-	}
-	if in.Overloaded {
-		return false
-	}
-	if in.Service == 0 {
-		return true // no call has finished yet, so the wait is unknown
-	}
-	// Running calls are half done on average, and the queue drains at slots per service
-	// time.
-	n := time.Duration(uncovered)
-	waits := n*in.Service/2 + in.Service*n*(n-1)/2/time.Duration(slots)
-	return in.Lost+waits > in.Cold*time.Duration(1+in.Starting)
 }
 
 // fullFor is how long a node is assumed to stay full.

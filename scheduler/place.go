@@ -47,8 +47,6 @@ type Reason uint8
 const (
 	// ReasonWarm means that this node has a free warm slot.
 	ReasonWarm Reason = iota + 1
-	// ReasonIdle means that the node sent an idle hint.
-	ReasonIdle
 	// ReasonChoice means that the node was the cheapest of a few candidates.
 	ReasonChoice
 	// ReasonWidened means that the first candidates were too loaded, so the search
@@ -80,7 +78,7 @@ const (
 
 // String returns the reason as one word.
 func (r Reason) String() string {
-	names := [reasonEnd]string{"unknown", "warm", "idle", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session", "stopping"}
+	names := [reasonEnd]string{"unknown", "warm", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session", "stopping"}
 	if r >= reasonEnd {
 		return fmt.Sprintf("reason(%d)", uint8(r))
 	}
@@ -119,6 +117,9 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 		f.arrivals++
 	}
 	f.refreshLocked(s, t, q.Version, q.Assignment, 1)
+	if q.Local.Queued > 0 { // fresher than the latest response
+		f.concurrency = max(q.Local.Concurrency, 1)
+	}
 	p := placement{s: s, t: t, f: f, q: q, now: now}
 	p.slots = p.slotsOf(s.self.index)
 	p.spread = f.spreadLocked(s.cfg.Epsilon, p.slots)
@@ -210,9 +211,6 @@ func (p *placement) decide() (Decision, error) {
 	case here && p.q.Hops > 0 && !p.q.Local.Full:
 		return p.to(self.index, ReasonKept), nil
 	}
-	if index, ok := p.takeHint(); ok {
-		return p.to(index, ReasonIdle), nil
-	}
 	if index, reason, ok := p.choose(here); ok {
 		if index == self.index && p.q.Local.Instances > 0 && p.allowRefusal(here) {
 			// This node has no free slot or CPU, and would not refuse its own call.
@@ -278,19 +276,6 @@ func (p *placement) canForward(index int32) bool {
 	}
 	n := p.t.nodes[index]
 	return n.routable() && !slices.Contains(p.q.Exclude, n.id) && !slices.Contains(p.q.Overloaded, n.id) && !p.shuns(n)
-}
-
-// takeHint consumes the newest valid idle hint.
-func (p *placement) takeHint() (int32, bool) {
-	f := p.f
-	for f.hintCount > 0 {
-		f.hintCount--
-		tk := f.hints[f.hintCount]
-		if p.now-tk.at <= int64(p.s.cfg.IdleHintTTL) && p.canForward(tk.node) {
-			return tk.node, true
-		}
-	}
-	return 0, false
 }
 
 // choices is how many candidates are compared at a time.

@@ -44,34 +44,6 @@ func TestAllNodesAgreeOnTheHome(t *testing.T) {
 	}
 }
 
-func TestIdleHintOverridesHomeNode(t *testing.T) {
-	t.Parallel()
-	s := newTest(t, 10)
-	v, home := awayFrom(t, s)
-	other := nodeID(3)
-	if home == other {
-		other = nodeID(4)
-	}
-	s.Idle(other, v.Hash, start)
-	if d := mustPlace(t, s, Query{Version: v}); d.Node != other || d.Reason != ReasonIdle {
-		t.Errorf("got %s (%s), want %s", d.Node, d.Reason, other)
-	}
-	if d := mustPlace(t, s, Query{Version: v}); d.Node != home {
-		t.Errorf("the token was used twice: %s", d.Node)
-	}
-	s.Idle(other, v.Hash, start)
-	if d := mustPlace(t, s, Query{Version: v, Now: start.Add(time.Minute)}); d.Node != home {
-		t.Errorf("a token of a minute ago was believed: %s", d.Node)
-	}
-	for range 2 * maxIdleHints {
-		s.Idle(other, v.Hash, start)
-	}
-	s.SetLink(other, false)
-	if d := mustPlace(t, s, Query{Version: v}); d.Node != home {
-		t.Errorf("a token sent the call over a broken link: %s", d.Node)
-	}
-}
-
 func TestWarmNodeIsPreferredToAColdHome(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 10)
@@ -337,9 +309,6 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 			if rapid.Bool().Draw(r, "warm") {
 				s.SetWarm(nodeID(i), v.Hash, true)
 			}
-			if rapid.Bool().Draw(r, "token") {
-				s.Idle(nodeID(i), v.Hash, start)
-			}
 		}
 		now := start
 		for range rapid.IntRange(1, 30).Draw(r, "calls") {
@@ -365,7 +334,7 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 				s.Sent(d)
 				if rapid.Bool().Draw(r, "done") {
 					out := Outcome{Took: time.Millisecond, Refused: rapid.Bool().Draw(r, "refused")}
-					out.Load = &capacity.Load{InFlight: rapid.IntRange(0, 9).Draw(r, "load"), Idle: rapid.IntRange(0, 2).Draw(r, "idle")}
+					out.Load = &capacity.Load{InFlight: rapid.IntRange(0, 9).Draw(r, "load")}
 					s.Done(d, out, now)
 				}
 			}

@@ -62,15 +62,6 @@ func (s *Scheduler) SetWarm(id state.NodeID, hash uint64, warm bool) {
 	f.setWarmLocked(n.index, warm)
 }
 
-// Idle records a node's idle hint for a version.
-func (s *Scheduler) Idle(id state.NodeID, hash uint64, now time.Time) {
-	n := s.registry.intern(id)
-	f := s.function(hash)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.pushHintLocked(n.index, s.nanos(now))
-}
-
 // Sent records that a call was sent as decided. Every Sent must be followed by one
 // Done.
 func (s *Scheduler) Sent(d Decision) {
@@ -118,9 +109,6 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 			f.setWarmLocked(d.index, l.Instances > 0) // fresher than gossip
 		}
 		f.mean = ewma(f.mean, load)
-		for range min(l.Idle, maxIdleHints) {
-			f.pushHintLocked(d.index, at)
-		}
 	}
 }
 
@@ -131,15 +119,6 @@ func ewma(mean, value float64) float64 {
 		return value
 	}
 	return mean + durationWeight*(value-mean)
-}
-
-// Estimates returns a version's mean run time and cold start time as seen by this node,
-// or zero if unknown. They are inputs to ShouldStart.
-func (s *Scheduler) Estimates(hash uint64) (took, cold time.Duration) {
-	f := s.function(hash)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return time.Duration(f.took), time.Duration(f.cold)
 }
 
 func (s *Scheduler) nanos(now time.Time) int64 { return int64(now.Sub(s.base)) }

@@ -15,7 +15,7 @@ import (
 func TestConfigReportsEveryProblem(t *testing.T) {
 	t.Parallel()
 	_, err := New(Config{Forwards: -1, Noise: 2})
-	for _, field := range []string{"Self", "Forwards", "Epsilon", "Noise", "IdleHintTTL", "FunctionsMax"} {
+	for _, field := range []string{"Self", "Forwards", "Epsilon", "Noise", "FunctionsMax"} {
 		if err == nil || !strings.Contains(err.Error(), field+":") {
 			t.Errorf("%s is not reported in: %v", field, err)
 		}
@@ -88,7 +88,8 @@ func TestEstimatesLearn(t *testing.T) {
 		s.Sent(d)
 		s.Done(d, Outcome{Took: 20 * time.Millisecond, Cold: 3 * time.Millisecond}, start)
 	}
-	took, cold := s.Estimates(v.Hash)
+	f := s.function(v.Hash)
+	took, cold := time.Duration(f.took), time.Duration(f.cold)
 	if took != 20*time.Millisecond || cold != 3*time.Millisecond {
 		t.Errorf("learned %v and %v", took, cold)
 	}
@@ -137,7 +138,7 @@ func TestConcurrentUse(t *testing.T) {
 				}
 				if err == nil {
 					s.Sent(d)
-					s.Done(d, Outcome{Took: time.Millisecond, Load: &capacity.Load{Idle: 1}}, start)
+					s.Done(d, Outcome{Took: time.Millisecond, Load: &capacity.Load{Instances: 1}}, start)
 				}
 				s.SetWarm(nodeID(i%8), v.Hash, i%3 == 0)
 				s.SetLink(nodeID(1+i%7), i%2 == 0)

@@ -71,7 +71,11 @@ func DefaultStartTimeout(runtime string) time.Duration {
 	return 10 * time.Second
 }
 
-// DefaultConcurrency returns a runtime's calls per instance. Zero means automatic, for
+// SharedConcurrency is the default for programs that are concurrent by nature. It is just below the
+// number of calls that one connection of the data plane carries.
+const SharedConcurrency = 1000
+
+// DefaultConcurrency returns a runtime's calls per instance. Zero means SharedConcurrency, for
 // programs that are concurrent by nature. Under Node.js only a Workers module is, so an
 // instance that has loaded a plain handler asks for one call at a time.
 func DefaultConcurrency(runtime string) uint32 {
@@ -79,7 +83,7 @@ func DefaultConcurrency(runtime string) uint32 {
 	case "go", "plugin", "nodejs":
 		return 0
 	case "http":
-		return 80
+		return SharedConcurrency
 	}
 	return 1
 }

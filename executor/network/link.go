@@ -38,6 +38,7 @@ const (
 type Link struct {
 	gateway  *Gateway
 	packets  *os.File // delivers the packets that the rules take
+	diag     *os.File // answers questions about the namespace's sockets
 	listener *net.TCPListener
 	raw      []int // sockets that send packets to the instance: IPv4, then IPv6
 
@@ -54,7 +55,6 @@ type Link struct {
 
 	mu         sync.Mutex
 	flows      map[*flow]struct{}
-	mostFlows  int
 	handshakes map[endpoints]chan *net.TCPConn
 	datagrams  map[endpoints]*udpFlow
 	reported   []string
@@ -79,6 +79,7 @@ func (g *Gateway) Connect(fds []int) (*Link, error) {
 	_ = unix.Close(fds[routeSocket])
 	l := &Link{
 		gateway: g, packets: os.NewFile(uintptr(fds[filterSocket]), "packets"), raw: fds[rawSockets:],
+		diag:     os.NewFile(uintptr(fds[diagSocket]), "sock_diag"),
 		refusals: rate.NewLimiter(refusalRate, refusalRate), accepting: make(chan struct{}, 1),
 		flows: map[*flow]struct{}{}, handshakes: map[endpoints]chan *net.TCPConn{}, datagrams: map[endpoints]*udpFlow{},
 	}
@@ -105,16 +106,6 @@ func (g *Gateway) Connect(fds []int) (*Link, error) {
 
 // Assign gives the link to an instance. Call it once, before the function's code runs.
 func (l *Link) Assign(owner Owner) { l.owner.Store(&owner) }
-
-// PeakFlows returns the most connections that were open at once. l may be nil.
-func (l *Link) PeakFlows() int {
-	if l == nil {
-		return 0
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mostFlows
-}
 
 // Connections returns the number of open TCP connections, except those to the node's own
 // services. It is 0 for a nil Link.
@@ -152,7 +143,7 @@ func (l *Link) Recheck() {
 // Close closes all connections and sockets, and waits for the link's goroutines.
 func (l *Link) Close() {
 	l.cancel()
-	_ = l.packets.Close()
+	_, _ = l.packets.Close(), l.diag.Close()
 	if l.listener != nil {
 		_ = l.listener.Close()
 	}
@@ -267,7 +258,6 @@ func (l *Link) register(f *flow) error {
 		return err
 	}
 	l.flows[f] = struct{}{}
-	l.mostFlows = max(l.mostFlows, len(l.flows))
 	return nil
 }
 

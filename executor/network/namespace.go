@@ -45,6 +45,7 @@ const (
 const (
 	routeSocket = iota
 	filterSocket
+	diagSocket
 	listenSocket
 	rawSockets // IPv4, then IPv6 if the kernel has it
 )
@@ -58,6 +59,7 @@ func (g *Gateway) Sockets() []Socket {
 	sockets := []Socket{
 		routeSocket:  {unix.AF_NETLINK, unix.SOCK_RAW, unix.NETLINK_ROUTE},
 		filterSocket: {unix.AF_NETLINK, unix.SOCK_RAW | unix.SOCK_NONBLOCK, unix.NETLINK_NETFILTER},
+		diagSocket:   {unix.AF_NETLINK, unix.SOCK_RAW, unix.NETLINK_SOCK_DIAG},
 		listenSocket: {unix.AF_INET, unix.SOCK_STREAM, 0},
 		rawSockets:   {unix.AF_INET, unix.SOCK_RAW, unix.IPPROTO_RAW},
 	}

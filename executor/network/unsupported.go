@@ -19,8 +19,5 @@ func (*Link) Assign(Owner) {}
 // Recheck does nothing.
 func (*Link) Recheck() {}
 
-// PeakFlows returns 0.
-func (*Link) PeakFlows() int { return 0 }
-
 // Connections returns 0.
 func (*Link) Connections() int { return 0 }

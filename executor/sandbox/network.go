@@ -5,6 +5,7 @@ package sandbox
 import (
 	"encoding/binary"
 	"fmt"
+	"net/netip"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -19,6 +20,9 @@ func (s *Sandbox) NetworkProblem() string { return s.networkProblem }
 // Network returns the instance's link, which closes when the instance exits. It is nil
 // without Config.Gateway or with a NetworkProblem.
 func (p *Process) Network() *network.Link { return p.link }
+
+// Unread is [network.Link.Unread].
+func (p *Process) Unread(server, client netip.AddrPort) int { return p.link.Unread(server, client) }
 
 // sendSockets adds the steps that open the gateway's sockets in the instance's network
 // namespace and pass them to the daemon.

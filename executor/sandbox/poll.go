@@ -23,7 +23,6 @@ type memoryPoll struct {
 	rest time.Duration // until the next one
 	pids []int
 	cpu  time.Duration // of the pids, before the measurement
-	used int64
 }
 
 // pollMemory enforces the memory limits where there are no cgroups, until Close.
@@ -40,7 +39,7 @@ func (s *Sandbox) pollMemory() {
 		var sum int64
 		for _, p := range processes {
 			p.enforceLimit()
-			sum += p.poll.used
+			sum += p.polled.Load()
 		}
 		s.total.polled.Store(sum)
 	}
@@ -62,7 +61,8 @@ func (p *Process) enforceLimit() {
 		return
 	}
 	used, err := p.Memory()
-	p.poll = memoryPoll{at: now, pids: p.living(), cpu: cpu, used: used, rest: min(pollShare*time.Since(now), maxPoll)}
+	p.poll = memoryPoll{at: now, pids: p.living(), cpu: cpu, rest: min(pollShare*time.Since(now), maxPoll)}
+	p.polled.Store(used)
 	if used <= limit && !errors.Is(err, errFiles) {
 		return
 	}

@@ -33,8 +33,9 @@ type Process struct {
 
 	scratch int64 // bytes of its disk
 
-	limit atomic.Int64 // bytes of memory, or 0
-	poll  memoryPoll
+	limit  atomic.Int64 // bytes of memory, or 0
+	poll   memoryPoll
+	polled atomic.Int64 // the bytes that it found
 
 	done chan struct{} // closed when no process is left and state is set
 	gone chan struct{} // closed when the jail has been released

@@ -30,8 +30,8 @@ const (
 const DefaultNoFile = 1 << 16
 
 // DescriptorsPerInstance is how many of the daemon's descriptors an instance takes: its data plane,
-// two output pipes, a pidfd, the pipe for its exit status, and five for its network.
-const DescriptorsPerInstance = 10
+// two output pipes, a pidfd, the pipe for its exit status, and six for its network.
+const DescriptorsPerInstance = 11
 
 // Usage is what an instance has used so far.
 type Usage struct {

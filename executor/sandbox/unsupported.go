@@ -5,6 +5,7 @@ package sandbox
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"os"
 	"runtime"
 	"time"
@@ -137,9 +138,6 @@ func (*Process) Waiting() bool { return false }
 // WrittenDatabase returns "".
 func (*Process) WrittenDatabase(time.Time, bool, ...string) string { return "" }
 
-// Descriptors returns 0.
-func (*Process) Descriptors() int { return 0 }
-
 // Expect does nothing.
 func (*Process) Expect(int64) {}
 
@@ -154,3 +152,12 @@ func (*Process) GiveSecrets([]Mount, int, int) error { return ErrUnsupported }
 
 // Open returns ErrUnsupported.
 func (*Process) Open(string) (*os.File, error) { return nil, ErrUnsupported }
+
+// Runnable returns 0.
+func (*Process) Runnable() int { return 0 }
+
+// RecentMemory returns 0.
+func (*Process) RecentMemory() int64 { return 0 }
+
+// Unread returns 0.
+func (*Process) Unread(_, _ netip.AddrPort) int { return 0 }

@@ -6,8 +6,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -172,32 +175,69 @@ func (p *Process) Usage() Usage {
 	return Usage{Peak: p.peakUsed, CPU: cpu}
 }
 
+// RecentMemory is like Memory, but always cheap. Without a cgroup it returns the latest poll, if there is one.
+func (p *Process) RecentMemory() int64 {
+	if used := p.polled.Load(); used > 0 {
+		return used
+	}
+	used, _ := p.Memory() // 0 if it has just exited
+	return used
+}
+
 // Waiting reports whether no thread of the instance is running, or waiting for a CPU or a disk.
 // Unlike its CPU time, that does not depend on how busy the machine is.
 func (p *Process) Waiting() bool {
-	for _, pid := range p.living() {
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-		for _, path := range threads {
-			text, _ := os.ReadFile(path) // the state follows the name, which is in parentheses
-			if rest := string(text[bytes.LastIndexByte(text, ')')+1:]); strings.HasPrefix(rest, " R") || strings.HasPrefix(rest, " D") {
-				return false
-			}
-		}
-	}
-	return true
+	return !slices.ContainsFunc(p.threads(), func(tid string) bool {
+		state := threadState(tid)
+		return state == 'R' || state == 'D'
+	})
 }
 
-// Descriptors returns the most descriptors that one of the instance's processes has open.
-func (p *Process) Descriptors() (most int) {
-	for _, pid := range p.living() {
-		path := fmt.Sprintf("/proc/%d/fd", pid)
-		if info, err := os.Stat(path); err == nil && info.Size() > 0 { // since Linux 6.2
-			most = max(most, int(info.Size()))
-		} else if open, err := os.ReadDir(path); err == nil {
-			most = max(most, len(open))
+// Runnable returns how many of the instance's threads are running or waiting for a CPU. Each takes
+// some microseconds to read, so of many threads it reads a random part.
+func (p *Process) Runnable() (n int) {
+	threads := p.threads()
+	rand.Shuffle(len(threads), func(i, j int) { threads[i], threads[j] = threads[j], threads[i] })
+	read := min(len(threads), 32+2*runtime.NumCPU())
+	for _, tid := range threads[:read] {
+		if threadState(tid) == 'R' {
+			n++
 		}
 	}
-	return most
+	return n * len(threads) / max(read, 1)
+}
+
+// threads returns the ids of the instance's threads.
+func (p *Process) threads() (tids []string) {
+	if c := p.jail.cgroup; c != nil {
+		path := filepath.Join(c.dirs[""], "cgroup.threads")
+		if c.version == 1 {
+			path = filepath.Join(c.dirs["memory"], "tasks")
+		}
+		text, _ := os.ReadFile(path) // it may have exited
+		return strings.Fields(string(text))
+	}
+	for _, pid := range p.living() {
+		tasks, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+		for _, task := range tasks {
+			tids = append(tids, task.Name())
+		}
+	}
+	return tids
+}
+
+// threadState returns a thread's state as in proc_pid_stat(5), or 0 if it has exited.
+func threadState(tid string) byte {
+	fd, err := unix.Open("/proc/"+tid+"/task/"+tid+"/stat", unix.O_CLOEXEC, 0)
+	if err != nil {
+		return 0
+	}
+	defer unix.Close(fd)
+	var text [64]byte // the state follows the name, which has up to 15 bytes and is in parentheses
+	if _, err := unix.Read(fd, text[:len(text)-2]); err != nil {
+		return 0
+	}
+	return text[bytes.LastIndexByte(text[:], ')')+2]
 }
 
 // living is processes for a caller that does not hold the lock.

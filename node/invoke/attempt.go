@@ -349,7 +349,7 @@ func (p *Path) load(t *target) capacity.Load {
 		return capacity.Load{Full: true}
 	}
 	load := p.cfg.Local.Load(t.spec.Key)
-	load.Full = full(&load, t.spec)
+	load.Full = load.Full || full(&load, t.spec)
 	if t.spec.Capped {
 		// The function's other versions use the same share.
 		load.Free = max(min(load.Free, t.callShare-load.Entered), 0)

@@ -162,6 +162,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		HealthHost:   c.GetHealthHost(),
 		Sessions:     hasSessions(ver),
 		Concurrency:  int(c.GetConcurrency()),
+		Shareable:    shareable(c),
 		Source:       ver,
 		Nonce:        ver.Nonce,
 		Revision:     view.SecretsRevision(ver),
@@ -303,4 +304,10 @@ func (l *limits) of(app *state.App) *appLimits {
 	}
 	l.apps.Store(app.Name, a)
 	return a
+}
+
+// shareable reports whether a version is a handler whose calls share an instance only if its author says so.
+func shareable(c *clusterpb.VersionConfig) bool {
+	handler := c.GetRuntime() == "nodejs" || c.GetRuntime() == "python"
+	return handler && !c.GetJob() && !c.GetDurable()
 }

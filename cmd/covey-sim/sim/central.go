@@ -1,12 +1,5 @@
 package sim
 
-import (
-	"time"
-
-	"github.com/covey-dev/covey/internal/capacity"
-	"github.com/covey-dev/covey/scheduler"
-)
-
 // central is the ideal baseline: a single queue with perfect knowledge and free
 // messages. It pays the same as other policies for starts, memory and CPU.
 //
@@ -144,13 +137,16 @@ func (p *central) place(s *Sim, c *call) int32 {
 	return held
 }
 
-// shouldStart applies scheduler.ShouldStart to the cluster as if it were one node.
+// shouldStart reports whether past and expected queueing exceeds the cost of another start, as in
+// the ski rental problem.
 func (p *central) shouldStart(s *Sim, fn int32) bool {
 	f, g := &p.fns[fn], &s.functions[fn]
-	return scheduler.ShouldStart(capacity.ScaleInput{
-		Load:    capacity.Load{Queued: f.queue.len(), InFlight: f.inFlight, Instances: f.instances, Starting: f.starting, Concurrency: g.concurrency},
-		Service: time.Duration(f.meanRun), Cold: time.Duration(g.cold), Lost: time.Duration(f.lost),
-	})
+	n, slots := int64(f.queue.len()-f.starting*g.Concurrency), int64(f.instances*g.Concurrency)
+	if n <= 0 || slots == 0 || f.meanRun == 0 {
+		return n > 0
+	}
+	waits := n*f.meanRun/2 + f.meanRun*n*(n-1)/2/slots
+	return f.lost+waits > int64(g.Cold)*int64(1+f.starting)
 }
 
 func (p *central) start(s *Sim, n *node, fn int32) bool {
@@ -186,7 +182,7 @@ func (p *central) fill(s *Sim, n *node) {
 				run = q
 			}
 			if run == nil {
-				gain := float64(f.queue.len()-f.starting*s.functions[fn].concurrency) / float64(s.functions[fn].cold)
+				gain := float64(f.queue.len()-f.starting*s.functions[fn].Concurrency) / float64(s.functions[fn].Cold)
 				if gain > bestGain && p.shouldStart(s, fn) {
 					start, bestGain = fn, gain
 				}
@@ -208,7 +204,7 @@ func (p *central) begin(s *Sim, q *pool, cold int64) {
 	f.inFlight++
 	f.lost += s.now - c.queued
 	c.node, c.sends, c.coldCost, c.broken = q.node.id, 1, cold, false
-	s.run(q, q.popFree(), c, cold > 0)
+	s.run(q, q.choose(), c, cold > 0)
 }
 
 // freed records the free slot and uses it if a call is queued.

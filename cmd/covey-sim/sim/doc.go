@@ -1,8 +1,8 @@
-// Package sim is a discrete-event simulator for comparing placement policies on
-// clusters too large to test.
+// Package sim is a discrete-event simulator for placement and scaling, on more
+// clusters and workloads than could be tested.
 //
 // Covey's policy runs the real code: one [scheduler.Scheduler] per entry node under a
-// virtual clock, and [scheduler.ShouldStart]. All policies share one node model. Calls
+// virtual clock, and package scale on every node. All policies share one node model. Calls
 // and starts share the CPUs equally, instance pools have bounded queues as in package
 // executor, eviction is greedy-dual-size-frequency under a memory budget, and messages
 // have latency. The other policies come from the literature. The central policy is an

@@ -1,12 +1,13 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey-sim/workload"
-	"github.com/covey-dev/covey/internal/startlimit"
+	"github.com/covey-dev/covey/scheduler"
 )
 
 // Config describes one run. Failures, FailFor and Entries are optional. DefaultConfig
@@ -42,6 +43,10 @@ type Config struct {
 	Failures  int
 	FailFor   time.Duration
 	DeadAfter time.Duration
+
+	// FixedMax, if set, turns the scaling policy off for comparison. A node then starts up to so many
+	// instances as soon as calls lack a slot, and fills each to its concurrency.
+	FixedMax int
 
 	// Seed seeds all randomness outside the workload.
 	Seed uint64
@@ -88,6 +93,8 @@ const (
 	maxSends = 12
 	// retryAfter is how long a rejected client waits before retrying.
 	retryAfter = int64(time.Second)
+	// redeliverEvery makes a broker offer about 4,000 waiting events a second.
+	redeliverEvery = int64(500 * time.Microsecond)
 	// A policy returns nowhere if no node is available, and held if it has queued the
 	// call itself.
 	nowhere, held = int32(-1), int32(-2)
@@ -108,30 +115,24 @@ type call struct {
 	entry      int32
 	node       int32
 	sends      int
+	index      int // in node.waiting
 	tried      [maxSends]int32
 	load       load
 	cold       bool
 	broken     bool
+	failed     bool // its instance ran out of memory
 	force      bool
 	overloaded bool   // refused, but would be accepted if forced
 	soft       uint32 // bit mask of the tried nodes that were overloaded
 	bound      bool
-	note       any // owned by the policy
-}
-
-// function holds the parameters of one function.
-type function struct {
-	cold, memory, limit int64
-	waits               float64
-	// demand is the thousandths of a CPU that a running call needs on average.
-	demand      int
-	concurrency int
+	decision   scheduler.Decision // of Covey's policy
+	note       any                // owned by the other policies
 }
 
 // Sim is one run. It is not safe for concurrent use.
 type Sim struct {
 	cfg       Config
-	functions []function
+	functions []workload.Function
 	nodes     []node
 	entries   []int32
 	policy    policy
@@ -142,8 +143,10 @@ type Sim struct {
 	stats     stats
 	gossip    gossip
 	spare     []*call
-	open      int // unfinished calls
+	active    []*instance // for reuse by control
+	open      int         // unfinished calls
 	ended     bool
+	deploying bool
 }
 
 // Run simulates the whole workload, drains the calls in flight, and returns a report.
@@ -153,16 +156,14 @@ func Run(cfg Config) (*Report, error) {
 	}
 	s := &Sim{cfg: cfg, random: random(cfg.Seed)}
 	for _, f := range cfg.Workload.Functions {
-		s.functions = append(s.functions, function{
-			cold: int64(f.Cold), memory: f.Memory, limit: max(f.Limit, f.Memory), concurrency: max(f.Concurrency, 1),
-			waits: f.Waits, demand: int(milliCPU / (1 + f.Waits)),
-		})
+		f.Limit, f.Concurrency = max(f.Limit, f.Memory), max(f.Concurrency, 1)
+		s.functions = append(s.functions, f)
 	}
 	s.nodes = make([]node, cfg.Nodes)
 	for i := range s.nodes {
 		s.nodes[i] = node{
-			id: int32(i), cpus: float64(cfg.CPUs), up: true, budget: cfg.Memory,
-			pools: make([]*pool, len(s.functions)), starts: startLimiter{limit: startlimit.NewLimit(max(2, cfg.CPUs))},
+			id: int32(i), cpus: float64(cfg.CPUs) / float64(1+cfg.Workload.Neighbours), up: true, budget: cfg.Memory,
+			pools: make([]*pool, len(s.functions)),
 		}
 	}
 	entries := cfg.Entries
@@ -185,14 +186,36 @@ func Run(cfg Config) (*Report, error) {
 		s.until(int64(in.At))
 		s.now = int64(in.At)
 		c := s.call()
-		c.at, c.work, c.fn = s.now, max(int64(in.Run), 1), int32(in.Function)
-		c.wait = int64(float64(c.work) * s.functions[c.fn].waits)
+		c.at, c.work, c.fn = s.now, max(int64(in.Run), 1), int32(in.Function)+s.version()
+		c.wait = int64(in.Wait) + int64(float64(c.work)*s.functions[c.fn].Waits)
 		s.open++
+		s.stats.second(c).Calls++
 		s.arrive(c)
 		return true
 	})
 	s.drain()
 	return s.stats.report(s), nil
+}
+
+// version returns 1 once Workload.Deploy has moved the traffic. That waits until each node has as
+// many instances of the new version as it had of the old.
+func (s *Sim) version() int32 {
+	if at := int64(s.cfg.Workload.Deploy); at == 0 || s.now < at {
+		return 0
+	}
+	ready := true
+	for i := range s.nodes {
+		old, next := s.pool(&s.nodes[i], 0), s.pool(&s.nodes[i], 1)
+		if !s.deploying {
+			next.min = len(old.all)
+			s.grow(next)
+		}
+		ready = ready && len(next.all) >= next.min
+	}
+	if s.deploying = true; ready {
+		return 1
+	}
+	return 0
 }
 
 // call returns a zeroed call, reusing one if possible.
@@ -220,7 +243,7 @@ func (s *Sim) until(t int64) {
 func (s *Sim) drain() {
 	s.ended = true
 	s.stats.close(s)
-	limit := int64(s.cfg.Workload.Length) + int64(time.Hour)
+	limit := int64(s.cfg.Workload.Length + cmp.Or(10*s.cfg.Workload.Slack, time.Hour))
 	for s.open > 0 && len(s.events.list) > 0 && s.now < limit {
 		e := s.events.pop()
 		s.now = e.at
@@ -235,8 +258,7 @@ func (s *Sim) handle(e *event) {
 		s.work(&s.nodes[e.node], e.gen)
 	case eventWake:
 		if n := &s.nodes[e.node]; e.gen == n.life {
-			n.waiting = remove(n.waiting, e.call)
-			s.complete(n, e.call)
+			s.wake(n, e.call)
 		}
 	case eventDeliver:
 		s.deliver(e.call)
@@ -246,10 +268,11 @@ func (s *Sim) handle(e *event) {
 		s.refused(e.call)
 	case eventArrive:
 		s.arrive(e.call)
-	case eventStarved:
-		e.pool.waking = false
-		if e.pool.queue.len() > 0 && s.nodes[e.node].up {
-			s.grow(e.pool)
+	case eventSample:
+		s.control(e.pool)
+	case eventReady:
+		if e.gen == s.nodes[e.node].life {
+			s.addInstance(e.in)
 		}
 	case eventFail:
 		s.fail(&s.nodes[e.node])
@@ -300,7 +323,7 @@ func (s *Sim) arrive(c *call) {
 			break
 		}
 	}
-	c.sends = 0
+	c.sends, c.soft = 0, 0
 	s.place(c)
 }
 
@@ -314,9 +337,22 @@ func (s *Sim) place(c *call) {
 	case held:
 	case nowhere:
 		s.stats.count(s, &s.stats.busy, 1)
-		s.events.push(event{at: s.now + retryAfter, kind: eventArrive, call: c})
+		s.reject(c)
 	default:
 		s.send(c, to)
+	}
+}
+
+// reject handles a call that no node would take.
+func (s *Sim) reject(c *call) {
+	switch w := &s.cfg.Workload; {
+	case w.Events && s.now-c.at < int64(w.Slack): // the broker offers it again
+		s.events.push(event{at: s.now + int64(1+s.random.below(s.open+100))*redeliverEvery, kind: eventArrive, call: c})
+	case w.Slack > 0:
+		s.open--
+		s.spare = append(s.spare, c)
+	default:
+		s.events.push(event{at: s.now + retryAfter, kind: eventArrive, call: c})
 	}
 }
 

@@ -16,8 +16,10 @@ const (
 	eventRefused
 	// eventArrive: a rejected client retries.
 	eventArrive
-	// eventStarved: a pool may ask for memory again.
-	eventStarved
+	// eventSample: a pool samples its instances.
+	eventSample
+	// eventReady: a start has finished waiting off the CPU.
+	eventReady
 	// eventFail and eventRecover kill and restart a node.
 	eventFail
 	eventRecover
@@ -41,6 +43,7 @@ type event struct {
 	gen    uint32
 	call   *call
 	pool   *pool
+	in     *instance
 }
 
 // events is a 4-ary heap, which causes fewer cache misses than a binary one.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+
+	"github.com/covey-dev/covey/executor/scale"
 )
 
 // node is a simulated machine. Running jobs share its CPUs equally, using at most one
@@ -21,9 +23,8 @@ type node struct {
 	jobs []job
 	// waiting holds the calls that have a slot but need no CPU.
 	waiting []*call
-	// demand is what the calls with a slot need on average, in thousandths of a CPU, and
-	// starting counts the jobs that are starts. A real node knows no more about its CPUs.
-	demand, starting int
+	// demand is the sum over its pools. A real node knows no more about its CPUs.
+	demand float64
 	// life counts the node's failures.
 	life uint32
 	// gen identifies the latest eventCPU. Older ones are ignored.
@@ -38,10 +39,9 @@ type node struct {
 	// inflation is greedy-dual's clock.
 	inflation float64
 
-	// busy is the total CPU time used, and contended the time during which jobs shared
-	// CPUs, in nanoseconds.
-	busy, contended float64
-	starts          startLimiter
+	// busy is the total CPU time used, in nanoseconds.
+	busy   float64
+	starts startLimiter
 }
 
 // job is a running call or a starting instance.
@@ -52,12 +52,6 @@ type job struct {
 	in     *instance
 }
 
-// milliCPU is the demand of a call that only computes.
-const milliCPU = 1000
-
-// needed returns Load.Busy as package executor calculates it.
-func (n *node) needed() int { return n.starting + (n.demand+milliCPU/2)/milliCPU }
-
 // rate returns the fraction of a CPU that each job gets.
 func (n *node) rate() float64 { return min(1, n.cpus/float64(len(n.jobs))) }
 
@@ -67,9 +61,6 @@ func (n *node) advance(now int64) {
 		if len(n.jobs) > 0 {
 			n.v += float64(dt) * n.rate()
 			n.busy += float64(dt) * min(float64(len(n.jobs)), n.cpus)
-			if float64(len(n.jobs)) > n.cpus {
-				n.contended += float64(dt)
-			}
 		}
 		n.at = now
 	}
@@ -169,7 +160,7 @@ func (s *Sim) fail(n *node) {
 		}
 	}
 	lost = append(lost, n.waiting...)
-	n.jobs, n.waiting, n.demand, n.starting = n.jobs[:0], nil, 0, 0
+	n.jobs, n.waiting, n.demand = n.jobs[:0], nil, 0
 	n.life++
 	n.starts.holding, n.starts.waiting = nil, nil
 	for _, p := range n.pools {
@@ -181,6 +172,9 @@ func (s *Sim) fail(n *node) {
 			lost = append(lost, c)
 		}
 		for _, in := range p.all {
+			for c := in.unread.pop(); c != nil; c = in.unread.pop() {
+				lost = append(lost, c)
+			}
 			if in.busy > 0 {
 				s.stats.busyMemory(s, -in.memory)
 			}
@@ -188,8 +182,7 @@ func (s *Sim) fail(n *node) {
 		if len(p.all) > 0 {
 			s.announce(p, false)
 		}
-		p.all, p.free, p.starting, p.inFlight, p.listed = nil, nil, 0, 0, false
-		p.observations = 0
+		*p = pool{fn: p.fn, node: n, cpu: scale.CPU{Each: 1}}
 	}
 	s.stats.memory(s, -n.memory)
 	n.memory, n.used = 0, n.used[:0]

@@ -90,6 +90,7 @@ type covey struct {
 	index      map[state.NodeID]int32
 	versions   []*state.Version
 	entries    []*coveyEntry // by node; nil except on entry nodes
+	query      scheduler.Query
 	exclude    []state.NodeID
 	overloaded []state.NodeID
 }
@@ -114,7 +115,7 @@ func newCovey(s *Sim) (policy, error) {
 	for i := range s.functions {
 		key := state.VersionKey{App: "default", Function: state.FunctionName(fmt.Sprintf("f%d", i)), Number: 1}
 		p.versions = append(p.versions, &state.Version{Key: key, Hash: key.Hash(), Config: &clusterpb.VersionConfig{
-			Runtime: "go", Concurrency: uint32(s.functions[i].concurrency),
+			Runtime: "go", Concurrency: uint32(s.functions[i].Concurrency),
 			Artifacts: []*clusterpb.Artifact{{Os: "linux", Arch: "amd64"}},
 		}})
 	}
@@ -164,10 +165,11 @@ func (p *covey) place(s *Sim, c *call) int32 {
 		}
 	}
 	e := p.entries[c.entry]
-	d, err := e.sched.Place(&scheduler.Query{
+	p.query = scheduler.Query{
 		Version: p.versions[c.fn], Local: s.peek(&s.nodes[c.entry], c.fn),
 		Hops: hops, Exclude: p.exclude, Overloaded: p.overloaded, Now: p.time(s.now),
-	})
+	}
+	d, err := e.sched.Place(&p.query)
 	if err != nil {
 		return nowhere
 	}
@@ -175,7 +177,7 @@ func (p *covey) place(s *Sim, c *call) int32 {
 		p.prestart(s, c, &s.nodes[p.index[d.Prestart]])
 	}
 	e.sched.Sent(d)
-	c.note, c.force = d, d.Force
+	c.decision, c.force = d, d.Force
 	return p.index[d.Node]
 }
 
@@ -185,10 +187,8 @@ func (p *covey) prestart(s *Sim, c *call, n *node) {
 		s.stats.count(s, &s.stats.messages, 2)
 		c.delay = 2 * int64(s.cfg.Hop)
 	}
-	if n.up && scheduler.ShouldPrestart(s.peek(n, c.fn), int(n.cpus)) {
-		q := s.pool(n, c.fn)
-		q.prestart = true
-		q.prestart = s.start(q) && q.prestart
+	if n.up && scheduler.ShouldPrestart(s.peek(n, c.fn), s.cfg.CPUs) {
+		s.start(s.pool(n, c.fn))
 	}
 }
 
@@ -206,12 +206,12 @@ func (p *covey) responded(s *Sim, c *call, refused bool) {
 	} else {
 		out.Took, out.Cold = time.Duration(c.took), time.Duration(c.coldCost)
 	}
-	e.sched.Done(c.note.(scheduler.Decision), out, p.time(s.now))
+	e.sched.Done(c.decision, out, p.time(s.now))
 }
 
 // accepts applies scheduler.ShouldTake to forwarded calls.
 func (p *covey) accepts(s *Sim, n *node, c *call) bool {
-	return n.id == c.entry || scheduler.ShouldTake(s.peek(n, c.fn), int(n.cpus), c.force)
+	return n.id == c.entry || scheduler.ShouldTake(s.peek(n, c.fn), s.cfg.CPUs, c.force)
 }
 
 func (p *covey) membership(_ *Sim, n int32, up bool) {

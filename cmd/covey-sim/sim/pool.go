@@ -5,13 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/scheduler"
 )
-
-// starvedBackoff is how long a pool waits after failing to get memory, as in package
-// executor.
-const starvedBackoff = int64(50 * time.Millisecond)
 
 // reapEvery is how often a node checks for expired idle instances, as in package
 // executor.
@@ -24,30 +21,21 @@ type pool struct {
 	node *node
 
 	all      []*instance // ready instances
-	free     []*instance // one entry per free slot, most recently used last
+	free     []*instance // those with a free slot, most recently full last
 	queue    callQueue
 	starting int
 	inFlight int
+	min      int
 
-	meanRun, meanCold int64
-	lost              int64 // total queueing time since the last start
-	observations      int   // of its instances' memory
-	starved           int64
-	prestart          bool // the next start needs no waiting call
-	waking            bool
-	listed            bool // in node.used
-}
-
-// instance is one execution environment.
-type instance struct {
-	p        *pool
-	memory   int64 // what it is charged
-	busy     int
-	calls    uint64
-	lastUsed int64
-	asked    int64 // when the start was requested
-	began    int64 // when the start began
-	clock    float64
+	admission            scale.Queue
+	cpu                  scale.CPU
+	demand               float64 // as counted in node.demand
+	ramping              int
+	meanRun, meanCold    int64
+	firstReady, lastDone int64
+	sampleAt             int64 // of the next sample, or 0
+	observations         int   // of its instances' memory
+	listed               bool  // in node.used
 }
 
 // load is a node's load for one function.
@@ -56,7 +44,7 @@ type load = capacity.Load
 func (s *Sim) pool(n *node, fn int32) *pool {
 	p := n.pools[fn]
 	if p == nil {
-		p = &pool{fn: fn, node: n}
+		p = &pool{fn: fn, node: n, cpu: scale.CPU{Each: 1}}
 		n.pools[fn] = p
 	}
 	return p
@@ -64,71 +52,97 @@ func (s *Sim) pool(n *node, fn int32) *pool {
 
 // peek returns a function's load on a node.
 func (s *Sim) peek(n *node, fn int32) load {
-	p := n.pools[fn]
+	p, busy := n.pools[fn], int(math.Round(n.demand))+s.cfg.Workload.Neighbours*s.cfg.CPUs
 	if p == nil {
-		return load{Busy: n.needed()}
+		return load{Busy: busy}
 	}
+	slots := s.sample(p).Slots()
 	return load{
-		Busy:     n.needed(),
-		InFlight: p.inFlight, Queued: p.queue.len(), Free: len(p.free),
-		Instances: len(p.all), Starting: p.starting,
+		Busy: busy, InFlight: p.inFlight, Queued: p.queue.len(), Free: max(len(p.all)*slots-p.inFlight-p.queue.len(), 0),
+		Instances: len(p.all), Starting: p.starting, Concurrency: slots, Full: p.queue.len() >= p.admission.Limit(),
 	}
 }
 
 // submit gives a call to a node and reports whether the node accepted it.
 func (s *Sim) submit(n *node, c *call) bool {
 	p := s.pool(n, c.fn)
-	if len(p.free) > 0 {
-		s.run(p, p.popFree(), c, false)
+	if s.cfg.Workload.Events && !scheduler.ShouldTakeEvent(s.peek(n, c.fn)) {
+		return false
+	}
+	defer s.watch(p)
+	if p.queue.len() == 0 && s.hasSlot(p) {
+		s.run(p, p.choose(), c, false)
 		return true
 	}
-	f := &s.functions[c.fn]
-	if p.queue.len() >= s.cfg.Queue+p.starting*f.concurrency && (s.now < p.starved || !s.start(p)) {
+	if !p.admission.Admit(clock(s.now), p.queue.len()) {
 		return false
 	}
 	c.queued = s.now
 	p.queue.push(c)
 	s.grow(p)
-	if !c.waiting(p) {
-		return true
-	}
-	if len(p.all)+p.starting == 0 {
+	slots := (len(p.all) + p.starting) * s.functions[c.fn].Concurrency
+	if slots == 0 || p.inFlight+p.queue.len() > slots+s.cfg.Queue {
 		p.queue.popNewest()
 		return false
 	}
 	return true
 }
 
-// waiting reports whether the call is still the newest in the queue.
-func (c *call) waiting(p *pool) bool { return p.queue.len() > 0 && p.queue.newest() == c }
+// choose returns the instance for the next call, as package executor does.
+func (p *pool) choose() (best *instance) {
+	for _, in := range slices.Backward(p.free) {
+		if in.busy == 0 || !in.window.Computing() {
+			return in
+		}
+		if best == nil || in.busy < best.busy {
+			best = in
+		}
+	}
+	return best
+}
 
-// grow starts instances while queued calls exceed the starting capacity and ShouldStart
-// agrees. It always starts the first instance.
-func (s *Sim) grow(p *pool) {
-	f := &s.functions[p.fn]
-	for p.queue.len() > p.starting*f.concurrency {
-		exists := len(p.all)+p.starting > 0
-		if exists && (s.now < p.starved || !scheduler.ShouldStart(capacity.ScaleInput{
-			Load:    capacity.Load{Queued: p.queue.len(), InFlight: p.inFlight, Instances: len(p.all), Starting: p.starting, Concurrency: f.concurrency},
-			Service: time.Duration(p.meanRun), Cold: time.Duration(p.meanCold), Lost: time.Duration(p.lost), Overloaded: float64(p.node.demand) >= milliCPU*p.node.cpus,
-		})) {
-			return
-		}
-		if !s.start(p) {
-			if exists {
-				s.starve(p)
-			}
-			return
-		}
+// recount updates the list of instances with a free slot.
+func (s *Sim) recount(in *instance) {
+	p, limit := in.p, in.window.Limit()
+	if s.fixed() {
+		limit = s.functions[p.fn].Concurrency
+	}
+	switch open := in.busy < limit; {
+	case open == in.open:
+		return
+	case open:
+		p.free = append(p.free, in)
+	case p.free[len(p.free)-1] == in:
+		p.free = p.free[:len(p.free)-1]
+	default:
+		p.free = slices.DeleteFunc(p.free, func(other *instance) bool { return other == in })
+	}
+	in.open = !in.open
+}
+
+// offer gives the instance's free slots to queued calls. cold is its start time if it is new.
+func (s *Sim) offer(in *instance, cold int64) {
+	s.recount(in)
+	s.serveQueue(in.p, cold)
+	if in.open {
+		s.policy.freed(s, in.p, cold)
 	}
 }
 
-// starve schedules another attempt to get memory.
-func (s *Sim) starve(p *pool) {
-	p.starved = s.now + starvedBackoff
-	if !p.waking {
-		p.waking = true
-		s.events.push(event{at: p.starved, kind: eventStarved, node: p.node.id, pool: p})
+func (s *Sim) hasSlot(p *pool) bool {
+	return len(p.free) > 0 && (s.fixed() || !p.cpu.Saturated(p.inFlight, time.Duration(p.meanRun)))
+}
+
+// serveQueue gives free slots to queued calls.
+func (s *Sim) serveQueue(p *pool, cold int64) {
+	pop := p.queue.pop
+	if p.admission.Backlog() {
+		pop = p.queue.popNewest
+	}
+	for p.queue.len() > 0 && s.hasSlot(p) {
+		c := pop()
+		c.coldCost = cold
+		s.run(p, p.choose(), c, cold > 0)
 	}
 }
 
@@ -136,12 +150,15 @@ func (s *Sim) starve(p *pool) {
 func (s *Sim) start(p *pool) bool {
 	n := p.node
 	memory := s.expected(n, p.fn)
-	if !s.makeRoom(n, memory) {
+	atMax := s.cfg.FixedMax > 0 && len(p.all)+p.starting >= s.cfg.FixedMax
+	if atMax || !s.makeRoom(n, memory) {
 		return false
 	}
 	p.starting++
 	s.stats.count(s, &s.stats.starts, 1)
 	in := &instance{p: p, asked: s.now, lastUsed: s.now, clock: n.inflation}
+	p.cpu.Starts++
+	p.publish()
 	s.charge(in, memory)
 	s.queue(n, in)
 	return true
@@ -153,7 +170,7 @@ func (s *Sim) expected(n *node, fn int32) int64 {
 	if p := n.pools[fn]; p != nil {
 		observations = p.observations
 	}
-	return capacity.ExpectedMemory(f.limit, f.memory, observations)
+	return capacity.ExpectedMemory(f.Limit, f.Memory, observations)
 }
 
 // charge sets the memory that an instance counts for.
@@ -186,103 +203,12 @@ func (s *Sim) arm(n *node) {
 	}
 }
 
-// run begins a call in a slot of an instance.
-func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
-	if in.busy == 0 {
-		s.stats.busyMemory(s, in.memory)
-	}
-	in.busy++
-	in.calls++
-	p.node.demand += s.functions[p.fn].demand
-	p.inFlight++
-	c.cold, c.in, c.begun = c.cold || cold, in, s.now
-	s.begin(p.node, job{call: c, in: in}, c.work)
-}
-
-// finished is called when a node's job is done.
-func (s *Sim) finished(n *node, j *job) {
-	switch c := j.call; {
-	case c == nil:
-		n.starting--
-		s.addInstance(j.in.p, j.in)
-	case c.wait > 0:
-		n.waiting = append(n.waiting, c)
-		s.events.push(event{at: s.now + c.wait, kind: eventWake, node: n.id, gen: n.life, call: c})
-		s.policy.paused(s, n)
-	default:
-		s.complete(n, c)
-	}
-}
-
-// complete ends a call and frees its slot. Each call is an observation of its instance's memory.
-func (s *Sim) complete(n *node, c *call) {
-	in, p, took := c.in, c.in.p, s.now-c.begun
-	p.observations++
-	s.charge(in, s.expected(n, p.fn))
-	n.demand -= s.functions[p.fn].demand
-	in.busy--
-	in.lastUsed, in.clock = s.now, n.inflation
-	p.inFlight--
-	p.meanRun = average(p.meanRun, took)
-	if in.busy == 0 {
-		s.stats.busyMemory(s, -in.memory)
-	}
-	if w := p.queue.pop(); w != nil {
-		p.lost += s.now - w.queued
-		s.run(p, in, w, false)
-		s.grow(p)
-	} else {
-		p.free = append(p.free, in)
-		s.policy.freed(s, p, 0)
-	}
-	c.took = took
-	s.respond(n, c)
-}
-
-// addInstance puts a started instance into service and gives it any queued calls.
-func (s *Sim) addInstance(p *pool, in *instance) {
-	f := &s.functions[p.fn]
-	p.starting--
-	p.lost = 0
-	s.leave(p.node, in)
-	p.meanCold = average(p.meanCold, s.now-in.asked)
-	in.lastUsed = s.now
-	p.all = append(p.all, in)
-	if !p.listed {
-		p.listed = true
-		p.node.used = append(p.node.used, p)
-	}
-	if len(p.all) == 1 {
-		s.announce(p, true)
-	}
-	free := false
-	for range f.concurrency {
-		if w := p.queue.pop(); w != nil {
-			w.coldCost = s.now - in.asked
-			s.run(p, in, w, true)
-		} else {
-			p.free = append(p.free, in)
-			free = true
-		}
-	}
-	s.policy.ready(s, p)
-	if free {
-		s.policy.freed(s, p, s.now-in.asked)
-	}
-}
-
 // average moves mean an eighth of the way to a new value.
 func average(mean, value int64) int64 {
 	if mean == 0 {
 		return value
 	}
 	return mean + (value-mean)/8
-}
-
-func (p *pool) popFree() *instance {
-	in := p.free[len(p.free)-1]
-	p.free = p.free[:len(p.free)-1]
-	return in
 }
 
 // makeRoom evicts idle instances in priority order until a node has that much memory free.
@@ -333,6 +259,9 @@ func (s *Sim) stop(p *pool, in *instance) {
 	n := p.node
 	s.charge(in, 0)
 	p.all = remove(p.all, in)
+	if in.window.Ramping() {
+		p.ramping--
+	}
 	p.free = slices.DeleteFunc(p.free, func(i *instance) bool { return i == in })
 	if len(p.all) == 0 {
 		s.announce(p, false)
@@ -389,7 +318,7 @@ type callQueue struct {
 }
 
 func (q *callQueue) len() int      { return len(q.list) - q.head }
-func (q *callQueue) newest() *call { return q.list[len(q.list)-1] }
+func (q *callQueue) oldest() *call { return q.list[q.head] }
 func (q *callQueue) push(c *call)  { q.list = append(q.list, c) }
 
 func (q *callQueue) popNewest() *call {

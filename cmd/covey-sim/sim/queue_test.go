@@ -52,7 +52,7 @@ func single(t *testing.T, w workload.Workload, cpus int) Config {
 	t.Helper()
 	cfg := DefaultConfig()
 	cfg.Nodes, cfg.CPUs, cfg.Workload, cfg.Policy = 1, cpus, w, policyNamed(t, "random")
-	cfg.Queue = 1 << 20
+	cfg.Queue, cfg.FixedMax = 1<<20, 1
 	return cfg
 }
 

@@ -37,7 +37,29 @@ type Report struct {
 	Memory, BusyMemory float64
 	// Lost counts the calls that got no response within an hour.
 	Lost int
+	// Seconds counts the calls that arrived in each second, including the warm-up.
+	Seconds []Count
+	// Instances is how many were started.
+	Instances int
 }
+
+// Count is a number of calls, and how many of them were answered within Workload.Slack.
+type Count struct{ Calls, Good int }
+
+// Good returns the fraction of good calls, from the given second on. Without calls it is 1.
+func (r *Report) Good(from int) float64 {
+	var sum Count
+	for _, c := range r.Seconds[from:] {
+		sum.Calls, sum.Good = sum.Calls+c.Calls, sum.Good+c.Good
+	}
+	if sum.Calls == 0 {
+		return 1
+	}
+	return float64(sum.Good) / float64(sum.Calls)
+}
+
+// second returns the count for the second in which the call arrived.
+func (st *stats) second(c *call) *Count { return &st.seconds[c.at/int64(time.Second)] }
 
 // pooled is the call count below which functions are pooled in Report.Geometric.
 const pooled = 100
@@ -54,6 +76,7 @@ type stats struct {
 	from, to int64
 
 	functions            []functionStats
+	seconds              []Count
 	sum                  float64
 	response             float64
 	calls                int
@@ -83,7 +106,7 @@ func newStats(cfg *Config) stats {
 	to := int64(cfg.Workload.Length)
 	return stats{
 		from: int64(float64(to) * cfg.Warmup), to: to, first: true,
-		functions: make([]functionStats, len(cfg.Workload.Functions)),
+		functions: make([]functionStats, len(cfg.Workload.Functions)), seconds: make([]Count, cfg.Workload.Length/time.Second+1),
 	}
 }
 
@@ -145,6 +168,9 @@ func (st *stats) close(s *Sim) {
 
 // done records a finished call.
 func (st *stats) done(s *Sim, c *call) {
+	if !c.failed && s.now-c.at <= c.work+c.wait+int64(s.cfg.Workload.Slack) {
+		st.second(c).Good++
+	}
 	if c.at < st.from {
 		return
 	}
@@ -169,7 +195,7 @@ func (st *stats) report(s *Sim) *Report {
 	calls := float64(max(st.calls, 1))
 	r := &Report{
 		Policy: s.cfg.Policy.Name, Workload: s.cfg.Workload.Name, Calls: st.calls, Lost: st.lost, Broken: st.broken,
-		Cold: float64(st.cold) / calls, Mean: st.sum / calls,
+		Cold: float64(st.cold) / calls, Mean: st.sum / calls, Seconds: st.seconds, Instances: st.starts,
 		MeanResponse: time.Duration(st.response / calls),
 		Imbalance:    st.imbalance / float64(max(st.samples, 1)),
 		Forwards:     float64(st.forwards) / calls, Refusals: float64(st.refusals) / calls,

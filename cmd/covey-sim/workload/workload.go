@@ -21,6 +21,13 @@ type Function struct {
 	Memory, Limit int64
 	// Concurrency is the number of concurrent calls per instance, at least 1.
 	Concurrency int
+
+	// Kind says how an instance runs the calls that share it.
+	Kind Kind
+	// ColdWait is how long a start waits off the CPU, after computing for Cold.
+	ColdWait time.Duration
+	// CallMemory is the bytes that each running call adds. A call that exceeds Limit fails.
+	CallMemory int64
 }
 
 // Call is one call of a function.
@@ -31,6 +38,8 @@ type Call struct {
 	Function int
 	// Run is how long it computes on a free CPU, at least a microsecond.
 	Run time.Duration
+	// Wait is how long it then waits, besides its function's Waits.
+	Wait time.Duration
 }
 
 // Workload is a set of functions and the calls to them. It is immutable and may be
@@ -43,6 +52,16 @@ type Workload struct {
 	// Calls yields the calls in arrival order, identically on every use. It is an
 	// iter.Seq[Call] and is safe for concurrent use.
 	Calls func(yield func(Call) bool)
+
+	// Slack is how much longer than its own time a good call may take. If it is set, callers do not
+	// retry a refused call.
+	Slack time.Duration
+	// Events makes the calls wait in a broker until a node takes them.
+	Events bool
+	// Deploy, if set, is when function 1 begins to replace function 0.
+	Deploy time.Duration
+	// Neighbours is the number of other apps that want every CPU of every node.
+	Neighbours int
 }
 
 // Config configures a generator. Zero fields get their defaults.

@@ -214,7 +214,7 @@ func echo(_ context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, 
 	return &plugins.Result{
 		Result: frame.Result{ContentType: c.ContentType},
 		Body:   c.Body,
-		Load:   &capacity.Load{InFlight: 1, Free: 3, Instances: 4, Idle: 1},
+		Load:   &capacity.Load{InFlight: 1, Free: 3, Instances: 4},
 	}, nil
 }
 

@@ -30,7 +30,7 @@ func TestCallCarriesEverythingBothWays(t *testing.T) {
 		Result:  frame.Result{ContentType: "text/plain", Status: 201, Attributes: frame.Attributes{{Name: "k", Value: "v"}}},
 		Body:    []byte("output"),
 		Cold:    true,
-		Load:    &capacity.Load{InFlight: 1, Queued: 2, Free: 3, Instances: 4, Starting: 5, Idle: 6, Busy: 7, Full: true},
+		Load:    &capacity.Load{InFlight: 1, Queued: 2, Free: 3, Instances: 4, Starting: 5, Busy: 7, Full: true},
 		Steps:   []plugins.Step{{Name: "queue", Took: time.Millisecond}, {Name: "run", Took: 2 * time.Millisecond}},
 		Usage:   plugins.Usage{Billed: time.Second, Init: 2, CPU: 3 * time.Microsecond, MemoryLimit: 4, MemoryPeak: 5, BytesIn: 6, BytesOut: 7},
 		LogTail: []byte("a line"),

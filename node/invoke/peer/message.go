@@ -126,7 +126,7 @@ func (m *report) appendFields(b []byte) []byte {
 		flags |= loadFull
 	}
 	b = frame.AppendUint(b, flags)
-	for _, n := range [...]int{load.InFlight, load.Queued, load.Free, load.Instances, load.Starting, load.Idle, load.Busy, load.Concurrency} {
+	for _, n := range [...]int{load.InFlight, load.Queued, load.Free, load.Instances, load.Starting, load.Busy, load.Concurrency} {
 		b = frame.AppendUint(b, uint64(max(n, 0)))
 	}
 	b = frame.AppendUint(b, uint64(len(r.Steps)))
@@ -173,7 +173,7 @@ func (m *report) parseFields(d *frame.Decoder) {
 	flags := d.Uint()
 	r.Cold = flags&replyCold != 0
 	load := capacity.Load{
-		InFlight: count(d), Queued: count(d), Free: count(d), Instances: count(d), Starting: count(d), Idle: count(d),
+		InFlight: count(d), Queued: count(d), Free: count(d), Instances: count(d), Starting: count(d),
 		Busy: count(d), Concurrency: count(d), Full: flags&loadFull != 0,
 	}
 	if flags&replyHasLoad != 0 {

@@ -3,13 +3,13 @@ package executor
 import (
 	"context"
 	"errors"
-	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -47,56 +47,21 @@ func (r *rig) crowd(t *testing.T, spec *Spec, n int, body []byte) (most int) {
 	return most
 }
 
-func TestAutomaticConcurrencyFollowsTheCostOfCalls(t *testing.T) {
-	for _, c := range []struct {
-		name          string
-		cpu, wait     time.Duration
-		memory        int64
-		payload, want int
-	}{
-		{name: "light", memory: 1 << 10, want: 100},
-		{name: "some CPU and a long wait", cpu: 8 * time.Millisecond, wait: 144 * time.Millisecond, want: 10},
-		{name: "some CPU", cpu: 8 * time.Millisecond, want: 4},
-		{name: "heavy on CPU", cpu: 20 * time.Millisecond, want: 1},
-		{name: "some memory", memory: 16 << 20, want: 3},
-		{name: "heavy on memory", memory: 50 << 20, want: 1},
-		{name: "large payloads after small ones", payload: 500 << 10, want: 2},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-				f.set(func() { f.memory = max(f.memory, int64(f.running)*c.memory) })
-				time.Sleep(c.cpu + c.wait + 8*time.Millisecond)
-				resp, err := echo(ctx, f, call)
-				resp.Stats.CPU = c.cpu
-				return resp, err
-			}), func(t *testing.T, r *rig) {
-				spec := testSpec(automatic, func(s *Spec) { s.Max = 1 })
-				r.crowd(t, spec, 1, nil)
-				r.crowd(t, spec, 100, make([]byte, c.payload))
-				if most := r.crowd(t, spec, 100, make([]byte, c.payload)); most != c.want {
-					t.Errorf("an instance ran %d calls at a time, want %d", most, c.want)
-				}
-			})
-		})
-	}
-}
-
 func TestCallsJoinOthersThatOnlyWait(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*fakeInstance)
-		ping   error
-		lo, hi int // the most calls that an instance runs at once
+		// The most calls that an instance runs at once, and the calls that run in all.
+		lo, hi, running int
 	}{
-		"waits":                 {change: func(*fakeInstance) {}, lo: maxAutoConcurrency, hi: maxAutoConcurrency},
-		"computes":              {change: func(f *fakeInstance) { f.computing = true }, lo: 1, hi: 1},
-		"blocks its event loop": {change: func(*fakeInstance) {}, ping: context.DeadlineExceeded, lo: 1, hi: 1},
-		"holds memory":          {change: func(f *fakeInstance) { f.memory += 14 << 20 }, lo: 2, hi: 4},
-		"holds descriptors":     {change: func(f *fakeInstance) { f.descriptors += 500 }, lo: 4, hi: 8},
+		"waits":                 {change: func(*fakeInstance) {}, lo: 300, hi: 300, running: 300},
+		"computes":              {change: func(f *fakeInstance) { f.computing = true }, lo: 16, hi: 20, running: 16},
+		"blocks its event loop": {change: func(f *fakeInstance) { f.blocked = true }, lo: 1, hi: 1, running: 300},
+		"holds memory":          {change: func(f *fakeInstance) { f.memory += 14 << 20 }, lo: 6, hi: 8, running: 300},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := new(barrier)
-			onFakes(t, func(_ *Config, l *fakeLauncher) {
-				l.ping = func(context.Context) error { return c.ping }
+			onFakes(t, func(cfg *Config, l *fakeLauncher) {
+				cfg.CPUs = 16
 				l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 					f.set(func() { c.change(f) })
 					return b.handle(ctx, f, call)
@@ -108,7 +73,7 @@ func TestCallsJoinOthersThatOnlyWait(t *testing.T) {
 				wg.Go(func() { r.crowd(t, testSpec(automatic), calls, nil) })
 				time.Sleep(5 * time.Second)
 				most, instances := r.crowd(t, nil, 0, nil), r.l.living()
-				if b.held() != calls || most < c.lo || most > c.hi || instances > calls/c.lo+1 {
+				if b.held() < c.running || most < c.lo || most > c.hi || instances > c.running*5/4/c.lo {
 					t.Errorf("%d calls run in %d instances, at most %d in one", b.held(), instances, most)
 				}
 				close(b.open)
@@ -118,59 +83,7 @@ func TestCallsJoinOthersThatOnlyWait(t *testing.T) {
 	}
 }
 
-func TestComputingCallsDoNotFillTheMemoryWithInstances(t *testing.T) {
-	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-		for d := 5 * time.Millisecond; d < 2*time.Second; d += d / 4 {
-			f.set(func() { f.computing, f.cpu = true, f.cpu+d/100 })
-			time.Sleep(d)
-		}
-		return echo(ctx, f, call)
-	}), func(t *testing.T, r *rig) {
-		r.l.initTime = 10 * time.Millisecond
-		most := maxRunnable * runtime.NumCPU()
-		spec := testSpec(func(s *Spec) { s.Queue, s.Memory, s.Timeout = 10_000, 16<<20, time.Hour })
-		var wg sync.WaitGroup
-		for range 10 * most {
-			wg.Go(func() { r.crowd(t, spec, 1, nil) })
-			time.Sleep(time.Second / time.Duration(most))
-		}
-		if n := r.l.living(); n > 3*most {
-			t.Errorf("%d instances compute on %d CPUs", n, runtime.NumCPU())
-		}
-		wg.Wait()
-	})
-}
-
-func TestTimeoutsOfCallsThatWaitForEachOtherLowerTheConcurrency(t *testing.T) {
-	var pools sync.Map // of two connections, by instance
-	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-		pool, _ := pools.LoadOrStore(f, make(chan struct{}, 2))
-		select {
-		case pool.(chan struct{}) <- struct{}{}:
-		case <-ctx.Done():
-			return hang(ctx, f, call)
-		}
-		time.Sleep(time.Second)
-		<-pool.(chan struct{})
-		return echo(ctx, f, call)
-	}), func(t *testing.T, r *rig) {
-		spec := testSpec(automatic, func(s *Spec) { s.Timeout = 5500 * time.Millisecond })
-		var wg sync.WaitGroup
-		for range 40 {
-			wg.Go(func() { _ = r.call(t.Context(), spec, "may time out") })
-		}
-		wg.Wait()
-		for range 3 {
-			r.crowd(t, spec, 40, nil)
-		}
-		time.Sleep(10 * isolateFor)
-		if n := (*r.pools.Load())[spec.Key].ceiling.Load(); n != 0 {
-			t.Errorf("the ceiling is still %d", n)
-		}
-	})
-}
-
-func TestTimeoutsOfLoneCallsLeaveTheConcurrencyAlone(t *testing.T) {
+func TestTimeoutsLeaveTheConcurrencyAlone(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) {
 		l.workers = 10 // so that the instance survives timeouts
 		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
@@ -190,18 +103,6 @@ func TestTimeoutsOfLoneCallsLeaveTheConcurrencyAlone(t *testing.T) {
 		}
 		if most := r.crowd(t, spec, 10, nil); most == 1 {
 			t.Error("calls no longer share an instance")
-		}
-	})
-}
-
-func TestWaitingForACPUIsNoReasonToShare(t *testing.T) {
-	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-		f.set(func() { f.computing, f.cpu = true, f.cpu+200*time.Millisecond })
-		return byRequestID(ctx, f, call)
-	}), func(t *testing.T, r *rig) {
-		r.crowd(t, testSpec(automatic), 1, nil)
-		if most := r.crowd(t, testSpec(automatic), 10, nil); most != 1 {
-			t.Errorf("an instance ran %d calls at a time", most)
 		}
 	})
 }
@@ -251,7 +152,7 @@ func TestHungCallRetiresASharedInstance(t *testing.T) {
 	}
 }
 
-func TestCrashesIsolateCallsWithoutBackoff(t *testing.T) {
+func TestCrashesNeitherBackOffNorMultiplyInstances(t *testing.T) {
 	onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
 		spec := testSpec(automatic)
 		r.crowd(t, spec, 1, nil)
@@ -260,70 +161,10 @@ func TestCrashesIsolateCallsWithoutBackoff(t *testing.T) {
 				t.Fatalf("got %v, want an exit", err)
 			}
 		}
-		if most := r.crowd(t, spec, 10, nil); most != 1 {
-			t.Errorf("after a crash an instance ran %d calls at a time", most)
-		}
-		time.Sleep(isolateFor)
 		if most := r.crowd(t, spec, 10, nil); most != 10 {
-			t.Errorf("later an instance ran %d calls at a time, want 10", most)
+			t.Errorf("after a crash an instance ran %d calls at a time, want 10", most)
 		}
 	})
-}
-
-func TestQuickHandlerScalesOnlyWithTheCPUs(t *testing.T) {
-	onFakes(t, func(cfg *Config, l *fakeLauncher) {
-		cfg.Scale = func(in capacity.ScaleInput) bool { return !in.Overloaded }
-		l.handler = func(_ context.Context, _ *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-			time.Sleep(time.Millisecond + time.Duration(len(call.Body))*time.Second)
-			resp := new(plugins.Result)
-			resp.Stats.Run = quickCall / 10
-			return resp, nil
-		}
-	}, func(t *testing.T, r *rig) {
-		spec, cpus := testSpec(func(s *Spec) { s.Queue, s.Memory = 10_000, 16<<20 }), runtime.NumCPU()
-		r.crowd(t, spec, 1, nil)
-		var wg sync.WaitGroup
-		for range 8 * cpus {
-			wg.Go(func() { r.crowd(t, spec, 1, nil) })
-			synctest.Wait()
-		}
-		wg.Wait()
-		if n := r.l.living(); n != 2*cpus {
-			t.Errorf("%d instances on %d CPUs", n, cpus)
-		}
-		r.crowd(t, spec, 8*cpus, []byte("slow"))
-		if n := r.l.living(); n != 8*cpus {
-			t.Errorf("%d instances for %d calls that turned out to be slow", n, 8*cpus)
-		}
-	})
-}
-
-func TestQueueBehindUnusuallyLongCallsGetsInstances(t *testing.T) {
-	for name, cpu := range map[string]time.Duration{"usually waits": 0, "usually computes": 2 * quickCall} {
-		t.Run(name, func(t *testing.T) {
-			onFakes(t, func(cfg *Config, l *fakeLauncher) {
-				cfg.Scale = func(in capacity.ScaleInput) bool { return !in.Overloaded && in.Lost > in.Cold }
-				l.handler = func(_ context.Context, _ *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-					time.Sleep(2*quickCall + time.Duration(len(call.Body))*time.Minute)
-					resp := new(plugins.Result)
-					resp.Stats.CPU = cpu
-					return resp, nil
-				}
-			}, func(t *testing.T, r *rig) {
-				spec, calls := testSpec(func(s *Spec) { s.Queue, s.Memory, s.Timeout = 10_000, 16<<20, time.Hour }), runtime.NumCPU()+2
-				r.crowd(t, spec, 1, nil)
-				var wg sync.WaitGroup
-				for range calls {
-					wg.Go(func() { r.crowd(t, spec, 1, []byte("very slow")) })
-					time.Sleep(2 * standingQueue)
-				}
-				if n := r.l.living(); n != calls {
-					t.Errorf("%d instances for %d long calls", n, calls)
-				}
-				wg.Wait()
-			})
-		})
-	}
 }
 
 func TestShortDeadlinesCannotMultiplyInstances(t *testing.T) {
@@ -420,4 +261,66 @@ func TestSerialHandlersShareOnlyWhenTold(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestBlockedInstanceGetsNoCalls(t *testing.T) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+		var blocked bool
+		f.set(func() { f.blocked = f.blocked || call.RequestID == "block"; blocked = f.blocked })
+		if blocked {
+			return hang(ctx, f, call)
+		}
+		return byRequestID(ctx, f, call)
+	}), func(t *testing.T, r *rig) {
+		spec := testSpec(automatic)
+		r.crowd(t, spec, 100, nil)
+		culprit, victim := r.start(t.Context(), spec, "block"), r.start(t.Context(), spec, "victim")
+		time.Sleep(200 * time.Millisecond)
+		r.crowd(t, spec, 100, nil)
+		if n := r.l.living(); n != 2 {
+			t.Errorf("%d instances, want one beside the blocked one", n)
+		}
+		for _, err := range []error{<-culprit, <-victim} {
+			if !errors.Is(err, plugins.ErrTimeout) || !strings.Contains(err.Error(), "2 calls shared") {
+				t.Errorf("a call in the blocked instance got %v", err)
+			}
+		}
+	})
+}
+
+func TestOutOfMemoryNamesSharingOnlyIfCallsShared(t *testing.T) {
+	onFakes(t, withHandler(hang), func(t *testing.T, r *rig) {
+		for i, calls := range []int{1, 3} {
+			var results []<-chan error
+			for range calls {
+				results = append(results, r.start(t.Context(), testSpec(automatic), "r"))
+			}
+			time.Sleep(time.Second)
+			r.l.instances()[i].exit(sandbox.State{OOM: true})
+			for _, result := range results {
+				if err := <-result; !isExit(err) || strings.Contains(err.Error(), "3 calls shared") != (calls == 3) {
+					t.Errorf("one of %d calls got %v", calls, err)
+				}
+			}
+		}
+	})
+}
+
+func TestInstanceThatCallsItselfCanBeKilled(t *testing.T) {
+	onFakes(t, nil, func(t *testing.T, r *rig) {
+		spec := testSpec(automatic)
+		r.l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			if call.RequestID == "outer" {
+				f.hostCalls.Go(func() { _ = r.call(t.Context(), spec, "inner") })
+			}
+			return hang(ctx, f, call)
+		}
+		if err := r.call(t.Context(), spec, "outer"); !errors.Is(err, plugins.ErrTimeout) {
+			t.Errorf("got %v", err)
+		}
+		time.Sleep(time.Minute)
+		if left := r.Instances(); len(left) > 0 {
+			t.Fatalf("instances are left: %+v", left)
+		}
+	})
 }

@@ -1,0 +1,209 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/covey-dev/covey/cmd/covey-sim/workload"
+	"github.com/covey-dev/covey/executor/scale"
+)
+
+const (
+	// forkCost is the CPU time that the start of a worker takes.
+	forkCost = int64(3 * time.Millisecond)
+	// preemption is how long Go runs a goroutine before the next.
+	preemption = int64(10 * time.Millisecond)
+)
+
+// instance is one execution environment.
+type instance struct {
+	p        *pool
+	memory   int64 // what it is charged
+	busy     int
+	calls    uint64
+	lastUsed int64
+	asked    int64 // when the start was requested
+	began    int64 // when the start began
+	clock    float64
+
+	// What happens inside.
+	unread    callQueue
+	computing int
+	finish    float64 // of its latest job, in the node's virtual time
+	workers   int
+	pinged    int64 // when the unanswered ping was sent, or 0
+	pong      int64 // when it is answered
+
+	// What the node knows.
+	open     bool
+	window   scale.Window
+	finished int
+}
+
+// run gives a call to an instance.
+func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
+	if in.busy == 0 {
+		s.stats.busyMemory(s, in.memory)
+		p.cpu.Busy++
+		p.publish()
+	}
+	in.busy++
+	in.calls++
+	p.inFlight++
+	p.admission.Served()
+	s.recount(in)
+	f := &s.functions[p.fn]
+	c.cold, c.in, c.begun = c.cold || cold, in, s.now
+	c.failed = f.Memory+int64(in.busy)*f.CallMemory > f.Limit
+	in.unread.push(c)
+	s.read(in)
+}
+
+// read begins the calls that the instance has a thread for.
+func (s *Sim) read(in *instance) {
+	kind := s.functions[in.p.fn].Kind
+	for in.unread.len() > 0 {
+		begun := in.busy - in.unread.len()
+		if kind == workload.EventLoop && in.computing > 0 {
+			return
+		}
+		if kind == workload.SyncServer && begun == workload.SyncWorkers {
+			return
+		}
+		c := in.unread.pop()
+		work := c.work
+		if kind == workload.Workers && begun == in.workers {
+			in.workers++
+			work += forkCost
+		}
+		in.computing++
+		s.begin(in.p.node, job{call: c, in: in}, work)
+		in.finish = in.p.node.v + float64(work)
+	}
+}
+
+// inspect returns what a real node would see of the instance.
+func (s *Sim) inspect(in *instance) scale.Instance {
+	f := &s.functions[in.p.fn]
+	seen := scale.Instance{Running: in.busy, Finished: in.finished, Runnable: in.computing, Workers: in.workers}
+	in.finished = 0
+	if f.CallMemory > 0 {
+		seen.Memory = float64(int64(in.busy)*f.CallMemory) / float64(f.Limit-f.Memory)
+	}
+	if f.Kind == workload.Goroutines {
+		seen.Runnable = min(in.computing, s.cfg.CPUs)
+	}
+	switch {
+	case in.pinged == 0:
+		in.pinged, in.pong, seen.Lag = s.now, s.now+s.backlog(in), 1
+	case s.now < in.pong && in.computing > 0:
+		seen.Lag = time.Duration(s.now - in.pinged)
+	default:
+		in.pinged = 0
+	}
+	if f.Kind == workload.SyncServer && in.unread.len() > 0 {
+		seen.Unread, seen.Lag = in.unread.len(), time.Duration(s.now-in.unread.oldest().begun+1)
+	}
+	return seen
+}
+
+// backlog returns how long a ping waits behind the instance's calls.
+func (s *Sim) backlog(in *instance) int64 {
+	n, f := in.p.node, &s.functions[in.p.fn]
+	var work float64
+	switch {
+	case f.Kind == workload.Goroutines && in.computing >= s.cfg.CPUs:
+		work = float64(min(int64(f.Mean), preemption))
+	case f.Kind == workload.EventLoop:
+		n.advance(s.now)
+		work = max(in.finish-n.v, 0)
+		for _, c := range in.unread.list[in.unread.head:] {
+			work += float64(c.work)
+		}
+	}
+	return int64(work / n.rate())
+}
+
+// finished is called when a node's job is done.
+func (s *Sim) finished(n *node, j *job) {
+	c, in := j.call, j.in
+	if c == nil {
+		s.started(n, in)
+		return
+	}
+	if in.computing--; c.wait == 0 {
+		s.complete(n, c)
+		return
+	}
+	c.index, n.waiting = len(n.waiting), append(n.waiting, c)
+	s.events.push(event{at: s.now + c.wait, kind: eventWake, node: n.id, gen: n.life, call: c})
+	s.read(in)
+	s.policy.paused(s, n)
+}
+
+// wake ends a call's wait.
+func (s *Sim) wake(n *node, c *call) {
+	last := n.waiting[len(n.waiting)-1]
+	n.waiting[c.index], last.index = last, c.index
+	n.waiting = n.waiting[:len(n.waiting)-1]
+	s.complete(n, c)
+}
+
+// complete ends a call and frees its slot. Each call is an observation of its instance's memory.
+func (s *Sim) complete(n *node, c *call) {
+	in, p := c.in, c.in.p
+	c.took = s.now - c.begun
+	p.observations++
+	s.charge(in, s.expected(n, p.fn))
+	in.busy--
+	in.finished++
+	in.lastUsed, in.clock = s.now, n.inflation
+	p.inFlight--
+	p.meanRun, p.lastDone = average(p.meanRun, c.took), s.now
+	if in.busy == 0 {
+		s.stats.busyMemory(s, -in.memory)
+		p.cpu.Busy--
+		p.publish()
+	}
+	s.read(in)
+	s.offer(in, 0)
+	s.respond(n, c)
+}
+
+// started is called when a start has finished computing.
+func (s *Sim) started(n *node, in *instance) {
+	in.p.cpu.Starts--
+	in.p.publish()
+	s.leave(n, in)
+	if wait := int64(s.functions[in.p.fn].ColdWait); wait > 0 {
+		s.events.push(event{at: s.now + wait, kind: eventReady, node: n.id, gen: n.life, in: in})
+		s.grow(in.p)
+		return
+	}
+	s.addInstance(in)
+}
+
+// addInstance puts a started instance into service and gives it any queued calls.
+func (s *Sim) addInstance(in *instance) {
+	p := in.p
+	p.starting--
+	p.meanCold = average(p.meanCold, s.now-in.asked)
+	in.lastUsed, in.window = s.now, scale.NewWindow(s.functions[p.fn].Concurrency)
+	if len(p.all) > 0 {
+		in.window.Follow(&p.all[s.random.below(len(p.all))].window)
+	}
+	if in.window.Ramping() {
+		p.ramping++
+	}
+	p.all = append(p.all, in)
+	if !p.listed {
+		p.listed = true
+		p.node.used = append(p.node.used, p)
+	}
+	if len(p.all) == 1 {
+		p.firstReady = s.now
+		s.announce(p, true)
+	}
+	s.policy.ready(s, p)
+	s.offer(in, s.now-in.asked)
+	s.grow(p)
+}

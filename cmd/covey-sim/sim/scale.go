@@ -1,0 +1,114 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/covey-dev/covey/executor/scale"
+)
+
+// queueWait is the executor's limit on the time in a queue.
+const queueWait = 15 * time.Second
+
+// fixed reports whether instances take their whole concurrency at once.
+func (s *Sim) fixed() bool { return s.cfg.FixedMax > 0 || s.cfg.Policy.Bound }
+
+// sample describes a pool to the scaling policy.
+func (s *Sim) sample(p *pool) scale.Sample {
+	neighbours := s.cfg.Workload.Neighbours
+	p.cpu.Share = scale.Share(s.cfg.CPUs, float64(neighbours*s.cfg.CPUs), neighbours)
+	in := scale.Sample{
+		Ready: len(p.all), Starting: p.starting, Ramping: p.ramping, Min: p.min, Concurrency: s.functions[p.fn].Concurrency,
+		Running: p.inFlight, Queued: p.queue.len(), Refused: p.admission.Refused(), Backlog: p.admission.Backlog(),
+		Call: time.Duration(p.meanRun), Start: time.Duration(p.meanCold), CPU: p.cpu,
+	}
+	if in.Queued > 0 && in.Ready > 0 {
+		in.Waited = time.Duration(s.now - max(p.queue.oldest().queued, p.firstReady))
+		in.Stalled = min(in.Waited, time.Duration(s.now-p.lastDone))
+	}
+	return in
+}
+
+// grow starts the instances that the policy asks for.
+func (s *Sim) grow(p *pool) {
+	in := s.sample(p)
+	n := scale.Starts(in)
+	if s.fixed() {
+		n = max((in.Queued+in.Concurrency-1)/in.Concurrency, in.Min-in.Ready) - in.Starting
+	}
+	for n > 0 && s.start(p) {
+		n--
+	}
+}
+
+// watch schedules the pool's next sample.
+func (s *Sim) watch(p *pool) {
+	at := s.now + int64(scale.QuietInterval)
+	if p.queue.len() > 0 {
+		at = s.now + int64(scale.Interval)
+	}
+	if p.sampleAt == 0 {
+		p.sampleAt = at
+		s.events.push(event{at: at, kind: eventSample, pool: p})
+	}
+}
+
+// control is the executor's round of samples.
+func (s *Sim) control(p *pool) {
+	if s.now != p.sampleAt { // the node has failed since
+		return
+	}
+	p.sampleAt = 0
+	s.active = s.active[:0]
+	for _, in := range p.all {
+		if in.busy > 0 || in.window.Limit() == 0 {
+			s.active = append(s.active, in)
+		}
+	}
+	sampled := min(len(s.active), scale.Batch(s.cfg.CPUs))
+	for i := range sampled {
+		j := i + s.random.below(len(s.active)-i)
+		s.active[i], s.active[j] = s.active[j], s.active[i]
+		s.observe(s.active[i])
+	}
+	var waited time.Duration
+	if p.queue.len() > 0 {
+		waited = time.Duration(s.now - p.queue.oldest().queued)
+	}
+	p.admission.Observe(clock(s.now), p.queue.len()+p.inFlight, waited, time.Duration(p.meanRun))
+	for p.queue.len() > p.admission.Limit() || s.sample(p).Waited > queueWait {
+		c := p.queue.pop()
+		c.load = s.peek(p.node, p.fn)
+		s.back(c, eventRefused)
+	}
+	s.serveQueue(p, 0)
+	s.grow(p)
+	if sampled+p.queue.len() > 0 || p.admission.Overloaded() {
+		s.watch(p)
+	}
+}
+
+// observe takes a sample of one instance.
+func (s *Sim) observe(in *instance) {
+	p, seen := in.p, s.inspect(in)
+	if in.busy > 0 {
+		p.cpu.Observe(seen.Runnable)
+		p.publish()
+	}
+	if s.functions[p.fn].Concurrency == 1 || s.fixed() {
+		return
+	}
+	if in.window.Ramping() {
+		p.ramping--
+	}
+	in.window.Observe(clock(s.now), seen, p.cpu)
+	if in.window.Ramping() {
+		p.ramping++
+	}
+	s.offer(in, 0)
+}
+
+// publish updates the node's demand after a change to p.cpu.
+func (p *pool) publish() {
+	p.node.demand += p.cpu.Demand() - p.demand
+	p.demand = p.cpu.Demand()
+}

@@ -1,0 +1,99 @@
+package scale
+
+import (
+	"math"
+	"time"
+)
+
+// period is the time over which a Queue compares arrivals and departures, unless a call takes longer.
+const period = time.Second
+
+// Queue tells lasting overload from a burst. Like CoDel (RFC 8289), it leaves a queue alone until
+// that has stood for a while, and then keeps it near Target. A standing queue is not enough, though:
+// a batch drains by itself, and callers who wait for their answers slow down by themselves. Only
+// overload makes a queue grow again and again.
+//
+// The zero value is an empty queue.
+type Queue struct {
+	// The current period.
+	since           time.Time
+	served, refused int
+
+	previous int // unfinished calls at the end of the previous period
+	// rises counts the times that their number rose by an eighth, less the times that it fell. mark is
+	// its value at the latest of them.
+	rises, mark int
+	backlog     bool
+	behind      int // periods in a row in which more calls arrived than finished
+
+	limit       int       // 0 unless the version is overloaded
+	filled      time.Time // when the queue last reached that limit
+	refusedRate float64
+}
+
+// Admit reports whether a call may join the given number of waiting calls.
+func (q *Queue) Admit(now time.Time, length int) bool {
+	if length == 0 && q.limit == 0 {
+		*q = Queue{since: now}
+	}
+	if length+1 >= q.Limit() {
+		q.filled = now
+	}
+	if length >= q.Limit() {
+		q.refused++
+		return false
+	}
+	return true
+}
+
+// Served records that a call got a slot.
+func (q *Queue) Served() { q.served++ }
+
+// Overloaded reports whether the queue is being kept short.
+func (q *Queue) Overloaded() bool { return q.limit > 0 }
+
+// Backlog reports whether calls have been piling up for seconds. The caller then serves the newest
+// first, because behind calls that are late already it would be late too.
+func (q *Queue) Backlog() bool { return q.backlog && !q.Overloaded() }
+
+// Limit returns how many calls may wait. If more do, the caller refuses the oldest.
+func (q *Queue) Limit() int {
+	if !q.Overloaded() {
+		return math.MaxInt
+	}
+	return q.limit
+}
+
+// Refused returns how many calls a second were refused in the latest period.
+func (q *Queue) Refused() float64 { return q.refusedRate }
+
+// Observe updates the limit. Call it at each Interval while calls wait or the version is overloaded.
+// unfinished counts waiting and running calls, waited is the age of the oldest waiting one, and call
+// the mean duration of a call.
+func (q *Queue) Observe(now time.Time, unfinished int, waited, call time.Duration) {
+	elapsed := now.Sub(q.since)
+	if elapsed < max(period, call) {
+		return
+	}
+	switch step := q.mark/8 + 1; {
+	case waited < Target, unfinished == q.previous: // no standing queue, or a fixed number of callers
+		q.rises, q.backlog = 0, false
+	case unfinished > q.mark+step:
+		q.rises, q.mark = q.rises+1, unfinished
+	case unfinished < q.mark-step:
+		q.rises, q.mark = max(q.rises-1, 0), unfinished
+	}
+	q.backlog = q.backlog || q.rises >= 3
+	if q.behind++; q.served == 0 || unfinished <= q.previous {
+		q.behind = 0
+	}
+	if q.backlog && q.behind >= 2 && waited >= period {
+		q.filled = now
+	}
+	q.limit = 0
+	if now.Sub(q.filled) < 2*elapsed {
+		q.limit = max(int(Target*time.Duration(q.served)/elapsed), 1)
+	}
+	q.refusedRate = float64(q.refused) / elapsed.Seconds()
+	q.since, q.previous, q.served, q.refused = now, unfinished, 0, 0
+}

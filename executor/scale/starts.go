@@ -1,0 +1,84 @@
+package scale
+
+import (
+	"math"
+	"time"
+)
+
+// Sample describes a version on a node.
+type Sample struct {
+	// Ready and Starting count instances. Ramping counts the ready ones whose Window is ramping.
+	Ready, Starting, Ramping int
+	// Min is the number of instances to keep, and Concurrency the most calls that each may run.
+	Min, Concurrency int
+	// Running and Queued count calls. Refused and Backlog come from the [Queue].
+	Running, Queued int
+	Refused         float64
+	Backlog         bool
+	// Waited is how long the oldest queued call has waited while an instance was ready, and Stalled
+	// the part of that since a call last finished.
+	Waited, Stalled time.Duration
+	// Call and Start are how long each takes, or zero if that is unknown.
+	Call, Start time.Duration
+	CPU         CPU
+}
+
+// firstRound is how many instances may start at once for each CPU. Beyond that, a round of starts at
+// most doubles their number, because the queue that grows during a slow start overstates the need.
+const firstRound = 16
+
+// Starts returns how many more instances should start now. The caller applies the hard limits:
+// the version's maximum, the node's memory, and the backoff after failed starts.
+func Starts(s Sample) int {
+	spare := s.CPU.spare(0)
+	wanted := min(s.lacking(), max(s.Ready, int(firstRound*s.CPU.Share)))
+	if s.Ready > 0 && float64(wanted)*s.CPU.Each > spare { // each will want as much CPU as the others
+		wanted = ceil(spare / s.CPU.Each)
+	}
+	forCalls := min(wanted-s.Starting, ceil(spare)-s.CPU.Starts)
+	least := max(s.Min, min(s.Queued, 1))
+	forMin := min(least-s.Ready-s.Starting, ceil(s.CPU.Share)-s.CPU.Starts)
+	return max(forCalls, forMin, 0)
+}
+
+// lacking returns how many instances, besides the ready ones, the calls could keep busy.
+func (s Sample) lacking() int {
+	switch {
+	case s.Ready == 0 && s.Concurrency > 1: // the first may be enough
+		return 0
+	case s.Ready == 0:
+		return s.Queued
+	case 4*s.Ramping >= s.Ready:
+		return 0
+	}
+	slots := float64(s.Queued)
+	if s.Call > 0 {
+		s.Call = max(s.Call, s.Stalled)
+		if max(s.drain(), s.Waited) < min(s.Start, MaxLag) { // the queue will be gone sooner
+			return 0
+		}
+		// A slot serves several short calls in the time that a start takes.
+		slots *= min(1, float64(s.Call)/float64(s.Start))
+		slots += s.Refused * s.Call.Seconds()
+	}
+	return ceil(slots / float64(s.perInstance()))
+}
+
+// Slots returns how many calls placement may expect an instance to take. A window that is about to
+// grow must not send calls to other nodes, where they would start instances.
+func (s Sample) Slots() int {
+	computing := 2*s.CPU.Demand() >= float64(s.Running)
+	if s.Waited >= MaxLag || s.Backlog || computing && s.drain() >= MaxLag {
+		return s.perInstance()
+	}
+	return s.Concurrency
+}
+
+// drain returns how long the queue would last without more slots.
+func (s Sample) drain() time.Duration {
+	return s.Call * time.Duration(s.Queued) / time.Duration(max(s.Running, 1))
+}
+
+func (s Sample) perInstance() int { return min(max(s.Running/max(s.Ready, 1), 1), s.Concurrency) }
+
+func ceil(x float64) int { return int(math.Ceil(x)) }

@@ -1,0 +1,92 @@
+package executor
+
+import (
+	"slices"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor/scale"
+	"github.com/covey-dev/covey/internal/wake"
+)
+
+// payloadExpansion is the memory assumed per byte of payload, which may be a compressed image. A
+// sample would show that memory only after the calls have been admitted.
+const payloadExpansion = 64
+
+// sharing is the state of an instance that runs several calls at once. It is guarded by pool.mu.
+type sharing struct {
+	window     scale.Window
+	finished   int   // calls since the latest sample
+	payload    int64 // bytes of the running calls
+	idleMemory int64 // bytes in use when it was last seen idle
+
+	ping     chan struct{} // asks instance.probe for a ping
+	pinged   time.Time     // when, or zero once a sample has seen the answer
+	answered bool
+}
+
+// blocked reports whether the instance has left a ping unanswered.
+func (s *sharing) blocked(now time.Time) bool {
+	return !s.pinged.IsZero() && !s.answered && now.Sub(s.pinged) >= scale.MaxLag
+}
+
+// concurrency returns the most calls that an instance may run.
+func (p *pool) concurrency() int {
+	switch n := p.spec.Load().Concurrency; {
+	case n > 0:
+		return n
+	case p.serial.Load():
+		return 1
+	}
+	return state.SharedConcurrency
+}
+
+// observeLocked completes a sample and gives it to the window. memory is the bytes in use.
+func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int64) {
+	s := in.sharing
+	seen.Running, seen.Finished, s.finished = in.busy, s.finished, 0
+	if in.busy == in.longLived || memory < s.idleMemory {
+		s.idleMemory = memory
+	}
+	seen.Memory = float64(memory-s.idleMemory) / float64(max(in.spec.Memory-s.idleMemory, 1))
+	// A ping follows the calls that the previous sample admitted, so its answer shows that they were read.
+	if s.pinged.IsZero() {
+		s.pinged, s.answered = now, false
+		wake.Up(s.ping)
+	}
+	if s.answered {
+		s.pinged = time.Time{}
+	} else {
+		seen.Lag = max(seen.Lag, now.Sub(s.pinged), 1)
+	}
+	s.window.Observe(now, seen, in.p.cpu)
+	in.p.recountLocked(in)
+}
+
+// fitsLocked reports whether a call with the given payload size may join the running ones. An
+// explicit concurrency overrides the estimate.
+func (in *instance) fitsLocked(payload int64) bool {
+	if in.busy == 0 || in.spec.Concurrency > 0 {
+		return true
+	}
+	return (in.sharing.payload+payload)*payloadExpansion <= in.spec.Memory/2
+}
+
+// recountLocked updates pool.open after a change to the instance.
+func (p *pool) recountLocked(in *instance) {
+	limit := 1
+	if in.sharing != nil {
+		limit = in.sharing.window.Limit()
+	}
+	switch open, last := in.state == StateReady && in.busy < limit, len(p.open)-1; {
+	case open == in.open:
+		return
+	case open:
+		p.open = append(p.open, in)
+	case p.open[last] == in:
+		p.open = slices.Delete(p.open, last, last+1)
+	default:
+		p.open = slices.DeleteFunc(p.open, func(other *instance) bool { return other == in })
+	}
+	in.open = !in.open
+}

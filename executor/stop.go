@@ -1,0 +1,99 @@
+package executor
+
+import (
+	"context"
+	"time"
+)
+
+// when says how soon an instance stops. A later value overrides an earlier one.
+type when int
+
+const (
+	notStopping when = iota
+	// afterCalls lets its calls finish, and then gives it Spec.StopTimeout to exit.
+	afterCalls
+	// killAfterCalls kills it once its calls have finished or expired.
+	killAfterCalls
+	// killNow kills it in spite of its calls.
+	killNow
+)
+
+// stop is the request that an instance stop. From then on it gets no calls.
+type stop struct {
+	when when
+	// reason completes "instance was stopped: ".
+	reason string
+	// within, if set, is how long it may take. A web app's calls may never end.
+	within time.Duration
+}
+
+// Reasons that more than one place knows.
+const (
+	// reasonDisconnected applies to a process that closed or corrupted its connection but kept running.
+	reasonDisconnected = "its connection to the node broke"
+	reasonPressure     = "the node ran short of memory"
+	reasonUnwanted     = "version is no longer wanted here"
+)
+
+// stopLocked is the only way to stop an instance. It has no effect once the supervisor is acting on
+// an earlier request.
+func (in *instance) stopLocked(s stop) {
+	if in.endingLocked() {
+		return
+	}
+	if s.when > in.stopping.when {
+		in.stopping = s
+	}
+	in.detachLocked()
+	in.endIfDueLocked()
+	if s.within > 0 {
+		timer := time.AfterFunc(s.within, func() { in.stop(stop{when: killNow, reason: s.reason}) })
+		context.AfterFunc(in.ctx, func() { timer.Stop() })
+	}
+}
+
+// stop is stopLocked for a caller without the lock.
+func (in *instance) stop(s stop) {
+	in.p.mu.Lock()
+	defer in.p.mu.Unlock()
+	in.stopLocked(s)
+}
+
+// endIfDueLocked tells the supervisor to end the process, if the time for that has come.
+func (in *instance) endIfDueLocked() {
+	if w := in.stopping.when; w == killNow || w != notStopping && in.busy <= in.expired {
+		in.cancel()
+	}
+}
+
+// endingLocked reports whether the supervisor has been told to end the process.
+func (in *instance) endingLocked() bool {
+	return in.stopping.when != notStopping && in.ctx.Err() != nil
+}
+
+// detachLocked takes an instance out of service without affecting its running calls.
+func (in *instance) detachLocked() {
+	if in.state == StateReady {
+		in.state = StateDraining
+		in.p.ready--
+		in.p.recountLocked(in)
+	}
+}
+
+// expire gives up on a call that is still running. Only killing the process can stop
+// it, so the instance is killed once its other calls finish. expire reports whether that
+// is now. It is idempotent.
+func (s *slot) expire() (killed bool) {
+	in := s.in
+	in.p.mu.Lock()
+	defer in.p.mu.Unlock()
+	if !s.expired {
+		s.expired = true
+		in.expired++
+		in.stopLocked(stop{killAfterCalls, "a call kept running after its timeout or cancellation", in.longestCall()})
+	}
+	return in.endingLocked()
+}
+
+// longestCall returns the stop.within that lets every call finish that has a timeout.
+func (in *instance) longestCall() time.Duration { return in.spec.Timeout + cancelGrace }

@@ -1,0 +1,76 @@
+package plugins
+
+import (
+	"container/list"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// readAllowance is how long a server that keeps up may take to read a request.
+const readAllowance = 10 * time.Millisecond
+
+// maxLookups is the number of unread requests after which the later ones are taken for unread too.
+const maxLookups = 16
+
+// unreadRequests lists the requests that a web server has not been seen to read, oldest first. A
+// server cannot be pinged, but the kernel knows what lies in its sockets.
+type unreadRequests struct {
+	mu   sync.Mutex
+	list list.List // guarded by mu; of *unreadRequest
+}
+
+type unreadRequest struct {
+	since time.Time
+	// conn is nil until the request has been written.
+	conn atomic.Pointer[serverConn]
+	// size is its bytes. With an upload, or once the server has read a part, the socket holds a different number.
+	size int
+}
+
+func (u *unreadRequests) add(r *unreadRequest) *list.Element {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.list.PushBack(r)
+}
+
+// remove is idempotent.
+func (u *unreadRequests) remove(e *list.Element) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.list.Remove(e)
+}
+
+// count drops the requests that the server has read, and describes the rest.
+func (u *unreadRequests) count(server Process) (requests int, longest time.Duration) {
+	now := time.Now()
+	for _, e := range u.before(now.Add(-readAllowance)) {
+		r := e.Value.(*unreadRequest)
+		if conn := r.conn.Load(); conn != nil && requests < maxLookups {
+			if server.Unread(addrPort(conn.RemoteAddr()), addrPort(conn.LocalAddr())) != r.size {
+				u.remove(e)
+				continue
+			}
+		}
+		requests, longest = requests+1, max(longest, now.Sub(r.since))
+	}
+	return requests, longest
+}
+
+// before returns the requests that began before t.
+func (u *unreadRequests) before(t time.Time) (old []*list.Element) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for e := u.list.Front(); e != nil && e.Value.(*unreadRequest).since.Before(t); e = e.Next() {
+		old = append(old, e)
+	}
+	return old
+}
+
+// addrPort allows for nil, because the instance may send a socket that is not connected.
+func addrPort(addr net.Addr) netip.AddrPort {
+	tcp, _ := addr.(*net.TCPAddr)
+	return tcp.AddrPort()
+}
