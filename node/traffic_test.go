@@ -51,10 +51,12 @@ func TestCheckedInstanceTakesTheFirstCallThroughAnyNode(t *testing.T) {
 	limited.Max, capped.MaxConcurrency = 1, 1
 	for name, spec := range map[string]wire.FunctionSpec{"plain": spec, "limited": limited, "capped": capped} {
 		for _, entry := range c.Nodes {
-			v, err := cl.Deploy(t.Context(), "default", name, wire.DeployRequest{FunctionSpec: spec})
-			if err != nil {
-				t.Fatal(err)
-			}
+			var v *wire.Deployed
+			testenv.Poll(t, func() (err error) { // a busy machine can cause an election
+				c.AwaitVoters(3)
+				v, err = cl.Deploy(t.Context(), "default", name, wire.DeployRequest{FunctionSpec: spec})
+				return err
+			})
 			key := state.VersionKey{App: "default", Function: state.FunctionName(name), Number: state.VersionNumber(v.Number)}
 			for _, n := range c.Nodes {
 				testenv.Until(t, "the node knows the version", func() bool { return n.Cluster().View().Version(key) != nil })

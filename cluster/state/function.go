@@ -144,8 +144,7 @@ func functionFromPB(p *clusterpb.Function) *Function {
 // newVersion converts p, sharing its configuration.
 func newVersion(fn FunctionKey, p *clusterpb.Version) *Version {
 	key := VersionKey{App: fn.App, Function: fn.Name, Number: VersionNumber(p.GetNumber())}
-	nonce := orDefault(p.GetNonce(), uint64(p.GetCreatedUnixMs()))
-	return &Version{Key: key, Hash: key.Hash(), Config: p.GetConfig(), Created: fromMillis(p.GetCreatedUnixMs()), Nonce: nonce}
+	return &Version{Key: key, Hash: key.Hash(), Config: p.GetConfig(), Created: fromMillis(p.GetCreatedUnixMs()), Nonce: p.GetNonce()}
 }
 
 func (f *Function) toPB() *clusterpb.Function {
