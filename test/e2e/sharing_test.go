@@ -19,7 +19,7 @@ import (
 )
 
 // A hundred small instances on a node with 1 GiB grow to 5 GiB together, beside a larger instance
-// of another app.
+// of another app. Gates keep the node from learning of the growth in time, so it has to kill some.
 func TestIntegrationInstancesOutgrowTheNode(t *testing.T) {
 	testenv.Root(t)
 	const instances = 100
@@ -47,7 +47,16 @@ func TestIntegrationInstancesOutgrowTheNode(t *testing.T) {
 		}
 	})
 
-	nodetest.Deploy(t, c.client(), "hog/f", program, wire.FunctionSpec{MemoryBytes: 64 << 20, Concurrency: 1, Min: instances})
+	nodetest.Deploy(t, c.client(), "hog/f", program, wire.FunctionSpec{
+		MemoryBytes: 64 << 20, Concurrency: 1, Min: instances, TimeoutMS: 600_000, Env: map[string]string{"GATES": "gates"},
+	})
+	c.covey("--data-dir", n.dir, "table", "create", "hog/gates")
+	open := func(gate string) {
+		testenv.Poll(t, func() error {
+			_, err := cl.PutItem(ctx, "hog", "gates", gate, []byte("true"), client.ItemWrite{})
+			return err
+		})
+	}
 	testenv.Poll(t, func() error {
 		nodes, err := c.list(n)
 		if err == nil && nodes[0].Instances <= instances {
@@ -72,13 +81,22 @@ func TestIntegrationInstancesOutgrowTheNode(t *testing.T) {
 			return err
 		})
 	}
+	testenv.Poll(t, func() error {
+		const tooMany = 25 // calls of 50 MiB
+		f, err := cl.Function(ctx, "hog", "f")
+		if err == nil && (len(f.Placements) == 0 || f.Placements[0].InFlight < tooMany) {
+			err = fmt.Errorf("fewer than %d calls are running: %+v", tooMany, f.Placements)
+		}
+		return err
+	})
+	open("grow")
+	killed := regexp.MustCompile(`exits_total.*hog/f.*pressure.* [1-9]`)
+	testenv.Until(t, "the node kills an instance", func() bool { return killed.MatchString(c.metricsText()) })
+	open("finish")
 	if err := events.Wait(); err != nil {
 		t.Error(err)
 	}
-	// On a busy machine, the node may learn from the first instances before the others grow.
-	killed := regexp.MustCompile(`exits_total.*pressure.* [1-9]\d*`).FindString(c.metricsText())
-	t.Log(killed)
-	if status, err := c.status(n); err != nil || killed != "" && !strings.Contains(fmt.Sprint(status), "killed instances of hog/f") {
+	if status, err := c.status(n); err != nil || !strings.Contains(fmt.Sprint(status), "killed instances of hog/f") {
 		t.Errorf("the status is %+v, %v", status, err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"os"
 	"strconv"
 	"sync"
 	"time"
@@ -22,12 +23,11 @@ func main() {
 			return nil, nil
 		case bytes.HasPrefix(payload, []byte("grow ")): // to that many MiB
 			mib, _ := strconv.Atoi(string(payload[5:]))
-			if kept == nil {
-				<-time.After(time.Second) // until other instances have their calls too
-			}
+			awaitGate(ctx, "grow")
 			for len(kept) < mib {
 				kept = append(kept, bytes.Repeat([]byte{1}, 1<<20))
 			}
+			awaitGate(ctx, "finish")
 			<-time.After(50 * time.Millisecond)
 			return nil, nil
 		case string(payload) == "store":
@@ -47,4 +47,15 @@ func main() {
 		calls.Wait()
 		return nil, nil
 	})
+}
+
+// awaitGate waits until the table that $GATES names, if any, has the key.
+func awaitGate(ctx context.Context, key string) {
+	table := os.Getenv("GATES")
+	for table != "" && ctx.Err() == nil {
+		if _, err := covey.Table(table).Get(ctx, key); err == nil {
+			return
+		}
+		<-time.After(500 * time.Millisecond)
+	}
 }
