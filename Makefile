@@ -71,11 +71,17 @@ bench: build examples ## benchmarks (root; QUICK=1 shortens them, PARTS=spike,pa
 	$(GO) run ./cmd/covey-bench $(if $(QUICK),-quick) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
 		$(if $(or $(WRITE),$(if $(PARTS)$(value ONLY),,all)),-write docs/internals/benchmarks.md)
 
-sim: ## simulate placement at 1,000 nodes (QUICK=1: a small part, in two minutes; HUGE=1: 10,000 nodes too)
+sim: ## simulate scaling, and placement at 1,000 nodes (QUICK=1: a small part; HUGE=1: 10,000 nodes too)
+	$(GO) run ./cmd/covey-sim -scaling $(if $(QUICK),50,1000 -write docs/internals/scaling.md)
 	$(GO) run ./cmd/covey-sim $(if $(QUICK),-quick,-write docs/internals/scheduling.md) $(if $(HUGE),-huge)
 
-validate: ## compare the simulator with five real nodes; takes six minutes
-	COVEY_VALIDATE=$(CURDIR)/docs/internals/scheduling.md $(GO) test -count=1 -v -run '^TestSimulatorAgreesWithRealNodes$$' ./test/e2e
+validate: build ## compare the simulator's placement and scaling with real nodes (root, ten minutes)
+	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
+	set -o pipefail; COVEY_VALIDATE=$(CURDIR)/docs/internals/scheduling.md \
+		$(GO) test -timeout 20m -count=1 -v -run '^TestIntegrationSimulatorAgreesWithRealNodes$$' ./test/e2e | tee build/validate.log
+	@grep -q '^--- PASS' build/validate.log || { echo 'the placement test did not run; see above for what it needs' >&2; exit 1; }
+	$(GO) run ./cmd/covey-bench -tolerance 10 -out build/validate.json \
+		-only '^scaling (web app|thumbnails, backlog|Lambda handler|Lambda handler, overload|Python|gunicorn)$$'
 
 chaos: ## check that nothing is lost to kills, partitions, damaged files or wrong clocks (root, ten minutes)
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos

@@ -1,8 +1,8 @@
 // Command covey-bench runs the benchmarks of docs/internals/benchmarks.md, and fills in that
 // document's tables and charts. It starts real nodes on loopback in their default configuration.
 //
-// It prints the tables and writes build/bench.json. There are no pass or fail thresholds. If a
-// step cannot be measured, its row says why, the run continues, and the exit status is 1.
+// It prints the tables and writes build/bench.json. If a step cannot be measured, its row says why,
+// the run continues, and the exit status is 1. The only threshold is -tolerance, for `make validate`.
 package main
 
 import (
@@ -27,6 +27,7 @@ import (
 type options struct {
 	quick           bool
 	shrink          int
+	tolerance       float64
 	parts           string
 	only            *regexp.Regexp
 	covey, baseline string
@@ -125,6 +126,7 @@ func run(args []string) (err error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks")
 	flags.IntVar(&o.shrink, "shrink", 1, "divide the large rates and counts by this, for a small machine")
+	flags.Float64Var(&o.tolerance, "tolerance", 0, "fail a scaling row whose good calls are more than so many points from the simulator's; skips the references")
 	flags.StringVar(&o.parts, "parts", "", "comma-separated name prefixes of the parts to run")
 	only := flags.String("only", "", "run only the steps that match this regular expression, such as 'spike nodejs|paths go-tls'")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
@@ -175,7 +177,7 @@ func (b *bench) steps() []step {
 		b.spike("nodejs", 1000),
 		b.spike("python", 1000),
 		b.spike("asyncio", 1000),
-		b.spike("boto3", 200),
+		b.spike("web", 1000),
 		b.spike("bare", 5000),
 		b.paths(),
 		b.atOnce("go", 5000, 6*time.Second),
@@ -189,7 +191,7 @@ func (b *bench) steps() []step {
 		{name: "pressure thumbnail", nodes: 1, run: b.thumbnails},
 		{name: "backlog waiting", nodes: 1, run: b.waitingBacklog},
 		{name: "backlog large", nodes: 1, run: b.backlog},
-	}, b.runtimes(), []step{
+	}, b.scaling(), b.runtimes(), []step{
 		{name: "network", nodes: 1, run: b.outbound},
 		{name: "images", nodes: 1, run: b.images},
 		{name: "scan", nodes: 1, run: b.scan},

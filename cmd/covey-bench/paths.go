@@ -101,7 +101,7 @@ func (b *bench) deployEchoes(ctx context.Context, paths []path) error {
 		if err == nil && slices.ContainsFunc(paths, func(p path) bool { return p.runtime == s.name() }) {
 			var code string
 			if code, err = b.pack(s); err == nil {
-				err = b.cluster.deploy(ctx, s.runtime, code, wire.FunctionSpec{Runtime: s.runtime, Concurrency: sharedCalls})
+				err = b.cluster.deploy(ctx, s.runtime, code, wire.FunctionSpec{Runtime: s.runtime, Concurrency: waiters()[s.runtime].concurrency})
 			}
 		}
 	}

@@ -18,7 +18,7 @@ func (b *bench) spread(ctx context.Context) error {
 	if err := errors.Join(err, b.cluster.deploy(ctx, "spin", b.handler(), wire.FunctionSpec{})); err != nil {
 		return err
 	}
-	load := b.invocations(b.cluster.members[0], "spin", []byte(`{"spin":4000000}`)) // tens of milliseconds
+	load := b.invocations(b.cluster.members[0], "spin", []byte(`{"cpuUS":25000}`))
 	load.Callers = b.sized(300)
 	outcomes := loadgen.Open(ctx, load, loadgen.Schedule{Rate: 200, Calls: load.Callers, Timeout: 30 * time.Second})
 	ran := map[string]int{}

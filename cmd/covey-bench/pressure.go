@@ -27,9 +27,9 @@ const (
 )
 
 // pressure lets the instances of one app outgrow the node at the same moment, while another app
-// gets steady calls.
+// gets steady calls. It fails if the node killed no instance, because memory then never ran short.
 func (b *bench) pressure(ctx context.Context) error {
-	on, events := b.cluster, b.sized(100)
+	on, events := b.cluster, 100 // not shrunk, because they must exceed the node's memory
 	steadyEvent := fmt.Appendf(nil, `{"growMiB":%d}`, steadyMiB)
 	if err := errors.Join(
 		on.deploy(ctx, "greedy", b.handler(), wire.FunctionSpec{Concurrency: 1, MemoryBytes: greedyLimitMiB << 20}),
@@ -83,6 +83,13 @@ func (b *bench) pressure(ctx context.Context) error {
 			cell{"unfinished", count(pending(work))}, cell{"lost", count(max(0, events-done-int(work.Dead)-pending(work)))})
 	}
 	b.report.add(x)
+	if err != nil {
+		return err
+	}
+	exits, err := on.exits(ctx, "default/greedy")
+	if err == nil && exits["pressure"] == 0 {
+		return fmt.Errorf("no instance was killed for memory pressure, with %d running when they grew", grown)
+	}
 	return err
 }
 
@@ -116,7 +123,7 @@ func (b *bench) thumbnails(ctx context.Context) error {
 
 // killed returns how many of a function's instances on the first node did not end in an orderly way.
 func (c *nodes) killed(ctx context.Context, function string) string {
-	exits, err := c.scrape(ctx, c.members[0], `covey_executor_exits_total{function="`+function+`",reason="`)
+	exits, err := c.exits(ctx, function)
 	if err != nil {
 		return "unknown"
 	}
@@ -126,4 +133,9 @@ func (c *nodes) killed(ctx context.Context, function string) string {
 		sum += int(n)
 	}
 	return count(sum)
+}
+
+// exits returns how many of a function's instances on the first node have exited, by reason.
+func (c *nodes) exits(ctx context.Context, function string) (map[string]float64, error) {
+	return c.scrape(ctx, c.members[0], `covey_executor_exits_total{function="`+function+`",reason="`)
 }

@@ -206,7 +206,7 @@ func (c *nodes) settled(ctx context.Context) error {
 	})
 }
 
-// stop ends the nodes. It does nothing if c is nil.
+// stop ends the nodes. It does nothing if c is nil or has stopped.
 func (c *nodes) stop() {
 	if c == nil {
 		return
@@ -219,6 +219,7 @@ func (c *nodes) stop() {
 	if c.client != nil {
 		c.client.Close()
 	}
+	c.members, c.client = nil, nil
 }
 
 // deploy deploys a program as NAME or APP/NAME.

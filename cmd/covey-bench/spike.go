@@ -32,10 +32,9 @@ func waitAndEcho(w http.ResponseWriter, r *http.Request) {
 func (b *bench) spike(kind string, rate int) step {
 	rate = b.sized(rate)
 	return step{name: "spike " + kind, nodes: 1, run: func(ctx context.Context) error {
-		load := b.invocations(b.cluster.members[0], "wait", []byte(waitEvent))
-		load.Callers = spikeConnections
-		usage := func() []cell { return nil }
 		w, hosted := waiters()[kind]
+		load := b.callsTo(w)
+		usage := func() []cell { return nil }
 		if hosted {
 			if err := b.deployWaiter(ctx, w); err != nil {
 				return err

@@ -12,37 +12,15 @@ import (
 	"github.com/covey-dev/covey/cmd/covey-bench/loadgen"
 )
 
-// These handlers wait like bench-handler, and return when they started and ended. The one for
-// Node.js holds a connection meanwhile if the event has a port.
-const (
-	waitingNode = `import net from 'node:net'
-import { once } from 'node:events'
-export async function handler(e) {
-  const socket = e.port && net.connect(e.port, '127.0.0.1')
-  if (socket) await once(socket, 'data')
-  const start = Date.now()
-  await new Promise(done => setTimeout(done, Math.max(0, Math.min(e.ms, (e.until ?? Infinity) - start))))
-  if (socket?.destroyed) throw new Error('the connection closed early')
-  if (socket) socket.destroy()
-  return { start, end: Date.now() }
-}
-`
-	// waitingPython needs a prelude, a keyword and a sleep function.
-	waitingPython = `import time
-%s
-%s handler(e, context):
-    start = int(time.time() * 1000)
-    %s(max(0, min(e["ms"], e.get("until", float("inf")) - start)) / 1000)
-    return {"start": start, "end": int(time.time() * 1000)}
-`
-	// waitEvent makes a handler wait as if for a database.
-	waitEvent = `{"ms":100}`
-)
+// waitEvent makes a handler wait as if for a database.
+const waitEvent = `{"ms":100}`
 
 // waiter is a function that waits.
 type waiter struct {
 	title, runtime string
 	files          map[string]string // nil for bench-handler
+	concurrency    uint32            // as in the template of `covey new`, or 0 for the default
+	command        string            // of a web app
 }
 
 // receipt is a waiter's response. Times are Unix milliseconds.
@@ -53,30 +31,30 @@ type receipt struct {
 
 func waiters() map[string]waiter {
 	python := func(prelude, keyword, sleep string) map[string]string {
-		return map[string]string{"main.py": fmt.Sprintf(waitingPython, prelude, keyword, sleep)}
+		return map[string]string{"main.py": fmt.Sprintf(pythonHandler, prelude, keyword, sleep)}
 	}
-	boto3 := python("import boto3\nsqs = boto3.client('sqs')", "def", "time.sleep")
-	boto3["requirements.txt"] = "boto3\n"
-	node := map[string]string{"index.mjs": waitingNode}
+	prefork := python("", "def", "time.sleep")
+	prefork["server.py"] = preforkServer
+	node := map[string]string{"index.mjs": nodeHandler}
+	web := map[string]string{"index.mjs": nodeHandler, "server.mjs": nodeServer}
 	return map[string]waiter{
-		"go":       {"Go", "go", nil},
-		"lambda":   {"Go on `lambda`", "lambda", nil},
-		"nodejs":   {"Node.js", "nodejs", node},
-		"outbound": {"Node.js, a connection each", "nodejs", node},
-		"python":   {"Python", "python", python("", "def", "time.sleep")},
-		"asyncio":  {"Async Python", "python", python("import asyncio", "async def", "await asyncio.sleep")},
-		"boto3":    {"Python with boto3", "python", boto3},
+		"go":       {title: "Go", runtime: "go"},
+		"lambda":   {title: "Go on `lambda`", runtime: "lambda"},
+		"unshared": {title: "Node.js, unshared", runtime: "nodejs", files: node},
+		"nodejs":   {title: "Node.js", runtime: "nodejs", files: node, concurrency: 1000},
+		"outbound": {title: "Node.js, a connection each", runtime: "nodejs", files: node, concurrency: 1000},
+		"python":   {title: "Python", runtime: "python", files: python("", "def", "time.sleep"), concurrency: 64},
+		"asyncio":  {title: "Async Python", runtime: "python", files: python("import asyncio", "async def", "await asyncio.sleep"), concurrency: 1000},
+		"web":      {title: "Node.js web app", runtime: "http", files: web, command: "node server.mjs"},
+		"prefork":  {title: "Python web app", runtime: "http", files: prefork, command: "python3 server.py"},
 	}
 }
-
-// sharedCalls is the concurrency of Node.js and Python handlers, which by default take one call.
-const sharedCalls = 256
 
 // handler returns the path of bench-handler.
 func (b *bench) handler() string { return filepath.Join(b.functions, "bench-handler") }
 
-// deployWaiter deploys the function "wait" with the command line, and leaves it cold. It then lets
-// the node finish its background work.
+// deployWaiter deploys the function "wait" with the command line; flags override w's settings. It
+// then lets the nodes finish their background work, and fails unless they are cold.
 func (b *bench) deployWaiter(ctx context.Context, w waiter, flags ...string) error {
 	code, err := os.MkdirTemp(b.dir, "code-")
 	if err != nil {
@@ -98,15 +76,46 @@ func (b *bench) deployWaiter(ctx context.Context, w waiter, flags ...string) err
 	if w.files == nil {
 		code = b.handler()
 	}
-	if w.runtime == "nodejs" || w.runtime == "python" {
-		flags = append(flags, "--concurrency", fmt.Sprint(sharedCalls))
+	args := []string{"deploy", "wait", code, "--no-check", "--runtime", w.runtime}
+	if w.concurrency > 0 {
+		args = append(args, "--concurrency", fmt.Sprint(w.concurrency))
 	}
-	args := append([]string{"deploy", "wait", code, "--no-check", "--runtime", w.runtime, "--data-dir", b.cluster.members[0].dir}, flags...)
-	if out, err := exec.CommandContext(ctx, b.covey, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("deploy: %w: %s", err, out)
+	if w.command != "" {
+		args = append(args, "--command", w.command)
+	}
+	if err := b.runCLI(ctx, append(args, flags...)...); err != nil {
+		return err
 	}
 	pause(ctx, time.Second)
+	list, err := b.cluster.client.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	for _, n := range list {
+		if n.Instances > 0 {
+			return fmt.Errorf("%s is not cold: it has %d instances before the first call", n.Name, n.Instances)
+		}
+	}
 	return nil
+}
+
+// runCLI runs a covey command against the first node.
+func (b *bench) runCLI(ctx context.Context, args ...string) error {
+	args = append(args, "--data-dir", b.cluster.members[0].dir)
+	if out, err := exec.CommandContext(ctx, b.covey, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", args[0], err, out)
+	}
+	return nil
+}
+
+// callsTo returns an open-loop load for a deployed waiter, through the first node.
+func (b *bench) callsTo(w waiter) loadgen.Load {
+	load := b.invocations(b.cluster.members[0], "wait", []byte(waitEvent))
+	load.Callers = spikeConnections
+	if w.runtime == "http" {
+		load.Path = "/function/wait/"
+	}
+	return load
 }
 
 // invocations returns a load of calls to a function, without callers or a duration.

@@ -1,17 +1,22 @@
 // Command bench-handler is the Go function of the benchmarks. Each call says what it should do.
-// It runs on the runtimes go and lambda.
+// It runs on the runtimes go and lambda. At its start, it computes for START_CPU_US microseconds
+// and waits for START_MS milliseconds, if those variables are set.
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"math/rand/v2"
 	"os"
 	"path"
+	"runtime"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/aws/aws-lambda-go/lambda"
+	"golang.org/x/sys/unix"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -20,8 +25,8 @@ import (
 type order struct {
 	// FailOn is the ID of a node on which the call fails at once.
 	FailOn string
-	// Spin is the number of random numbers to draw, which keeps a CPU busy.
-	Spin int
+	// The call uses CPUUS microseconds of CPU time, and holds HoldBytes of memory until it ends.
+	CPUUS, HoldBytes int
 	// At GrowAt, the instance takes GrowMiB of memory and keeps it.
 	GrowAt, GrowMiB int64
 	// The call waits for MS milliseconds, but not beyond Until, if that is set.
@@ -41,6 +46,10 @@ type handler struct {
 }
 
 func main() {
+	cpu, _ := strconv.Atoi(os.Getenv("START_CPU_US")) // 0 if unset
+	wait, _ := strconv.Atoi(os.Getenv("START_MS"))
+	compute(time.Duration(cpu) * time.Microsecond)
+	time.Sleep(time.Duration(wait) * time.Millisecond)
 	h := &handler{}
 	if os.Getenv("AWS_LAMBDA_RUNTIME_API") != "" {
 		lambda.Start(h.handle)
@@ -57,9 +66,9 @@ func (h *handler) handle(ctx context.Context, o order) (receipt, error) {
 	if o.FailOn != "" && o.FailOn == r.Node {
 		return r, errors.New("this node cannot reach the database")
 	}
-	for range o.Spin {
-		rand.Uint64()
-	}
+	held := bytes.Repeat([]byte{1}, o.HoldBytes)
+	defer runtime.KeepAlive(held)
+	compute(time.Duration(o.CPUUS) * time.Microsecond)
 	if o.GrowMiB > 0 {
 		time.Sleep(time.Until(time.UnixMilli(o.GrowAt)))
 		h.grow.Do(func() {
@@ -75,6 +84,29 @@ func (h *handler) handle(ctx context.Context, o order) (receipt, error) {
 	time.Sleep(time.Duration(o.MS) * time.Millisecond)
 	r.End = time.Now().UnixMilli()
 	return r, nil
+}
+
+// compute uses the given CPU time, in steps of a few microseconds. Goroutines have no CPU clock, and
+// locking each to a thread would change how they are scheduled. So it reads the thread's clock, and
+// ignores a step in which that jumped because the goroutine was preempted.
+func compute(left time.Duration) {
+	for left > 0 {
+		before := threadCPU()
+		for range 2000 {
+			rand.Uint64()
+		}
+		if used := threadCPU() - before; used > 0 && used < time.Millisecond {
+			left -= used
+		}
+	}
+}
+
+func threadCPU() time.Duration {
+	var now unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &now); err != nil {
+		panic(err) // every supported system has this clock
+	}
+	return time.Duration(now.Nano())
 }
 
 // lend stores the event under its execution's name, so that the benchmark can checkpoint in the

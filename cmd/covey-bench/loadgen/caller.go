@@ -37,11 +37,11 @@ func dial(ctx context.Context, l *Load) (*caller, error) {
 	if l.TLS != nil {
 		conn = tls.Client(conn, l.TLS)
 	}
-	return &caller{load: l, conn: conn, r: bufio.NewReaderSize(conn, min(4<<10+len(l.Body), 64<<10)), request: render(l)}, nil
+	return &caller{load: l, conn: conn, r: bufio.NewReaderSize(conn, min(4<<10+len(l.Body), 64<<10)), request: render(nil, l, l.Body)}, nil
 }
 
-// render serializes the request once, for reuse.
-func render(l *Load) []byte {
+// render appends l's request with the given body to buffer.
+func render(buffer []byte, l *Load, body []byte) []byte {
 	method, path := l.Method, l.Path
 	if method == "" {
 		method = "POST"
@@ -49,14 +49,14 @@ func render(l *Load) []byte {
 	if path == "" {
 		path = "/"
 	}
-	var b bytes.Buffer
-	fmt.Fprintf(&b, "%s %s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n", method, path, l.Addr, len(l.Body))
+	b := bytes.NewBuffer(buffer)
+	fmt.Fprintf(b, "%s %s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n", method, path, l.Addr, len(body))
 	for _, h := range l.Header {
 		b.WriteString(h)
 		b.WriteString("\r\n")
 	}
 	b.WriteString("\r\n")
-	b.Write(l.Body)
+	b.Write(body)
 	return b.Bytes()
 }
 

@@ -152,3 +152,14 @@ func TestOpenGivesUpOnAHungServer(t *testing.T) {
 		}
 	}
 }
+
+func TestReplaySendsEachBodyOverOneConnection(t *testing.T) {
+	t.Parallel()
+	requests := []Request{{Body: []byte("a longer one")}, {Due: time.Millisecond, Body: []byte("short")}}
+	outcomes := Replay(t.Context(), Load{Addr: serve(t, echo), WantBody: -1, Callers: 1}, requests, time.Minute)
+	for i, want := range requests {
+		if got := outcomes[i]; got.Err != nil || string(got.Body) != string(want.Body) {
+			t.Errorf("got %q, %v, want %q", got.Body, got.Err, want.Body)
+		}
+	}
+}

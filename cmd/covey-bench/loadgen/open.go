@@ -14,29 +14,45 @@ type Schedule struct {
 	Timeout time.Duration
 }
 
+// Request is one call of a [Replay].
+type Request struct {
+	// Due is the time since the start of the replay.
+	Due  time.Duration
+	Body []byte
+}
+
 // Outcome is the result of one scheduled call.
 type Outcome struct {
-	// Due is the time since the first call. Took counts from then, also for a failed call.
+	// Due is the time since the start. Took counts from then, also for a failed call.
 	Due, Took time.Duration
 	Body      []byte
 	Err       error
 }
 
-// Open sends l's request on a schedule, and returns the outcomes in that order. It opens
-// connections as needed, up to l.Callers; further calls wait for one. If ctx ends, Open sends no
-// more calls and waits for those in flight. It ignores l.Duration and l.Calls.
+// Open is a [Replay] of l's request at a fixed rate.
 func Open(ctx context.Context, l Load, s Schedule) []Outcome {
+	requests := make([]Request, s.Calls)
+	for i := range requests {
+		requests[i] = Request{Due: time.Duration(i) * time.Second / time.Duration(s.Rate), Body: l.Body}
+	}
+	return Replay(ctx, l, requests, s.Timeout)
+}
+
+// Replay sends each request when it is due, and returns the outcomes in that order. It opens
+// connections as needed, up to l.Callers; further calls wait for one. If ctx ends, Replay sends no
+// more calls and waits for those in flight. It ignores l.Body, l.Duration and l.Calls.
+func Replay(ctx context.Context, l Load, requests []Request, timeout time.Duration) []Outcome {
 	p := &pool{load: &l, slots: make(chan struct{}, l.Callers)}
-	outcomes := make([]Outcome, s.Calls)
+	outcomes := make([]Outcome, len(requests))
 	var calls sync.WaitGroup
 	start, sent := time.Now(), 0
-	for ; sent < s.Calls && ctx.Err() == nil; sent++ {
-		o := &outcomes[sent]
-		o.Due = time.Duration(sent) * time.Second / time.Duration(s.Rate)
+	for ; sent < len(requests) && ctx.Err() == nil; sent++ {
+		o, request := &outcomes[sent], requests[sent]
+		o.Due = request.Due
 		due := start.Add(o.Due)
 		time.Sleep(time.Until(due))
 		calls.Go(func() {
-			o.Body, o.Err = p.call(context.WithoutCancel(ctx), due.Add(s.Timeout))
+			o.Body, o.Err = p.call(context.WithoutCancel(ctx), request.Body, due.Add(timeout))
 			o.Took = time.Since(due)
 		})
 	}
@@ -56,7 +72,7 @@ type pool struct {
 	idle []*caller
 }
 
-func (p *pool) call(ctx context.Context, deadline time.Time) ([]byte, error) {
+func (p *pool) call(ctx context.Context, payload []byte, deadline time.Time) ([]byte, error) {
 	// This wait is bounded, because the calls ahead have earlier deadlines.
 	p.slots <- struct{}{}
 	defer func() { <-p.slots }()
@@ -65,6 +81,7 @@ func (p *pool) call(ctx context.Context, deadline time.Time) ([]byte, error) {
 		return nil, err
 	}
 	_ = c.conn.SetDeadline(deadline)
+	c.request = render(c.request[:0], p.load, payload)
 	var body []byte
 	if err := c.call(&body); err != nil {
 		c.close()
