@@ -284,7 +284,6 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 			return &plugins.HostReply{}, nil
 		}
 	})
-	// On a busy machine, any measurement may lower automatic concurrency to 1.
 	spec := realSpec("conformance", func(s *Spec) { s.Max, s.Concurrency = 1, 4 }).sized(0)
 	invoke := func(op string, deadline time.Time) error {
 		req := operation(t, op, program.Input{Op: op, Type: "barrier"})

@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-func automatic(s *Spec) { s.Concurrency, s.Queue = 0, 10_000 }
+func shared(s *Spec) { s.Concurrency, s.Queue = 0, 10_000 }
 
 // byRequestID hangs or crashes if the request id says so. Other calls take five seconds.
 func byRequestID(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
@@ -70,7 +70,7 @@ func TestCallsJoinOthersThatOnlyWait(t *testing.T) {
 				const calls = 300
 				b.open = make(chan struct{})
 				var wg sync.WaitGroup
-				wg.Go(func() { r.crowd(t, testSpec(automatic), calls, nil) })
+				wg.Go(func() { r.crowd(t, testSpec(shared), calls, nil) })
 				time.Sleep(5 * time.Second)
 				most, instances := r.crowd(t, nil, 0, nil), r.l.living()
 				if b.held() < c.running || most < c.lo || most > c.hi || instances > c.running*5/4/c.lo {
@@ -94,7 +94,7 @@ func TestTimeoutsLeaveTheConcurrencyAlone(t *testing.T) {
 			return byRequestID(ctx, f, call)
 		}
 	}, func(t *testing.T, r *rig) {
-		spec := testSpec(automatic)
+		spec := testSpec(shared)
 		for range 2 {
 			if err := r.call(t.Context(), spec, "hang"); !errors.Is(err, plugins.ErrTimeout) {
 				t.Fatalf("got %v", err)
@@ -122,7 +122,7 @@ func TestHungCallRetiresASharedInstance(t *testing.T) {
 	for name, want := range map[string]error{"timeout": plugins.ErrTimeout, "cancellation": context.Canceled} {
 		t.Run(name, func(t *testing.T) {
 			onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
-				spec := testSpec(automatic, func(s *Spec) { s.Max = 1 })
+				spec := testSpec(shared, func(s *Spec) { s.Max = 1 })
 				r.crowd(t, spec, 1, nil)
 				neighbour := make(chan error, 1)
 				go func() { neighbour <- r.call(t.Context(), spec, "neighbour") }()
@@ -154,7 +154,7 @@ func TestHungCallRetiresASharedInstance(t *testing.T) {
 
 func TestCrashesNeitherBackOffNorMultiplyInstances(t *testing.T) {
 	onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
-		spec := testSpec(automatic)
+		spec := testSpec(shared)
 		r.crowd(t, spec, 1, nil)
 		for range 10 * freeFailures {
 			if err := r.call(t.Context(), spec, "crash"); !isExit(err) {
@@ -221,7 +221,7 @@ func TestLargePayloadWaitsForAnInstanceOfItsOwn(t *testing.T) {
 				})
 				return byRequestID(ctx, f, call)
 			}), func(t *testing.T, r *rig) {
-				spec := testSpec(automatic, func(s *Spec) { s.Max = c.max })
+				spec := testSpec(shared, func(s *Spec) { s.Max = c.max })
 				r.crowd(t, spec, 1, nil)
 				var wg sync.WaitGroup
 				wg.Go(func() { r.crowd(t, spec, 1, nil) })
@@ -272,7 +272,7 @@ func TestBlockedInstanceGetsNoCalls(t *testing.T) {
 		}
 		return byRequestID(ctx, f, call)
 	}), func(t *testing.T, r *rig) {
-		spec := testSpec(automatic)
+		spec := testSpec(shared)
 		r.crowd(t, spec, 100, nil)
 		culprit, victim := r.start(t.Context(), spec, "block"), r.start(t.Context(), spec, "victim")
 		time.Sleep(200 * time.Millisecond)
@@ -293,7 +293,7 @@ func TestOutOfMemoryNamesSharingOnlyIfCallsShared(t *testing.T) {
 		for i, calls := range []int{1, 3} {
 			var results []<-chan error
 			for range calls {
-				results = append(results, r.start(t.Context(), testSpec(automatic), "r"))
+				results = append(results, r.start(t.Context(), testSpec(shared), "r"))
 			}
 			time.Sleep(time.Second)
 			r.l.instances()[i].exit(sandbox.State{OOM: true})
@@ -308,7 +308,7 @@ func TestOutOfMemoryNamesSharingOnlyIfCallsShared(t *testing.T) {
 
 func TestInstanceThatCallsItselfCanBeKilled(t *testing.T) {
 	onFakes(t, nil, func(t *testing.T, r *rig) {
-		spec := testSpec(automatic)
+		spec := testSpec(shared)
 		r.l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 			if call.RequestID == "outer" {
 				f.hostCalls.Go(func() { _ = r.call(t.Context(), spec, "inner") })

@@ -109,7 +109,7 @@ func defaultInFlight(view *state.View, t *clusterpb.Trigger) int {
 		}
 	}
 	calls := max(eligible*callsPerNode, prefetch)
-	if limit := int(v.Config.GetMax()) * int(v.Config.GetConcurrency()); limit > 0 { // 0 if either is automatic
+	if limit := int(v.Config.GetMax()) * int(v.Config.GetConcurrency()); limit > 0 { // 0 if either is unset
 		calls = min(calls, limit*prefetch)
 	}
 	if limit := int(v.Config.GetMaxConcurrency()); limit > 0 {

@@ -64,3 +64,25 @@ func TestMemoryIsTheLowestLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestCPUsAreTheLowestQuota(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		cgroup, file, quota string
+		want                int
+	}{
+		{"0::/a/b", "a/b/cpu.max", "max 100000", 8},
+		{"0::/a/b", "a/cpu.max", "150000 100000", 2},
+		{"3:cpu,cpuacct:/a", "cpu,cpuacct/a/cpu.cfs_quota_us", "-1", 8},
+		{"3:cpu,cpuacct:/a", "cpu,cpuacct/a/cpu.cfs_quota_us", "50000", 1},
+	} {
+		got := CPUs(fstest.MapFS{
+			"proc/self/cgroup": {Data: []byte(c.cgroup)},
+			"sys/fs/cgroup/cpu,cpuacct/a/cpu.cfs_period_us": {Data: []byte("100000\n")},
+			"sys/fs/cgroup/" + c.file:                       {Data: []byte(c.quota + "\n")},
+		}, 8)
+		if got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}

@@ -48,7 +48,7 @@ func ToLive(view *state.View, to *state.Version) Move {
 // needRequest asks how many instances would replace those that a node is using.
 type needRequest struct {
 	Outgoing []executor.Key
-	// Concurrency is that of the new version, or 0 if it is automatic.
+	// Concurrency is that of the new version, or 0 for the default.
 	Concurrency int
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client"
@@ -124,9 +125,9 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 func specRows(t *table, s *wire.FunctionSpec) {
 	settingRows(t, appconfig.Function(new(clusterpb.VersionConfig)), s)
 	if s.Concurrency == 0 && s.Runtime == manifest.NodeJS {
-		t.row("concurrency", "1 (automatic for a Workers module)")
+		t.row("concurrency", fmt.Sprintf("1 (%d for a Workers module)", state.SharedConcurrency))
 	} else if s.Concurrency == 0 {
-		t.row("concurrency", "automatic")
+		t.row("concurrency", fmt.Sprint(state.SharedConcurrency))
 	}
 	for _, p := range s.Provisioned {
 		t.row("provisioned", windowText(p))
