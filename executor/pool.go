@@ -168,7 +168,7 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 	w := p.e.waiters.get(now)
 	// A call queued behind running instances keeps its place even if they are evicted.
 	w.waitForMemory = req.Wait || p.ready > 0
-	w.payload = int64(len(req.Body))
+	w.payload, w.event = int64(len(req.Body)), req.Queue != ""
 	p.queue.push(w)
 	p.retired = false
 	p.scaleLocked(now)
@@ -270,7 +270,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		if in.secrets.Revision >= p.spec.Load().Revision { // old secrets prove nothing about a start
 			p.failing.succeed()
 		}
-		p.meanRun, p.queue.lastFinish = average(p.meanRun, took), now
+		p.meanRun = average(p.meanRun, took)
 	}
 	contended := p.e.memory.contended.Load() > 0
 	if contended {

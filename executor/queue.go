@@ -48,11 +48,7 @@ func (p *pool) longestWaitLocked(now time.Time) time.Duration {
 // shedLocked refuses the oldest calls under overload, and those that have waited too long.
 func (p *pool) shedLocked(now time.Time) {
 	spec, q := p.spec.Load(), &p.queue
-	var waited time.Duration
-	if q.n > 0 {
-		waited = now.Sub(q.head.since)
-	}
-	q.policy.Observe(now, q.n+p.inFlight, waited, p.meanRun)
+	q.policy.Observe(now, q.n+p.inFlight, p.sampleLocked(now).Oldest, p.meanRun)
 	for q.n > q.policy.Limit() {
 		p.m.drops.Inc()
 		q.pop().ch <- grant{err: tooManyCalls(spec)}
@@ -86,6 +82,7 @@ type waiter struct {
 	payload    int64       // in bytes
 	prev, next *waiter
 	queued     bool
+	event      bool // it comes from a broker
 	// waitForMemory keeps the call queued when there is no memory for an instance.
 	// Otherwise it fails fast so that it can try another node.
 	waitForMemory bool
@@ -100,8 +97,8 @@ type waitQueue struct {
 	memoryWaiters int   // number with waitForMemory set
 
 	policy scale.Queue
-	// firstReady is when the pool last went from no ready instance to one, and lastFinish when a call last finished.
-	firstReady, lastFinish time.Time
+	// firstReady is when the pool last went from no ready instance to one.
+	firstReady time.Time
 }
 
 // next returns the call to serve next. The queue must not be empty.

@@ -25,10 +25,12 @@ func (p *pool) sampleLocked(now time.Time) scale.Sample {
 	q := &p.queue
 	s := scale.Sample{
 		Ready: p.ready, Starting: p.starting, Concurrency: p.concurrency(),
-		Running: p.inFlight, Queued: q.n, Refused: q.policy.Refused(), Backlog: q.policy.Backlog(),
+		Running: p.inFlight, Queued: q.n, Refused: q.policy.Refused(),
 		Waited: p.longestWaitLocked(now), Call: p.meanRun, Start: p.meanCold, CPU: p.cpu,
 	}
-	s.Stalled = min(s.Waited, now.Sub(q.lastFinish))
+	if q.n > 0 {
+		s.Oldest, s.Events = now.Sub(q.head.since), q.head.event
+	}
 	return s
 }
 

@@ -82,11 +82,11 @@ func TestBusyAppLeavesAnotherItsShare(t *testing.T) {
 func TestQueueBehindUnusuallyLongCallsGetsInstances(t *testing.T) {
 	onFakes(t, onFourCPUs(time.Millisecond, false), func(t *testing.T, r *rig) {
 		r.crowd(t, testSpec(), 1, nil)
-		r.crowd(t, testSpec(), 20, nil)
+		r.crowd(t, testSpec(), 8, nil)
 		if n := r.l.living(); n != 1 {
-			t.Errorf("%d instances for a queue that is shorter than a start", n)
+			t.Errorf("%d instances for a queue of a few milliseconds", n)
 		}
-		onFourCPUs(600*time.Millisecond, false)(new(Config), r.l)
+		onFourCPUs(5*time.Second, false)(new(Config), r.l)
 		r.crowd(t, testSpec(), 20, nil)
 		if n := r.l.living(); n != 20 {
 			t.Errorf("%d instances for 20 long calls", n)

@@ -52,7 +52,7 @@ func (q *Queue) Served() { q.served++ }
 // Overloaded reports whether the queue is being kept short.
 func (q *Queue) Overloaded() bool { return q.limit > 0 }
 
-// Backlog reports whether calls have been piling up for seconds. The caller then serves the newest
+// Backlog reports whether calls keep arriving behind one that has waited for a second. The caller then serves the newest
 // first, because behind calls that are late already it would be late too.
 func (q *Queue) Backlog() bool { return q.backlog && !q.Overloaded() }
 
@@ -75,19 +75,22 @@ func (q *Queue) Observe(now time.Time, unfinished int, waited, call time.Duratio
 	if elapsed < max(period, call) {
 		return
 	}
+	// A fixed number of callers keeps the unfinished calls constant, and a batch has no further arrivals.
+	change := unfinished - q.previous
+	constant, arriving := max(change, -change) <= 1, change > -q.served*7/8
+	q.backlog = waited >= period && !constant && arriving
 	switch step := q.mark/8 + 1; {
-	case waited < Target, unfinished == q.previous: // no standing queue, or a fixed number of callers
-		q.rises, q.backlog = 0, false
+	case waited < Target:
+		q.rises = 0
 	case unfinished > q.mark+step:
 		q.rises, q.mark = q.rises+1, unfinished
 	case unfinished < q.mark-step:
 		q.rises, q.mark = max(q.rises-1, 0), unfinished
 	}
-	q.backlog = q.backlog || q.rises >= 3
-	if q.behind++; q.served == 0 || unfinished <= q.previous {
+	if q.behind++; q.served == 0 || change <= 0 {
 		q.behind = 0
 	}
-	if q.backlog && q.behind >= 2 && waited >= period {
+	if q.backlog && q.rises >= 3 && q.behind >= 2 {
 		q.filled = now
 	}
 	q.limit = 0

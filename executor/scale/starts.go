@@ -11,13 +11,13 @@ type Sample struct {
 	Ready, Starting, Ramping int
 	// Min is the number of instances to keep, and Concurrency the most calls that each may run.
 	Min, Concurrency int
-	// Running and Queued count calls. Refused and Backlog come from the [Queue].
+	// Running and Queued count calls. Refused is [Queue.Refused].
 	Running, Queued int
 	Refused         float64
-	Backlog         bool
-	// Waited is how long the oldest queued call has waited while an instance was ready, and Stalled
-	// the part of that since a call last finished.
-	Waited, Stalled time.Duration
+	// Oldest is the age of the oldest queued call, and Waited the part of it with a ready instance.
+	Oldest, Waited time.Duration
+	// Events is true if that call is an event, of which a node queues only a few.
+	Events bool
 	// Call and Start are how long each takes, or zero if that is unknown.
 	Call, Start time.Duration
 	CPU         CPU
@@ -48,27 +48,38 @@ func (s Sample) lacking() int {
 		return 0
 	case s.Ready == 0:
 		return s.Queued
-	case 4*s.Ramping >= s.Ready:
+	case 4*s.Ramping >= s.Ready, s.CPU.Saturated(s.Running, s.Call):
 		return 0
 	}
 	slots := float64(s.Queued)
 	if s.Call > 0 {
-		s.Call = max(s.Call, s.Stalled)
-		if max(s.drain(), s.Waited) < min(s.Start, MaxLag) { // the queue will be gone sooner
+		if max(s.drain(), s.Waited) < s.tolerable() {
 			return 0
 		}
-		// A slot serves several short calls in the time that a start takes.
-		slots *= min(1, float64(s.Call)/float64(s.Start))
+		if !s.Events { // a slot serves several short calls in the time that a start takes
+			slots *= min(1, float64(s.Call)/float64(s.Start))
+		}
 		slots += s.Refused * s.Call.Seconds()
 	}
 	return ceil(slots / float64(s.perInstance()))
+}
+
+// tolerable returns the wait that is not worth a start.
+func (s Sample) tolerable() time.Duration {
+	switch {
+	case s.Events: // more wait in their broker
+		return time.Millisecond
+	case s.Running < s.Ready*s.Concurrency: // a window may open
+		return min(s.Start, MaxLag)
+	}
+	return min(s.Start, Interval)
 }
 
 // Slots returns how many calls placement may expect an instance to take. A window that is about to
 // grow must not send calls to other nodes, where they would start instances.
 func (s Sample) Slots() int {
 	computing := 2*s.CPU.Demand() >= float64(s.Running)
-	if s.Waited >= MaxLag || s.Backlog || computing && s.drain() >= MaxLag {
+	if s.Waited >= MaxLag || s.Oldest >= period || computing && s.drain() >= MaxLag {
 		return s.perInstance()
 	}
 	return s.Concurrency

@@ -34,14 +34,17 @@ const (
 type Window struct {
 	ceiling, size         int
 	closed                bool
-	finished              float64 // calls in about the last Target
-	demand                float64 // its mean over that time
-	at                    time.Time
+	finished              float64   // calls in about the last Target
+	demand                float64   // its mean over that time
+	at                    time.Time // of the latest sample
+	keptUp                time.Time // of the latest one without lag, with a free slot, or after a pause
 	fullUntil, fixedUntil time.Time
 }
 
 // NewWindow returns the window of a new instance that may run up to concurrency calls.
-func NewWindow(concurrency int) Window { return Window{ceiling: concurrency, size: 1} }
+func NewWindow(concurrency int) Window {
+	return Window{ceiling: concurrency, size: 1}
+}
 
 // Follow spares a new instance the search for a limit that another of its version has found.
 func (w *Window) Follow(other *Window) {
@@ -77,16 +80,20 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 	kept := math.Exp(-float64(now.Sub(w.at)) / float64(Target))
 	w.finished = kept*w.finished + float64(in.Finished)
 	w.demand = kept*w.demand + (1-kept)*float64(in.Runnable)
-	w.at = now
 	blocked, short := in.Lag >= MaxLag, in.Memory >= shortOfMemory
 	if w.closed && in.Lag == 0 { // so late an answer says nothing about the calls that came since
 		in.Lag = 1
 	}
 	w.closed = blocked || short
 
+	if in.Lag == 0 || in.Running < w.size || now.Sub(w.at) > time.Second/2 {
+		w.keptUp = now
+	}
+	w.at = now
+	lags := blocked || now.Sub(w.keptUp) > time.Second
 	// If it lags because it computes, another instance helps only if that gets a CPU to itself.
 	waits, roomForOne := in.Runnable == 0, float64(cpu.Busy+1)*max(w.demand, float64(in.Runnable)) <= cpu.Share+0.5
-	if short || blocked && roomForOne {
+	if short || lags && roomForOne {
 		w.fullUntil = now.Add(fullFor)
 	}
 	switch {
@@ -116,9 +123,7 @@ func (w *Window) next(in Instance, cpu CPU) int {
 	case w.closed:
 		size = min(size, used*31/32)
 	case cpu.spare(in.Workers) < 0.25:
-		if w.demand >= 0.95*min(float64(in.Runnable), cpu.Share) { // not just for a moment
-			size = min(size, max(used*31/32, int(math.Round(cpu.Share))))
-		}
+		size = min(size, max(used*31/32, int(math.Round(cpu.Share))))
 	case in.Lag == 0:
 		size = grown
 	}

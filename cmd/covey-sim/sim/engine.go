@@ -207,7 +207,7 @@ func (s *Sim) version() int32 {
 	for i := range s.nodes {
 		old, next := s.pool(&s.nodes[i], 0), s.pool(&s.nodes[i], 1)
 		if !s.deploying {
-			next.min = len(old.all)
+			next.min, next.observations = len(old.all), 1 // the executor measures idle instances too
 			s.grow(next)
 		}
 		ready = ready && len(next.all) >= next.min

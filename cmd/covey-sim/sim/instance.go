@@ -158,7 +158,7 @@ func (s *Sim) complete(n *node, c *call) {
 	in.finished++
 	in.lastUsed, in.clock = s.now, n.inflation
 	p.inFlight--
-	p.meanRun, p.lastDone = average(p.meanRun, c.took), s.now
+	p.meanRun = average(p.meanRun, c.took)
 	if in.busy == 0 {
 		s.stats.busyMemory(s, -in.memory)
 		p.cpu.Busy--

@@ -27,15 +27,15 @@ type pool struct {
 	inFlight int
 	min      int
 
-	admission            scale.Queue
-	cpu                  scale.CPU
-	demand               float64 // as counted in node.demand
-	ramping              int
-	meanRun, meanCold    int64
-	firstReady, lastDone int64
-	sampleAt             int64 // of the next sample, or 0
-	observations         int   // of its instances' memory
-	listed               bool  // in node.used
+	admission         scale.Queue
+	cpu               scale.CPU
+	demand            float64 // as counted in node.demand
+	ramping           int
+	meanRun, meanCold int64
+	firstReady        int64
+	sampleAt          int64 // of the next sample, or 0
+	observations      int   // of its instances' memory
+	listed            bool  // in node.used
 }
 
 // load is a node's load for one function.
@@ -232,7 +232,7 @@ func (s *Sim) victim(n *node) (*pool, *instance, float64) {
 	lowest := math.Inf(1)
 	for _, p := range n.used {
 		in := p.idlest()
-		if in == nil {
+		if in == nil || len(p.all) <= p.min {
 			continue
 		}
 		worth := in.clock + float64(in.calls)*float64(p.meanCold)/1e6/(float64(in.memory)/(1<<20))

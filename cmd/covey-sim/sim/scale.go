@@ -18,12 +18,14 @@ func (s *Sim) sample(p *pool) scale.Sample {
 	p.cpu.Share = scale.Share(s.cfg.CPUs, float64(neighbours*s.cfg.CPUs), neighbours)
 	in := scale.Sample{
 		Ready: len(p.all), Starting: p.starting, Ramping: p.ramping, Min: p.min, Concurrency: s.functions[p.fn].Concurrency,
-		Running: p.inFlight, Queued: p.queue.len(), Refused: p.admission.Refused(), Backlog: p.admission.Backlog(),
+		Running: p.inFlight, Queued: p.queue.len(), Refused: p.admission.Refused(), Events: s.cfg.Workload.Events,
 		Call: time.Duration(p.meanRun), Start: time.Duration(p.meanCold), CPU: p.cpu,
+	}
+	if in.Queued > 0 {
+		in.Oldest = time.Duration(s.now - p.queue.oldest().queued)
 	}
 	if in.Queued > 0 && in.Ready > 0 {
 		in.Waited = time.Duration(s.now - max(p.queue.oldest().queued, p.firstReady))
-		in.Stalled = min(in.Waited, time.Duration(s.now-p.lastDone))
 	}
 	return in
 }
@@ -70,11 +72,7 @@ func (s *Sim) control(p *pool) {
 		s.active[i], s.active[j] = s.active[j], s.active[i]
 		s.observe(s.active[i])
 	}
-	var waited time.Duration
-	if p.queue.len() > 0 {
-		waited = time.Duration(s.now - p.queue.oldest().queued)
-	}
-	p.admission.Observe(clock(s.now), p.queue.len()+p.inFlight, waited, time.Duration(p.meanRun))
+	p.admission.Observe(clock(s.now), p.queue.len()+p.inFlight, s.sample(p).Oldest, time.Duration(p.meanRun))
 	for p.queue.len() > p.admission.Limit() || s.sample(p).Waited > queueWait {
 		c := p.queue.pop()
 		c.load = s.peek(p.node, p.fn)
