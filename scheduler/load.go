@@ -59,8 +59,8 @@ const fullFor = 100 * time.Millisecond
 type estimate struct {
 	// tag is the node's index plus one; zero is an empty slot.
 	tag int32
-	// instances and concurrency are as last reported.
-	instances, concurrency int32
+	// instances is the last reported instance count.
+	instances int32
 	// sent counts our calls in flight to the node. It is exact and does not decay.
 	sent int32
 	// full means that the node reported being full or refused a call.

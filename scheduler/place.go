@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -118,6 +117,9 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 		f.arrivals++
 	}
 	f.refreshLocked(s, t, q.Version, q.Assignment, 1)
+	if q.Local.Queued > 0 { // fresher than the latest response
+		f.concurrency = max(q.Local.Concurrency, 1)
+	}
 	p := placement{s: s, t: t, f: f, q: q, now: now}
 	p.slots = p.slotsOf(s.self.index)
 	p.spread = f.spreadLocked(s.cfg.Epsilon, p.slots)
@@ -370,7 +372,7 @@ func (p *placement) cost(index int32, local bool) (cost, load float64, full bool
 	}
 	x := (load + 1) / p.slotsOf(index)
 	slowdown := max(x, p.slowdown(index, local))
-	slots := float64(max(instances, 1) * p.concurrencyOf(index))
+	slots := float64(max(instances, 1) * p.f.concurrency)
 	wait := 0.0
 	switch {
 	case !warm:
@@ -398,18 +400,7 @@ func (p *placement) slotsOf(index int32) float64 {
 			slots = min(slots, place.Max)
 		}
 	}
-	return float64(slots * p.concurrencyOf(index))
-}
-
-// concurrencyOf returns how many calls an instance on a node takes. It is lower where calls pile up.
-func (p *placement) concurrencyOf(index int32) int {
-	if index == p.s.self.index {
-		return cmp.Or(p.q.Local.Concurrency, p.f.concurrency)
-	}
-	if e := p.f.estimates.get(index); e != nil && e.concurrency > 0 {
-		return int(e.concurrency)
-	}
-	return p.f.concurrency
+	return float64(slots * p.f.concurrency)
 }
 
 // any returns another node that may run the call, in ring order. Nodes assumed to be

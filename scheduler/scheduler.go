@@ -104,7 +104,7 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 		f.concurrency = cmp.Or(l.Concurrency, f.concurrency)
 		load := float64(l.InFlight + l.Queued)
 		e.others, e.at = max(load-float64(e.sent), 0), at
-		e.instances, e.concurrency, e.full = int32(l.Instances), int32(l.Concurrency), l.Full
+		e.instances, e.full = int32(l.Instances), l.Full
 		if d.index != s.self.index {
 			f.setWarmLocked(d.index, l.Instances > 0) // fresher than gossip
 		}

@@ -23,6 +23,7 @@ type Queue struct {
 	// rises counts the times that their number rose by an eighth, less the times that it fell. mark is
 	// its value at the latest of them.
 	rises, mark int
+	unbounded   bool // they have risen so often that new calls evidently do not wait for old ones
 	backlog     bool
 	behind      int // periods in a row in which more calls arrived than finished
 
@@ -78,10 +79,9 @@ func (q *Queue) Observe(now time.Time, unfinished int, waited, call time.Duratio
 	// A fixed number of callers keeps the unfinished calls constant, and a batch has no further arrivals.
 	change := unfinished - q.previous
 	constant, arriving := max(change, -change) <= 1, change > -q.served*7/8
-	q.backlog = waited >= period && !constant && arriving
 	switch step := q.mark/8 + 1; {
 	case waited < Target:
-		q.rises = 0
+		q.rises, q.unbounded = 0, false
 	case unfinished > q.mark+step:
 		q.rises, q.mark = q.rises+1, unfinished
 	case unfinished < q.mark-step:
@@ -90,7 +90,10 @@ func (q *Queue) Observe(now time.Time, unfinished int, waited, call time.Duratio
 	if q.behind++; q.served == 0 || change <= 0 {
 		q.behind = 0
 	}
-	if q.backlog && q.rises >= 3 && q.behind >= 2 {
+	q.unbounded = q.unbounded || q.rises >= 3
+	starving := !q.unbounded && waited >= 4*period
+	q.backlog = waited >= period && arriving && !constant && !starving
+	if q.backlog && q.unbounded && q.behind >= 2 {
 		q.filled = now
 	}
 	q.limit = 0

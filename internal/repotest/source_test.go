@@ -225,7 +225,7 @@ func TestTestsDoNotSleep(t *testing.T) {
 	// A sleep that waits for something to happen is too short on a busy machine. A select may
 	// still time out, and a sleep with another purpose can state it in a comment.
 	sleep := regexp.MustCompile(`\btime\.Sleep\(|(^|[{;])\s*<-time\.(After|Tick|NewTimer)\(`)
-	fakeTime := regexp.MustCompile(`"testing/synctest"|\b(Simulate|FakeTime)\(`)
+	fakeTime := regexp.MustCompile(`"testing/synctest"|\b(Simulate|FakeTime|onFakes)\(`)
 	for _, s := range sources(t) {
 		if s.test() && strings.Contains(s.text, "synctest."+"Test(") {
 			t.Errorf("%s can crash the race detector: use testenv.FakeTime", s.path)
