@@ -79,9 +79,6 @@ type Stats struct {
 	CPU time.Duration
 	// PeakMemory is the process's peak RSS in bytes, or zero if unknown.
 	PeakMemory uint64
-	// Loop is the time for which an event loop was running or blocked instead of waiting for
-	// events. Like CPU, it includes concurrent calls. It is zero without an event loop.
-	Loop time.Duration
 }
 
 // Result is the head of a RESULT frame.
@@ -103,8 +100,7 @@ func (m *Result) AppendTo(b []byte) []byte {
 	b = AppendDuration(b, m.Stats.Run)
 	b = AppendDuration(b, m.Stats.Init)
 	b = AppendDuration(b, m.Stats.CPU)
-	b = AppendUint(b, m.Stats.PeakMemory)
-	return AppendDuration(b, m.Stats.Loop)
+	return AppendUint(b, m.Stats.PeakMemory)
 }
 
 // Parse decodes head into m. The strings do not share memory with head.
@@ -118,7 +114,7 @@ func (m *Result) ParseFrom(d *Decoder) error {
 	m.ContentType = d.String()
 	m.Status = uint16(min(d.Uint(), math.MaxUint16))
 	m.Attributes = d.Attributes()
-	m.Stats = Stats{Run: d.Duration(), Init: d.Duration(), CPU: d.Duration(), PeakMemory: d.Uint(), Loop: d.Duration()}
+	m.Stats = Stats{Run: d.Duration(), Init: d.Duration(), CPU: d.Duration(), PeakMemory: d.Uint()}
 	return d.Err()
 }
 

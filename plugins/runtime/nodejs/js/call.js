@@ -167,7 +167,7 @@ class Call {
 	begin(contentType) {
 		const { response } = this.context;
 		this.credit += this.runtime.session.peerWindow;
-		const none = { run: 0, init: 0, cpu: 0, peakMemory: 0, loop: 0 };
+		const none = { run: 0, init: 0, cpu: 0, peakMemory: 0 };
 		this.runtime.session.output.stream(types.result, this.id, (w) => {
 			codec.writeResult(w, withType(response, contentType), none);
 		});

@@ -168,7 +168,6 @@ function writeResult(w, { contentType, status, attributes }, stats) {
 	w.millis(stats.init);
 	w.millis(stats.cpu);
 	w.uint(stats.peakMemory);
-	w.millis(stats.loop);
 }
 
 function readFailure(r) {

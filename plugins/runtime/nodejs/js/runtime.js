@@ -29,7 +29,6 @@ class Runtime {
 	#held = []; // calls that wait for READY
 	#ready = false;
 	#usedCPU = 0; // microseconds already reported
-	#usedLoop = 0; // milliseconds already reported
 	#initTime = 0; // milliseconds; reported with the first response
 	#overlapped = false; // the newest call began while another was running
 	#hooks;
@@ -181,13 +180,11 @@ class Runtime {
 		const usage = process.resourceUsage();
 		const used = usage.userCPUTime + usage.systemCPUTime;
 		const now = performance.now();
-		const busy = now - performance.nodeTiming.idleTime;
 		const stats = {
 			run: now - began, init: this.#initTime,
-			cpu: (used - this.#usedCPU) / 1000, peakMemory: usage.maxRSS * 1024, loop: busy - this.#usedLoop,
+			cpu: (used - this.#usedCPU) / 1000, peakMemory: usage.maxRSS * 1024,
 		};
 		this.#usedCPU = used;
-		this.#usedLoop = busy;
 		this.#initTime = 0;
 		return stats;
 	}

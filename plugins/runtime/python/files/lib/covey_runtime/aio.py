@@ -18,33 +18,6 @@ def _usable(loop):
     return loop if loop and not loop.is_closed() and not loop.is_running() else asyncio.new_event_loop()
 
 
-def _time_loop(loop):
-    """Return a function that gives the seconds, since its last call, for which the loop was not idle.
-
-    A handler that blocks the loop uses no CPU time, so only this tells the node not to share it.
-    """
-    selector = getattr(loop, "_selector", None)
-    if selector is None:  # Another implementation, such as uvloop.
-        return None
-    select, since = selector.select, time.perf_counter()
-
-    def timed_select(timeout=None):
-        nonlocal since
-        began = time.perf_counter()
-        try:
-            return select(timeout)
-        finally:
-            since += time.perf_counter() - began
-
-    def busy():
-        nonlocal since
-        began, since = since, time.perf_counter()
-        return max(since - began, 0)
-
-    selector.select = timed_select
-    return busy
-
-
 class Tasks:
     """Runs calls of an async function on the main thread."""
 
@@ -57,7 +30,6 @@ class Tasks:
         if getattr(self._loop, "_default_executor", None) is None:
             # By default, all calls together could run only a few asyncio.to_thread at a time.
             self._loop.set_default_executor(ThreadPoolExecutor(512, "asyncio"))
-        instance.loop_time = _time_loop(self._loop)
         self._streams = tag_streams() if instance.setup.concurrency > 1 else ()
 
     def serve(self):

@@ -40,8 +40,6 @@ class Instance:
         self.import_loop = None
         self.loop = None
         """The event loop of an async function. It does its own reading."""
-        self.loop_time = None
-        """Returns how long that loop has been busy since the last call."""
         self.start_task = None
         """Starts a call on that loop, from any thread."""
         self.host_calls = {}
@@ -392,7 +390,7 @@ class Instance:
             return self._background
 
     def usage(self):
-        """Return (init time, CPU time, peak memory, loop time) for a RESULT frame.
+        """Return (init time, CPU time, peak memory) for a RESULT frame.
 
         CPU time used by concurrent calls is charged to whichever finishes next, so the
         total matches the process's.
@@ -401,7 +399,7 @@ class Instance:
         cpu = int((used.ru_utime + used.ru_stime) * 1e6)
         spent, self._cpu = max(cpu - self._cpu, 0), cpu
         init, self._init_time = self._init_time, 0
-        return init, spent, used.ru_maxrss << 10, int(self.loop_time() * 1e6) if self.loop_time else 0
+        return init, spent, used.ru_maxrss << 10
 
     # Host calls.
 

@@ -202,8 +202,8 @@ class Setup:
 _content_type = lru_cache(maxsize=8)(string)
 
 
-def result(content_type, status, pairs, run, init, cpu, peak, loop=0):
-    """Encode the head of a RESULT frame; run, init, cpu and loop are whole microseconds, peak is in bytes."""
+def result(content_type, status, pairs, run, init, cpu, peak):
+    """Encode the head of a RESULT frame; run, init and cpu are whole microseconds, peak is in bytes."""
     return (
         (_content_type(content_type) if content_type else b"\0")
         + uint(status)
@@ -212,7 +212,6 @@ def result(content_type, status, pairs, run, init, cpu, peak, loop=0):
         + uint(init)
         + uint(cpu)
         + uint(peak)
-        + uint(loop)
     )
 
 
