@@ -455,12 +455,11 @@ func poll(ctx context.Context, every time.Duration, done func() bool) error {
 
 // Load returns a version's load on this node. The counts are zero for an unknown version.
 func (e *Executor) Load(key Key) capacity.Load {
-	p, busy := (*e.pools.Load())[key], int((e.demand.Load()+milliCPU/2)/milliCPU)
+	p := (*e.pools.Load())[key]
 	if p == nil {
-		return capacity.Load{Busy: busy}
+		return capacity.Load{Busy: e.busy(0)}
 	}
 	l := p.load()
-	l.Busy = busy
 	if p.spec.Load().Capped {
 		g := e.functionLimiters.of(e, key)
 		l.Entered, l.Waiting = int(g.running.Load()), int(g.waiting.Load())

@@ -452,14 +452,15 @@ func (p *pool) dropIfUnused() bool {
 func (p *pool) load() capacity.Load {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	spec, slots, open := p.spec.Load(), p.concurrency(), len(p.open)
-	if p.queue.n > 0 {
-		slots, open = p.sampleLocked(time.Now()).Slots(), 0
+	spec, open, now := p.spec.Load(), len(p.open), p.queue.firstReady
+	if p.queue.n > 0 { // only then does the time matter
+		open, now = 0, time.Now()
 	}
+	slots, ignored := p.sampleLocked(now).Offer()
 	return capacity.Load{
 		Instances: p.ready, Starting: p.starting, InFlight: p.inFlight, Queued: p.queue.n,
 		Free: max(p.ready*slots-p.inFlight-p.queue.n, open), Full: p.queue.n >= p.queue.policy.Limit(),
-		Concurrency: slots, Max: spec.Max, Queue: spec.Queue,
+		Concurrency: slots, Busy: p.e.busy(ignored), Max: spec.Max, Queue: spec.Queue,
 	}
 }
 

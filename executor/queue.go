@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -49,6 +50,7 @@ func (p *pool) longestWaitLocked(now time.Time) time.Duration {
 func (p *pool) shedLocked(now time.Time) {
 	spec, q := p.spec.Load(), &p.queue
 	q.policy.Observe(now, q.n+p.inFlight, p.sampleLocked(now).Oldest, p.meanRun)
+	q.passOver(now)
 	for q.n > q.policy.Limit() {
 		p.m.drops.Inc()
 		q.pop().ch <- grant{err: tooManyCalls(spec)}
@@ -92,6 +94,7 @@ type waiter struct {
 // It is guarded by pool.mu.
 type waitQueue struct {
 	head, tail    *waiter
+	fresh         *waiter // the first that has not been passed over, or nil
 	n             int
 	bytes         int64 // sum of the payloads
 	memoryWaiters int   // number with waitForMemory set
@@ -103,10 +106,21 @@ type waitQueue struct {
 
 // next returns the call to serve next. The queue must not be empty.
 func (q *waitQueue) next() *waiter {
-	if q.policy.Backlog() {
-		return q.tail
+	return cmp.Or(q.fresh, q.head)
+}
+
+// passOver finds the first call that the policy does not pass over.
+func (q *waitQueue) passOver(now time.Time) {
+	if q.n == 0 {
+		return
 	}
-	return q.head
+	oldest := now.Sub(q.head.since)
+	if !q.policy.PassOver(oldest, oldest) {
+		q.fresh = q.head
+	}
+	for q.fresh != nil && q.policy.PassOver(now.Sub(q.fresh.since), oldest) {
+		q.fresh = q.fresh.next
+	}
 }
 
 // push appends w.
@@ -117,7 +131,7 @@ func (q *waitQueue) push(w *waiter) {
 	} else {
 		q.tail.next = w
 	}
-	q.tail = w
+	q.tail, q.fresh = w, cmp.Or(q.fresh, w)
 	q.n++
 	q.bytes += w.payload
 	if w.waitForMemory {
@@ -148,6 +162,9 @@ func (q *waitQueue) popNewest() *waiter {
 func (q *waitQueue) remove(w *waiter) bool {
 	if !w.queued {
 		return false
+	}
+	if q.fresh == w {
+		q.fresh = w.next
 	}
 	if w.prev == nil {
 		q.head = w.next

@@ -15,6 +15,8 @@ import (
 const (
 	// milliCPU is the unit of Executor.demand.
 	milliCPU = 1000
+	// sampleShare keeps the samples of instances with many threads to one part in so many of a CPU.
+	sampleShare = 20
 	// restPerPool stretches the interval of pools without a queue, so that all of them together take
 	// at most 200 rounds of samples a second.
 	restPerPool = 5 * time.Millisecond
@@ -26,7 +28,7 @@ func (p *pool) sampleLocked(now time.Time) scale.Sample {
 	s := scale.Sample{
 		Ready: p.ready, Starting: p.starting, Concurrency: p.concurrency(),
 		Running: p.inFlight, Queued: q.n, Refused: q.policy.Refused(),
-		Waited: p.longestWaitLocked(now), Call: p.meanRun, Start: p.meanCold, CPU: p.cpu,
+		Warm: now.Sub(q.firstReady), Call: p.meanRun, Start: p.meanCold, CPU: p.cpu,
 	}
 	if q.n > 0 {
 		s.Oldest, s.Events = now.Sub(q.head.since), q.head.event
@@ -64,6 +66,11 @@ func (p *pool) changeCPULocked(change func(*scale.CPU)) {
 	before := int64(p.cpu.Demand() * milliCPU)
 	change(&p.cpu)
 	p.e.demand.Add(int64(p.cpu.Demand()*milliCPU) - before)
+}
+
+// busy returns the node's demand in whole CPUs, without the given part.
+func (e *Executor) busy(ignored float64) int {
+	return int(math.Round(float64(e.demand.Load())/milliCPU - ignored))
 }
 
 // divideCPUs tells each pool how many CPUs its app can count on.
@@ -104,7 +111,7 @@ func (p *pool) changedLocked() {
 		r.interval = math.MaxInt64
 	}
 	r.changed = true
-	if soon, _ := p.intervalsLocked(); 2*soon < r.interval && !r.running {
+	if soon, _ := p.intervalsLocked(); 3*soon < r.interval && !r.running {
 		r.interval = soon
 		r.timer.Reset(soon)
 	}
@@ -124,6 +131,7 @@ func (p *pool) round() {
 	if !ok {
 		return
 	}
+	began := time.Now()
 	for _, in := range batch {
 		in.inspect()
 	}
@@ -135,6 +143,7 @@ func (p *pool) round() {
 	p.scaleLocked(now)
 
 	shortest, longest := p.intervalsLocked()
+	shortest = max(shortest, min(now.Sub(began)*sampleShare, scale.QuietInterval))
 	r.running, r.interval = false, max(min(r.interval*9/8, longest), shortest)
 	if r.changed {
 		r.changed, r.interval = false, shortest
@@ -188,7 +197,7 @@ func (p *pool) advise(now time.Time) {
 	s, overloaded := p.sampleLocked(now), p.queue.policy.Overloaded()
 	p.mu.Unlock()
 	spec := p.spec.Load()
-	queues, waits := s.Queued > 1 && s.Waited >= scale.MaxLag, s.CPU.Each < 0.25
+	queues, waits := s.Ready > 0 && s.Queued > 1 && min(s.Oldest, s.Warm) >= scale.MaxLag, s.CPU.Each < 0.25
 	name := func() string { return p.key.App + "/" + p.key.Function }
 	switch unshared := spec.Shareable && s.Concurrency == 1; {
 	case unshared && queues && waits:

@@ -70,7 +70,7 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 		return nil, err
 	}
 	began, replayable := time.Now(), call.Replayable()
-	pending := &unreadRequest{since: began, size: len(head) + len(call.Body)}
+	pending := &unreadRequest{began: began, size: len(head) + len(call.Body)}
 	defer c.unread.remove(c.unread.add(pending))
 	conn, err := c.pool.get(ctx, call.Deadline, replayable)
 	for sent := false; ; sent = true {
@@ -156,6 +156,7 @@ func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
 	}
 	// A server may respond without reading the whole request, so a failed write is not final.
 	x.exclusive = x.conn.write(head) != nil
+	x.pending.written.Store(int64(time.Since(x.pending.began)))
 	x.pending.conn.Store(x.conn)
 	if upload != nil && upload.Length != 0 {
 		x.startUpload(upload)

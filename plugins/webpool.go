@@ -27,8 +27,8 @@ const (
 	maxDials = 64
 	// maxIdle is below the keep-alive timeout of common servers, so the node closes first.
 	maxIdle = 750 * time.Millisecond
-	// maxAge ends the reuse of a connection, so that requests follow a server to another port.
-	maxAge = 5 * time.Second
+	// A connection is replaced after both maxAge and minUses, so that requests follow a server to another port.
+	maxAge, minUses = 5 * time.Second, 8
 	// probation is how long one idle connection must stay open before the node believes
 	// that the server supports keep-alive.
 	probation = 50 * time.Millisecond
@@ -52,7 +52,9 @@ type webPool struct {
 // get returns an idle connection or opens one by the deadline.
 func (p *webPool) get(ctx context.Context, deadline time.Time, replayable bool) (*serverConn, error) {
 	for s := p.pop(); s != nil; s = p.pop() {
-		if time.Since(s.idleSince) < maxIdle && s.idleSince.Sub(s.opened) < maxAge && (replayable || !p.closesSilently.Load()) && p.usable(s, replayable) {
+		s.uses++
+		worn := s.idleSince.Sub(s.opened) >= maxAge && s.uses >= minUses
+		if time.Since(s.idleSince) < maxIdle && !worn && (replayable || !p.closesSilently.Load()) && p.usable(s, replayable) {
 			return s, nil
 		}
 		s.close()
@@ -191,6 +193,7 @@ type serverConn struct {
 	raw       syscall.RawConn
 	reader    *bufio.Reader
 	opened    time.Time
+	uses      int
 	idleSince time.Time // zero for a new connection
 	expiry    *time.Timer
 }

@@ -9,11 +9,15 @@ import (
 	"time"
 )
 
-// readAllowance is how long a server that keeps up may take to read a request.
-const readAllowance = 10 * time.Millisecond
-
-// maxLookups is the number of unread requests after which the later ones are taken for unread too.
-const maxLookups = 16
+const (
+	// readAllowance is how long a server that keeps up may take to read a request.
+	readAllowance = 10 * time.Millisecond
+	// dialAllowance is how long a connection may take. That is the node's work, unless the server's
+	// backlog is full, and then it takes a second.
+	dialAllowance = 500 * time.Millisecond
+	// maxLookups is the number of unread requests after which the later ones are taken for unread too.
+	maxLookups = 16
+)
 
 // unreadRequests lists the requests that a web server has not been seen to read, oldest first. A
 // server cannot be pinged, but the kernel knows what lies in its sockets.
@@ -23,9 +27,10 @@ type unreadRequests struct {
 }
 
 type unreadRequest struct {
-	since time.Time
-	// conn is nil until the request has been written.
-	conn atomic.Pointer[serverConn]
+	began time.Time
+	// conn is nil until the request has been written, so long after it began.
+	conn    atomic.Pointer[serverConn]
+	written atomic.Int64
 	// size is its bytes. With an upload, or once the server has read a part, the socket holds a different number.
 	size int
 }
@@ -48,13 +53,15 @@ func (u *unreadRequests) count(server Process) (requests int, longest time.Durat
 	now := time.Now()
 	for _, e := range u.before(now.Add(-readAllowance)) {
 		r := e.Value.(*unreadRequest)
-		if conn := r.conn.Load(); conn != nil && requests < maxLookups {
-			if server.Unread(addrPort(conn.RemoteAddr()), addrPort(conn.LocalAddr())) != r.size {
-				u.remove(e)
-				continue
-			}
+		conn := r.conn.Load()
+		age := now.Sub(r.began) - time.Duration(r.written.Load())
+		switch {
+		case age < readAllowance, conn == nil && age < dialAllowance:
+		case conn != nil && requests < maxLookups && server.Unread(addrPort(conn.RemoteAddr()), addrPort(conn.LocalAddr())) != r.size:
+			u.remove(e)
+		default:
+			requests, longest = requests+1, max(longest, age)
 		}
-		requests, longest = requests+1, max(longest, now.Sub(r.since))
 	}
 	return requests, longest
 }
@@ -63,7 +70,7 @@ func (u *unreadRequests) count(server Process) (requests int, longest time.Durat
 func (u *unreadRequests) before(t time.Time) (old []*list.Element) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for e := u.list.Front(); e != nil && e.Value.(*unreadRequest).since.Before(t); e = e.Next() {
+	for e := u.list.Front(); e != nil && e.Value.(*unreadRequest).began.Before(t); e = e.Next() {
 		old = append(old, e)
 	}
 	return old

@@ -22,7 +22,9 @@ func ShouldTake(l capacity.Load, cpus int, force bool) bool {
 // ShouldPrestart reports whether a node should follow Decision.Prestart. The instance must be
 // needed, and starting it must not slow down other calls.
 func ShouldPrestart(l capacity.Load, cpus int) bool {
-	return l.Busy < max(cpus, 1) && l.Free == 0 && l.Starting == 0 && !l.Full
+	shares := l.Instances > 0 && l.Concurrency > 1 // whether another helps is for the scaling policy to say
+	needed := l.Free == 0 && l.Starting == 0 && !shares
+	return needed && l.Busy < max(cpus, 1) && !l.Full
 }
 
 // coldEvents is how many events may wait for a version's first instance on a node.

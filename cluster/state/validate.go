@@ -83,7 +83,7 @@ func DefaultConcurrency(runtime string) uint32 {
 	case "go", "plugin", "nodejs":
 		return 0
 	case "http":
-		return SharedConcurrency
+		return 4000 // each has a connection of its own
 	}
 	return 1
 }

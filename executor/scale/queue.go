@@ -8,6 +8,9 @@ import (
 // period is the time over which a Queue compares arrivals and departures, unless a call takes longer.
 const period = time.Second
 
+// late is the wait that leaves a call too little of a second.
+const late = 850 * time.Millisecond
+
 // Queue tells lasting overload from a burst. Like CoDel (RFC 8289), it leaves a queue alone until
 // that has stood for a while, and then keeps it near Target. A standing queue is not enough, though:
 // a batch drains by itself, and callers who wait for their answers slow down by themselves. Only
@@ -15,6 +18,8 @@ const period = time.Second
 //
 // The zero value is an empty queue.
 type Queue struct {
+	call time.Duration // the mean duration
+
 	// The current period.
 	since           time.Time
 	served, refused int
@@ -24,8 +29,8 @@ type Queue struct {
 	// its value at the latest of them.
 	rises, mark int
 	unbounded   bool // they have risen so often that new calls evidently do not wait for old ones
-	backlog     bool
-	behind      int // periods in a row in which more calls arrived than finished
+	constant    bool // they have not changed, as with a fixed number of callers
+	behind      int  // periods in a row in which more calls arrived than finished
 
 	limit       int       // 0 unless the version is overloaded
 	filled      time.Time // when the queue last reached that limit
@@ -53,9 +58,12 @@ func (q *Queue) Served() { q.served++ }
 // Overloaded reports whether the queue is being kept short.
 func (q *Queue) Overloaded() bool { return q.limit > 0 }
 
-// Backlog reports whether calls keep arriving behind one that has waited for a second. The caller then serves the newest
-// first, because behind calls that are late already it would be late too.
-func (q *Queue) Backlog() bool { return q.backlog && !q.Overloaded() }
+// PassOver reports whether newer calls should go before one that has waited so long, given the wait
+// of the oldest. Behind calls that are late already, they would all be late too.
+func (q *Queue) PassOver(waited, oldest time.Duration) bool {
+	starving := !q.unbounded && oldest >= 4*period
+	return waited >= max(late-q.call, 2*Target) && oldest >= late && !q.constant && !starving
+}
 
 // Limit returns how many calls may wait. If more do, the caller refuses the oldest.
 func (q *Queue) Limit() int {
@@ -72,13 +80,13 @@ func (q *Queue) Refused() float64 { return q.refusedRate }
 // unfinished counts waiting and running calls, waited is the age of the oldest waiting one, and call
 // the mean duration of a call.
 func (q *Queue) Observe(now time.Time, unfinished int, waited, call time.Duration) {
+	q.call = call
 	elapsed := now.Sub(q.since)
 	if elapsed < max(period, call) {
 		return
 	}
-	// A fixed number of callers keeps the unfinished calls constant, and a batch has no further arrivals.
 	change := unfinished - q.previous
-	constant, arriving := max(change, -change) <= 1, change > -q.served*7/8
+	q.constant = max(change, -change) <= 1
 	switch step := q.mark/8 + 1; {
 	case waited < Target:
 		q.rises, q.unbounded = 0, false
@@ -87,13 +95,11 @@ func (q *Queue) Observe(now time.Time, unfinished int, waited, call time.Duratio
 	case unfinished < q.mark-step:
 		q.rises, q.mark = max(q.rises-1, 0), unfinished
 	}
-	if q.behind++; q.served == 0 || change <= 0 {
+	if q.behind++; q.served == 0 || change <= 1 {
 		q.behind = 0
 	}
 	q.unbounded = q.unbounded || q.rises >= 3
-	starving := !q.unbounded && waited >= 4*period
-	q.backlog = waited >= period && arriving && !constant && !starving
-	if q.backlog && q.unbounded && q.behind >= 2 {
+	if q.unbounded && q.behind >= 2 && waited >= period {
 		q.filled = now
 	}
 	q.limit = 0

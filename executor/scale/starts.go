@@ -14,8 +14,8 @@ type Sample struct {
 	// Running and Queued count calls. Refused is [Queue.Refused].
 	Running, Queued int
 	Refused         float64
-	// Oldest is the age of the oldest queued call, and Waited the part of it with a ready instance.
-	Oldest, Waited time.Duration
+	// Oldest is the age of the oldest queued call, and Warm how long there has been a ready instance.
+	Oldest, Warm time.Duration
 	// Events is true if that call is an event, of which a node queues only a few.
 	Events bool
 	// Call and Start are how long each takes, or zero if that is unknown.
@@ -53,7 +53,7 @@ func (s Sample) lacking() int {
 	}
 	slots := float64(s.Queued)
 	if s.Call > 0 {
-		if max(s.drain(), s.Waited) < s.tolerable() {
+		if max(s.drain(), min(s.Oldest, s.Warm)) < s.tolerable() {
 			return 0
 		}
 		if !s.Events { // a slot serves several short calls in the time that a start takes
@@ -75,14 +75,20 @@ func (s Sample) tolerable() time.Duration {
 	return min(s.Start, Interval)
 }
 
-// Slots returns how many calls placement may expect an instance to take. A window that is about to
-// grow must not send calls to other nodes, where they would start instances.
-func (s Sample) Slots() int {
-	computing := 2*s.CPU.Demand() >= float64(s.Running)
-	if s.Waited >= MaxLag || s.Oldest >= period || computing && s.drain() >= MaxLag {
-		return s.perInstance()
+// Offer returns how many calls placement may expect an instance to take, and the demand that it
+// should ignore. An instance that is about to catch up must not send calls to other nodes, where they
+// would start more.
+func (s Sample) Offer() (slots int, ignored float64) {
+	demand := float64(s.CPU.Busy) * s.CPU.Each
+	computing := 2*demand >= float64(s.Running)
+	standing := s.Oldest >= period || s.Ready > 0 && s.Warm >= patience && s.Oldest >= Target
+	switch {
+	case standing, computing && s.drain() >= MaxLag:
+		return s.perInstance(), 0
+	case computing, s.Concurrency == 1:
+		return s.Concurrency, 0
 	}
-	return s.Concurrency
+	return s.Concurrency, demand
 }
 
 // drain returns how long the queue would last without more slots.

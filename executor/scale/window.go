@@ -22,6 +22,8 @@ type Instance struct {
 const (
 	// shortOfMemory is the Instance.Memory that leaves the rest for the running calls to finish.
 	shortOfMemory = 0.75
+	// patience lets an instance warm up and work off the calls that waited for its start.
+	patience = 2500 * time.Millisecond
 	// fullFor is how long an instance counts as full after it has reached a limit of its own.
 	fullFor = 10 * time.Second
 	// A window stays fixed for holdFactor times as long as a call lay unread, up to maxHold. Probing it
@@ -30,15 +32,15 @@ const (
 )
 
 // Window limits the calls in a shared instance, as TCP's congestion window limits packets. It starts
-// at one call and doubles while the instance keeps up, to the version's fixed concurrency.
+// at one call and multiplies while the instance keeps up, to the version's fixed concurrency.
 type Window struct {
-	ceiling, size         int
-	closed                bool
-	finished              float64   // calls in about the last Target
-	demand                float64   // its mean over that time
-	at                    time.Time // of the latest sample
-	keptUp                time.Time // of the latest one without lag, with a free slot, or after a pause
-	fullUntil, fixedUntil time.Time
+	ceiling, size int
+	closed        bool
+	finished      float64 // calls in about the last Target
+	demand        float64 // its mean over that time
+	// The latest sample, and the latest with a finished call and with a free slot.
+	at, lastFinish, lastFree time.Time
+	fullUntil, fixedUntil    time.Time
 }
 
 // NewWindow returns the window of a new instance that may run up to concurrency calls.
@@ -46,9 +48,9 @@ func NewWindow(concurrency int) Window {
 	return Window{ceiling: concurrency, size: 1}
 }
 
-// Follow spares a new instance the search for a limit that another of its version has found.
+// Follow spares a new instance the search for a size that another of its version has found.
 func (w *Window) Follow(other *Window) {
-	if other.at.Before(other.fixedUntil) {
+	if !other.Computing() {
 		w.size, w.fixedUntil = min(other.size, w.ceiling), other.fixedUntil
 	}
 }
@@ -63,7 +65,7 @@ func (w *Window) Limit() int {
 
 // Ramping reports whether the instance would take more calls, given time and CPU.
 func (w *Window) Ramping() bool {
-	return w.size < w.ceiling && !w.at.Before(w.fullUntil) && !w.at.Before(w.fixedUntil)
+	return 8*w.size < 7*w.ceiling && !w.at.Before(w.fullUntil) && !w.at.Before(w.fixedUntil)
 }
 
 // Computing reports whether the instance should get a call only if the others are busier. Otherwise
@@ -77,52 +79,72 @@ func (w *Window) Hold(now time.Time, size int) {
 
 // Observe adapts the window to a sample.
 func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
-	kept := math.Exp(-float64(now.Sub(w.at)) / float64(Target))
-	w.finished = kept*w.finished + float64(in.Finished)
-	w.demand = kept*w.demand + (1-kept)*float64(in.Runnable)
-	blocked, short := in.Lag >= MaxLag, in.Memory >= shortOfMemory
+	w.record(now, in)
 	if w.closed && in.Lag == 0 { // so late an answer says nothing about the calls that came since
 		in.Lag = 1
 	}
-	w.closed = blocked || short
+	// An instance that lags but finishes calls is only busy. If it neither finishes nor computes, it is blocked.
+	lags, silent := in.Lag >= MaxLag, min(in.Lag, now.Sub(w.lastFinish))
+	blocked := silent >= MaxLag && in.Runnable == 0 && !w.Computing()
+	short := in.Memory >= shortOfMemory
+	w.closed = silent >= MaxLag || in.Lag >= Target || short
 
-	if in.Lag == 0 || in.Running < w.size || now.Sub(w.at) > time.Second/2 {
-		w.keptUp = now
-	}
-	w.at = now
-	lags := blocked || now.Sub(w.keptUp) > time.Second
-	// If it lags because it computes, another instance helps only if that gets a CPU to itself.
-	waits, roomForOne := in.Runnable == 0, float64(cpu.Busy+1)*max(w.demand, float64(in.Runnable)) <= cpu.Share+0.5
-	if short || lags && roomForOne {
+	// If it computes, another instance needs a CPU to itself. The node needs one too, so the last
+	// is taken only after a while.
+	room := (cpu.Share+0.5)/max(w.demand, float64(in.Runnable), 1) - float64(cpu.Busy)
+	lasting := silent >= 2*Target || now.Sub(w.lastFree) >= patience
+	outgrown := lags && room >= 2 || lasting && room >= 1
+	if short || blocked || outgrown {
 		w.fullUntil = now.Add(fullFor)
 	}
-	switch {
-	case blocked && waits && in.Unread > 0: // all its workers are taken
-		if !now.Before(w.fixedUntil) {
+
+	switch fixed := now.Before(w.fixedUntil); {
+	case lags && in.Runnable == 0 && in.Unread > 0: // all its workers are taken
+		if !fixed {
 			w.size = in.Running - in.Unread
 		}
 		w.fixedUntil = now.Add(min(holdFactor*in.Lag, maxHold))
-	case !now.Before(w.fixedUntil):
+	case !fixed:
 		w.size = w.next(in, cpu)
 	}
 	w.size = max(min(w.size, w.ceiling), 1)
 }
 
+// record adds a sample to the window's history.
+func (w *Window) record(now time.Time, in Instance) {
+	elapsed := now.Sub(w.at)
+	kept := math.Exp(-float64(elapsed) / float64(Target))
+	w.finished = kept*w.finished + float64(in.Finished)
+	w.demand = kept*w.demand + min(1-kept, 0.25)*float64(in.Runnable)
+	if in.Finished > 0 {
+		w.lastFinish = now
+	}
+	if in.Running < w.Limit() || elapsed > time.Second {
+		w.lastFree = now
+	}
+	w.at = now
+}
+
 // next returns the size that follows a sample.
 func (w *Window) next(in Instance, cpu CPU) int {
 	used := in.Running
-	growth := 2.0
+	growth := 4.0
 	if w.Computing() {
 		growth = 1.25
+	} else if in.Runnable > 0 {
+		growth = 2
 	}
 	if in.Memory > 0 {
 		growth = min(growth, shortOfMemory/in.Memory)
 	}
 	size, grown := w.size, max(w.size, ceil(growth*float64(used)))
+	// Many calls on a few threads are cheap. The lag shows if they fall behind, and a JIT compiler's
+	// threads must not hold them back.
+	cheap := float64(used) >= 32*cpu.Share && float64(in.Runnable) <= 4*cpu.Share
 	switch {
-	case w.closed:
+	case w.closed || in.Lag >= MaxLag:
 		size = min(size, used*31/32)
-	case cpu.spare(in.Workers) < 0.25:
+	case cpu.spare(in.Workers) < 0.25 && !cheap:
 		size = min(size, max(used*31/32, int(math.Round(cpu.Share))))
 	case in.Lag == 0:
 		size = grown

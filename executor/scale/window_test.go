@@ -15,7 +15,7 @@ func TestWindowFollowsItsSamples(t *testing.T) {
 		limit   int
 		ramping bool
 	}{
-		{"keeps up", Instance{Running: 16}, 32, true},
+		{"keeps up", Instance{Running: 16}, 64, true},
 		{"is idle", Instance{}, 16, true},
 		{"always lags a little", Instance{Running: 16, Lag: MaxLag / 2, Runnable: 1}, 16, false},
 		{"is blocked", Instance{Running: 1, Lag: MaxLag}, 0, false},
@@ -27,7 +27,7 @@ func TestWindowFollowsItsSamples(t *testing.T) {
 	} {
 		w, now := NewWindow(100), time.Unix(0, 0)
 		w.size = 16
-		for range 200 {
+		for range 300 {
 			now = now.Add(Interval)
 			w.Observe(now, c.sample, CPU{Share: 4, Busy: 1, Each: float64(c.sample.Runnable)})
 		}

@@ -3498,7 +3498,7 @@ components:
           type: array
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins, web apps and Workers modules, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -4064,7 +4064,7 @@ components:
           type: array
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins, web apps and Workers modules, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -4378,7 +4378,7 @@ components:
           type: array
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins, web apps and Workers modules, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}

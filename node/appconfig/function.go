@@ -64,7 +64,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Help: "how long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start"},
 		{Name: "idempotent", Value: &c.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
 
-		{Name: "concurrency", Value: &c.Concurrency, Min: 1, Help: "number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins, web apps and Workers modules, otherwise 1"},
+		{Name: "concurrency", Value: &c.Concurrency, Min: 1, Help: "number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1"},
 		{Name: "min", Value: &c.Min, Help: "number of instances to keep warm across the cluster"},
 		{Name: "max", Value: &c.Max, Help: "maximum number of instances across the cluster (default limited by memory)"},
 		{Name: "maxQueued", Value: &c.MaxQueued, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},

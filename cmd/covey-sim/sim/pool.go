@@ -3,6 +3,7 @@ package sim
 import (
 	"math"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/covey-dev/covey/executor/scale"
@@ -52,13 +53,13 @@ func (s *Sim) pool(n *node, fn int32) *pool {
 
 // peek returns a function's load on a node.
 func (s *Sim) peek(n *node, fn int32) load {
-	p, busy := n.pools[fn], int(math.Round(n.demand))+s.cfg.Workload.Neighbours*s.cfg.CPUs
+	p, busy := n.pools[fn], n.demand+float64(s.cfg.Workload.Neighbours*s.cfg.CPUs)
 	if p == nil {
-		return load{Busy: busy}
+		return load{Busy: int(math.Round(busy))}
 	}
-	slots := s.sample(p).Slots()
+	slots, ignored := s.sample(p).Offer()
 	return load{
-		Busy: busy, InFlight: p.inFlight, Queued: p.queue.len(), Free: max(len(p.all)*slots-p.inFlight-p.queue.len(), 0),
+		Busy: int(math.Round(busy - ignored)), InFlight: p.inFlight, Queued: p.queue.len(), Free: max(len(p.all)*slots-p.inFlight-p.queue.len(), 0),
 		Instances: len(p.all), Starting: p.starting, Concurrency: slots, Full: p.queue.len() >= p.admission.Limit(),
 	}
 }
@@ -133,14 +134,23 @@ func (s *Sim) hasSlot(p *pool) bool {
 	return len(p.free) > 0 && (s.fixed() || !p.cpu.Saturated(p.inFlight, time.Duration(p.meanRun)))
 }
 
+// next removes the oldest queued call that the policy does not pass over, or else the oldest.
+func (p *pool) next(now int64) *call {
+	q := &p.queue
+	oldest := time.Duration(now - q.oldest().queued)
+	i := sort.Search(q.len(), func(i int) bool { return !p.admission.PassOver(time.Duration(now-q.list[q.head+i].queued), oldest) })
+	if i == 0 || i == q.len() {
+		return q.pop()
+	}
+	c := q.list[q.head+i]
+	q.list = slices.Delete(q.list, q.head+i, q.head+i+1)
+	return c
+}
+
 // serveQueue gives free slots to queued calls.
 func (s *Sim) serveQueue(p *pool, cold int64) {
-	pop := p.queue.pop
-	if p.admission.Backlog() {
-		pop = p.queue.popNewest
-	}
 	for p.queue.len() > 0 && s.hasSlot(p) {
-		c := pop()
+		c := p.next(s.now)
 		c.coldCost = cold
 		s.run(p, p.choose(), c, cold > 0)
 	}

@@ -24,8 +24,8 @@ func (s *Sim) sample(p *pool) scale.Sample {
 	if in.Queued > 0 {
 		in.Oldest = time.Duration(s.now - p.queue.oldest().queued)
 	}
-	if in.Queued > 0 && in.Ready > 0 {
-		in.Waited = time.Duration(s.now - max(p.queue.oldest().queued, p.firstReady))
+	if in.Ready > 0 {
+		in.Warm = time.Duration(s.now - p.firstReady)
 	}
 	return in
 }
@@ -73,7 +73,7 @@ func (s *Sim) control(p *pool) {
 		s.observe(s.active[i])
 	}
 	p.admission.Observe(clock(s.now), p.queue.len()+p.inFlight, s.sample(p).Oldest, time.Duration(p.meanRun))
-	for p.queue.len() > p.admission.Limit() || s.sample(p).Waited > queueWait {
+	for in := s.sample(p); in.Queued > p.admission.Limit() || min(in.Oldest, in.Warm) > queueWait; in = s.sample(p) {
 		c := p.queue.pop()
 		c.load = s.peek(p.node, p.fn)
 		s.back(c, eventRefused)

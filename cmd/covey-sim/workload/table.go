@@ -32,7 +32,7 @@ func (k Kind) String() string {
 }
 
 // Concurrency returns the setting that the kind has by default, or from its template.
-func (k Kind) Concurrency() int { return [...]int{1000, 1, 64, 1000, 1000}[k] }
+func (k Kind) Concurrency() int { return [...]int{1000, 1, 64, 1000, 4000}[k] }
 
 // Load is the shape of a row's traffic.
 type Load int

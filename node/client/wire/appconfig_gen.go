@@ -51,7 +51,7 @@ type FunctionSpec struct {
 	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
 	// Allow a call to be retried when its outcome is unknown.
 	Idempotent bool `json:"idempotent,omitempty"`
-	// Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins, web apps and Workers modules, otherwise 1.
+	// Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
 	Concurrency uint32 `json:"concurrency,omitempty"`
 	// Number of instances to keep warm across the cluster.
 	Min uint32 `json:"min,omitempty"`

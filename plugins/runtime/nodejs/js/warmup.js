@@ -18,6 +18,8 @@ const common = [
 ];
 
 const calls = 20;
+// While a function scales out, its processes are taken within this many milliseconds, and need the CPU more than a warm-up.
+const delay = 400;
 
 // warmUp stops as soon as wanted() is true, because a caller is then waiting for the process.
 async function warmUp(wanted) {
@@ -26,6 +28,7 @@ async function warmUp(wanted) {
 		() => format('info', formatWithOptions({}, 'dummy %s', 1), { n: 1 }, 'dummy'),
 		...['script.handler', 'module.handler'].map((handler) => () => exercise(handler)),
 	];
+	await new Promise((resolve) => setTimeout(resolve, delay).unref());
 	for (const step of steps) {
 		await new Promise(setImmediate); // The loop reads the socket first.
 		if (wanted()) {
