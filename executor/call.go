@@ -185,6 +185,9 @@ func (s *slot) markLongLived() {
 	defer p.mu.Unlock()
 	s.longLived = true
 	s.in.longLived++
+	if asked := s.in.stopping; asked.when == killAfterCalls { // it would wait for this call
+		s.in.stopLocked(stop{asked.when, asked.reason, s.in.spec.Timeout})
+	}
 }
 
 // fill copies the call into the slot and sets the executor's fields. The data plane

@@ -182,11 +182,8 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 // queueLimitLocked returns how many calls may wait. Calls that an instance will take once it has
 // started or ramped up do not count against Spec.Queue.
 func (p *pool) queueLimitLocked(spec *Spec) int {
-	slots, coming := p.concurrency(), p.starting
-	if coming > 0 { // the others up to Max wait their turn for a CPU
-		coming = max(coming, spec.Max-p.ready)
-	}
-	return spec.Queue + coming*slots + max(p.ready*slots-p.inFlight, 0)
+	slots := p.concurrency()
+	return spec.Queue + p.starting*slots + max(p.ready*slots-p.inFlight, 0)
 }
 
 // await waits for the grant of a queued call.
@@ -238,7 +235,7 @@ func (p *pool) leave(w *waiter) grant {
 	return grant{}
 }
 
-// release gives a slot to the oldest queued call or to the free list. took is the
+// release gives a slot to the next queued call or to the free list. took is the
 // duration of a completed call, for the pool's statistics, or 0 if the call did not
 // complete.
 func (p *pool) release(s *slot, now time.Time, took time.Duration) {
@@ -291,7 +288,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	entered.leave()
 }
 
-// serveLocked gives free slots to queued calls. It skips none, or small calls could
+// serveLocked gives free slots to queued calls. It skips none for its size, or small calls could
 // starve a large one that needs an instance to itself.
 func (p *pool) serveLocked() {
 	for p.queue.n > 0 {

@@ -45,6 +45,7 @@ func (p *pool) scale() {
 
 func (p *pool) scaleLocked(now time.Time) {
 	spec, s := p.spec.Load(), p.sampleLocked(now)
+	s.Full = s.Queued > p.queueLimitLocked(spec)
 	if !p.retired {
 		s.Min = p.minInstancesLocked(now)
 	}

@@ -163,3 +163,37 @@ func TestEndlessRequestDoesNotKeepADeletedWebApp(t *testing.T) {
 		}
 	})
 }
+
+func TestWithoutAQueueCallsThatWaitStillGetInstances(t *testing.T) {
+	onFakes(t, onFourCPUs(time.Second, false), func(t *testing.T, r *rig) {
+		var wg sync.WaitGroup
+		for range 1000 {
+			wg.Go(func() { r.crowd(t, testSpec(func(s *Spec) { s.Queue, s.Concurrency = 0, 64 }), 1, nil) })
+			time.Sleep(5 * time.Millisecond)
+		}
+		wg.Wait()
+	})
+}
+
+func TestShortCallPassesLongOnesThatHoldEveryCPU(t *testing.T) {
+	for _, concurrency := range []int{1, 1000} {
+		t.Run(fmt.Sprint("concurrency ", concurrency), func(t *testing.T) {
+			onFakes(t, onFourCPUs(20*time.Second, true), func(t *testing.T, r *rig) {
+				spec, long := testSpec(func(s *Spec) { s.Concurrency = concurrency }), r.l.handler
+				r.l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+					if call.RequestID == "short" {
+						return echo(ctx, f, call)
+					}
+					return long(ctx, f, call)
+				}
+				var wg sync.WaitGroup
+				wg.Go(func() { r.crowd(t, spec, 4, nil) })
+				time.Sleep(time.Second)
+				if err := r.call(t.Context(), spec, "short"); err != nil {
+					t.Error(err)
+				}
+				wg.Wait()
+			})
+		})
+	}
+}

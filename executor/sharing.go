@@ -45,7 +45,9 @@ func (p *pool) concurrency() int {
 func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int64) {
 	s := in.sharing
 	seen.Running, seen.Finished, s.finished = in.busy, s.finished, 0
-	if in.busy == in.longLived || memory < s.idleMemory {
+	// WebSockets keep an instance from ever being idle, but their own memory must count before it runs out.
+	idle := in.busy == 0 || in.busy == in.longLived && memory < in.spec.Memory/2
+	if idle || memory < s.idleMemory {
 		s.idleMemory = memory
 	}
 	seen.Memory = float64(memory-s.idleMemory) / float64(max(in.spec.Memory-s.idleMemory, 1))

@@ -49,7 +49,8 @@ type startup struct {
 // mayStartLocked reports whether the hard limits allow another instance.
 func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
 	count := p.ready + p.starting
-	backingOff := count+p.queue.memoryWaiters > 0 && now.Before(p.denied.until)
+	failFast := count == 0 && p.queue.n > 0 && p.queue.memoryWaiters == 0 // the calls can try another node
+	backingOff := !failFast && now.Before(p.denied.until)
 	probing := p.starting > 0 && p.denied.recent(now)
 	if backingOff || probing || p.failing.active(now) {
 		return false

@@ -141,14 +141,15 @@ func (c *Client) Ready(ctx context.Context) error {
 	return err
 }
 
-// Unread returns how many calls wait for the instance's web server or for a worker, and how long the
-// oldest has waited. A ping would overtake them. Unread does not block, and is safe for concurrent use.
+// Unread returns how many calls the instance's web server has yet to read, and how long the oldest
+// has waited. An instance that is behind with starting workers has none, but a minimal wait. Unread does
+// not block, and is safe for concurrent use.
 func (c *Client) Unread() (calls int, longest time.Duration) {
 	if web, ok := c.protocol.(*webConn); ok {
 		return web.unread.count(c.runner.process)
 	}
-	if workers := c.runner.frames.workers.Load(); workers != nil {
-		return workers.backlog()
+	if workers := c.runner.frames.workers.Load(); workers != nil && workers.behind() {
+		return 0, time.Nanosecond
 	}
 	return 0, 0
 }

@@ -42,7 +42,7 @@ type workerPool struct {
 	all      map[uint64]*Worker // guarded by mu; by number
 	last     uint64             // guarded by mu; the latest number
 	idle     []*Worker          // guarded by mu; most recently used last
-	waiting  []workerClaim      // guarded by mu; oldest first
+	waiting  []chan workerGrant // guarded by mu; oldest first
 	starting int                // guarded by mu
 	ready    int                // guarded by mu
 	trimming *time.Timer        // guarded by mu; nil unless it is running
@@ -55,12 +55,6 @@ type Worker struct {
 	idleSince time.Time     // guarded by workerPool.mu
 	exited    chan struct{} // closed by EXIT, after exit is set
 	exit      frame.WorkerExit
-}
-
-// workerClaim is a call that waits for a worker.
-type workerClaim struct {
-	granted chan workerGrant
-	since   time.Time
 }
 
 type workerGrant struct {
@@ -215,7 +209,7 @@ func (p *workerPool) get(ctx context.Context, deadline time.Time) (*Worker, erro
 		return w, nil
 	}
 	granted := make(chan workerGrant, 1)
-	p.waiting = append(p.waiting, workerClaim{granted, time.Now()})
+	p.waiting = append(p.waiting, granted)
 	p.growLocked()
 	p.mu.Unlock()
 	if !deadline.IsZero() {
@@ -233,7 +227,7 @@ func (p *workerPool) get(ctx context.Context, deadline time.Time) (*Worker, erro
 		err = fmt.Errorf("wait for a worker: %w: %w", context.Cause(ctx), ErrNotStarted)
 	}
 	p.mu.Lock()
-	p.waiting = slices.DeleteFunc(p.waiting, func(c workerClaim) bool { return c.granted == granted })
+	p.waiting = slices.DeleteFunc(p.waiting, func(c chan workerGrant) bool { return c == granted })
 	p.mu.Unlock()
 	if len(granted) > 0 {
 		if g := <-granted; g.worker != nil {
@@ -243,14 +237,11 @@ func (p *workerPool) get(ctx context.Context, deadline time.Time) (*Worker, erro
 	return nil, err
 }
 
-// backlog implements Client.Unread.
-func (p *workerPool) backlog() (calls int, longest time.Duration) {
+// behind reports whether more calls wait for a worker than the starting ones will take.
+func (p *workerPool) behind() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.waiting) == 0 {
-		return 0, 0
-	}
-	return len(p.waiting), time.Since(p.waiting[0].since)
+	return len(p.waiting) > p.starting
 }
 
 // put gives a worker to the oldest waiting call, or keeps it for the next.
@@ -260,7 +251,7 @@ func (p *workerPool) put(w *Worker) {
 	switch {
 	case isClosed(w.conn.Done()):
 	case len(p.waiting) > 0:
-		p.waiting[0].granted <- workerGrant{worker: w}
+		p.waiting[0] <- workerGrant{worker: w}
 		p.waiting = p.waiting[1:]
 	default:
 		w.idleSince = time.Now()
@@ -303,8 +294,8 @@ func (p *workerPool) growLocked() {
 }
 
 func (p *workerPool) refuseLocked(err error) {
-	for _, c := range p.waiting {
-		c.granted <- workerGrant{err: err}
+	for _, granted := range p.waiting {
+		granted <- workerGrant{err: err}
 	}
 	p.waiting = nil
 }

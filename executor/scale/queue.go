@@ -42,7 +42,7 @@ func (q *Queue) Admit(now time.Time, length int) bool {
 	if length == 0 && q.limit == 0 {
 		*q = Queue{since: now}
 	}
-	if length+1 >= q.Limit() {
+	if length > 0 && length+1 >= q.Limit() {
 		q.filled = now
 	}
 	if length >= q.Limit() {

@@ -18,6 +18,8 @@ type Sample struct {
 	Oldest, Warm time.Duration
 	// Events is true if that call is an event, of which a node queues only a few.
 	Events bool
+	// Full is true if the newest call exceeds the queue's configured length.
+	Full bool
 	// Call and Start are how long each takes, or zero if that is unknown.
 	Call, Start time.Duration
 	CPU         CPU
@@ -30,8 +32,15 @@ const firstRound = 16
 // Starts returns how many more instances should start now. The caller applies the hard limits:
 // the version's maximum, the node's memory, and the backoff after failed starts.
 func Starts(s Sample) int {
+	round := max(s.Ready, int(firstRound*s.CPU.Share))
+	if s.Full && s.Starting < round && !s.CPU.Saturated(s.Running, s.Call) {
+		return 1 // a cold start is better than a refusal
+	}
 	spare := s.CPU.spare(0)
-	wanted := min(s.lacking(), max(s.Ready, int(firstRound*s.CPU.Share)))
+	if min(s.Oldest, s.Warm) >= max(period, 8*s.drain()) { // one more lets short calls pass long ones that hold every CPU
+		spare += 0.5
+	}
+	wanted := min(s.lacking(), round)
 	if s.Ready > 0 && float64(wanted)*s.CPU.Each > spare { // each will want as much CPU as the others
 		wanted = ceil(spare / s.CPU.Each)
 	}

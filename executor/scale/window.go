@@ -145,7 +145,11 @@ func (w *Window) next(in Instance, cpu CPU) int {
 	case w.closed || in.Lag >= MaxLag:
 		size = min(size, used*31/32)
 	case cpu.spare(in.Workers) < 0.25 && !cheap:
-		size = min(size, max(used*31/32, int(math.Round(cpu.Share))))
+		if in.Lag == 0 {
+			size = grown
+		}
+		// One more than the CPUs lets short calls pass long ones that hold them all.
+		size = min(size, max(used*31/32, int(cpu.Share)+1))
 	case in.Lag == 0:
 		size = grown
 	}

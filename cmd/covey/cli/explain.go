@@ -219,7 +219,6 @@ func unexplained(at *wire.AttemptRecord) time.Duration {
 func reasonText(reason string) string {
 	text := map[string]string{
 		"warm":     "the receiving node had a free warm instance",
-		"idle":     "the node had reported an idle instance",
 		"choice":   "the better of two candidates, based on their reported load",
 		"widened":  "the usual candidates were too busy, so the scheduler considered more nodes",
 		"kept":     "the receiving node had capacity",
