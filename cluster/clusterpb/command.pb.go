@@ -9,12 +9,11 @@
 package clusterpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -3255,74 +3254,71 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_command_proto_rawDescData
 }
 
-var (
-	file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-	file_cluster_clusterpb_command_proto_msgTypes  = make([]protoimpl.MessageInfo, 39)
-	file_cluster_clusterpb_command_proto_goTypes   = []any{
-		RefusalCode(0),            // 0: covey.cluster.v1.RefusalCode
-		(*Command)(nil),           // 1: covey.cluster.v1.Command
-		(*BootstrapCluster)(nil),  // 2: covey.cluster.v1.BootstrapCluster
-		(*PutMember)(nil),         // 3: covey.cluster.v1.PutMember
-		(*RemoveMember)(nil),      // 4: covey.cluster.v1.RemoveMember
-		(*PauseConnection)(nil),   // 5: covey.cluster.v1.PauseConnection
-		(*SetVoters)(nil),         // 6: covey.cluster.v1.SetVoters
-		(*UpdateMember)(nil),      // 7: covey.cluster.v1.UpdateMember
-		(*SetEventsVoter)(nil),    // 8: covey.cluster.v1.SetEventsVoter
-		(*SetRole)(nil),           // 9: covey.cluster.v1.SetRole
-		(*SetDraining)(nil),       // 10: covey.cluster.v1.SetDraining
-		(*Deploy)(nil),            // 11: covey.cluster.v1.Deploy
-		(*CommitRelease)(nil),     // 12: covey.cluster.v1.CommitRelease
-		(*DeleteFunction)(nil),    // 13: covey.cluster.v1.DeleteFunction
-		(*DeleteVersion)(nil),     // 14: covey.cluster.v1.DeleteVersion
-		(*PutAlias)(nil),          // 15: covey.cluster.v1.PutAlias
-		(*DeleteAlias)(nil),       // 16: covey.cluster.v1.DeleteAlias
-		(*PutAssignments)(nil),    // 17: covey.cluster.v1.PutAssignments
-		(*PutReservations)(nil),   // 18: covey.cluster.v1.PutReservations
-		(*ReservationChange)(nil), // 19: covey.cluster.v1.ReservationChange
-		(*ShareChange)(nil),       // 20: covey.cluster.v1.ShareChange
-		(*PutToken)(nil),          // 21: covey.cluster.v1.PutToken
-		(*RevokeToken)(nil),       // 22: covey.cluster.v1.RevokeToken
-		(*TouchTokens)(nil),       // 23: covey.cluster.v1.TouchTokens
-		(*TokenUse)(nil),          // 24: covey.cluster.v1.TokenUse
-		(*UseJoinToken)(nil),      // 25: covey.cluster.v1.UseJoinToken
-		(*PutLimits)(nil),         // 26: covey.cluster.v1.PutLimits
-		(*PutBudgetStatus)(nil),   // 27: covey.cluster.v1.PutBudgetStatus
-		(*RecordUsage)(nil),       // 28: covey.cluster.v1.RecordUsage
-		(*Put)(nil),               // 29: covey.cluster.v1.Put
-		(*Delete)(nil),            // 30: covey.cluster.v1.Delete
-		(*UseSealingKey)(nil),     // 31: covey.cluster.v1.UseSealingKey
-		(*Reseal)(nil),            // 32: covey.cluster.v1.Reseal
-		(*RetireSealingKeys)(nil), // 33: covey.cluster.v1.RetireSealingKeys
-		(*BootstrapEvents)(nil),   // 34: covey.cluster.v1.BootstrapEvents
-		(*RaiseFeatureLevel)(nil), // 35: covey.cluster.v1.RaiseFeatureLevel
-		(*Refusal)(nil),           // 36: covey.cluster.v1.Refusal
-		(*Result)(nil),            // 37: covey.cluster.v1.Result
-		(*RecordCollection)(nil),  // 38: covey.cluster.v1.RecordCollection
-		nil,                       // 39: covey.cluster.v1.UpdateMember.SetLabelsEntry
-		(*Actor)(nil),             // 40: covey.cluster.v1.Actor
-		(*RecordAudit)(nil),       // 41: covey.cluster.v1.RecordAudit
-		(*NetworkRules)(nil),      // 42: covey.cluster.v1.NetworkRules
-		(*AwsSdk)(nil),            // 43: covey.cluster.v1.AwsSdk
-		(*BlobStore)(nil),         // 44: covey.cluster.v1.BlobStore
-		(*Advisories)(nil),        // 45: covey.cluster.v1.Advisories
-		(*Authority)(nil),         // 46: covey.cluster.v1.Authority
-		(*GossipKey)(nil),         // 47: covey.cluster.v1.GossipKey
-		(*Member)(nil),            // 48: covey.cluster.v1.Member
-		Role(0),                   // 49: covey.cluster.v1.Role
-		(*VersionConfig)(nil),     // 50: covey.cluster.v1.VersionConfig
-		(*Release)(nil),           // 51: covey.cluster.v1.Release
-		(*LiveVersion)(nil),       // 52: covey.cluster.v1.LiveVersion
-		(*VersionRef)(nil),        // 53: covey.cluster.v1.VersionRef
-		(*Alias)(nil),             // 54: covey.cluster.v1.Alias
-		(*Assignment)(nil),        // 55: covey.cluster.v1.Assignment
-		(*Token)(nil),             // 56: covey.cluster.v1.Token
-		(*Limits)(nil),            // 57: covey.cluster.v1.Limits
-		(*BudgetStatus)(nil),      // 58: covey.cluster.v1.BudgetStatus
-		(*Usage)(nil),             // 59: covey.cluster.v1.Usage
-		(*Resource)(nil),          // 60: covey.cluster.v1.Resource
-	}
-)
-
+var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_cluster_clusterpb_command_proto_goTypes = []any{
+	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
+	(*Command)(nil),           // 1: covey.cluster.v1.Command
+	(*BootstrapCluster)(nil),  // 2: covey.cluster.v1.BootstrapCluster
+	(*PutMember)(nil),         // 3: covey.cluster.v1.PutMember
+	(*RemoveMember)(nil),      // 4: covey.cluster.v1.RemoveMember
+	(*PauseConnection)(nil),   // 5: covey.cluster.v1.PauseConnection
+	(*SetVoters)(nil),         // 6: covey.cluster.v1.SetVoters
+	(*UpdateMember)(nil),      // 7: covey.cluster.v1.UpdateMember
+	(*SetEventsVoter)(nil),    // 8: covey.cluster.v1.SetEventsVoter
+	(*SetRole)(nil),           // 9: covey.cluster.v1.SetRole
+	(*SetDraining)(nil),       // 10: covey.cluster.v1.SetDraining
+	(*Deploy)(nil),            // 11: covey.cluster.v1.Deploy
+	(*CommitRelease)(nil),     // 12: covey.cluster.v1.CommitRelease
+	(*DeleteFunction)(nil),    // 13: covey.cluster.v1.DeleteFunction
+	(*DeleteVersion)(nil),     // 14: covey.cluster.v1.DeleteVersion
+	(*PutAlias)(nil),          // 15: covey.cluster.v1.PutAlias
+	(*DeleteAlias)(nil),       // 16: covey.cluster.v1.DeleteAlias
+	(*PutAssignments)(nil),    // 17: covey.cluster.v1.PutAssignments
+	(*PutReservations)(nil),   // 18: covey.cluster.v1.PutReservations
+	(*ReservationChange)(nil), // 19: covey.cluster.v1.ReservationChange
+	(*ShareChange)(nil),       // 20: covey.cluster.v1.ShareChange
+	(*PutToken)(nil),          // 21: covey.cluster.v1.PutToken
+	(*RevokeToken)(nil),       // 22: covey.cluster.v1.RevokeToken
+	(*TouchTokens)(nil),       // 23: covey.cluster.v1.TouchTokens
+	(*TokenUse)(nil),          // 24: covey.cluster.v1.TokenUse
+	(*UseJoinToken)(nil),      // 25: covey.cluster.v1.UseJoinToken
+	(*PutLimits)(nil),         // 26: covey.cluster.v1.PutLimits
+	(*PutBudgetStatus)(nil),   // 27: covey.cluster.v1.PutBudgetStatus
+	(*RecordUsage)(nil),       // 28: covey.cluster.v1.RecordUsage
+	(*Put)(nil),               // 29: covey.cluster.v1.Put
+	(*Delete)(nil),            // 30: covey.cluster.v1.Delete
+	(*UseSealingKey)(nil),     // 31: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 32: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 33: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 34: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 35: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 36: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 37: covey.cluster.v1.Result
+	(*RecordCollection)(nil),  // 38: covey.cluster.v1.RecordCollection
+	nil,                       // 39: covey.cluster.v1.UpdateMember.SetLabelsEntry
+	(*Actor)(nil),             // 40: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 41: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 42: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 43: covey.cluster.v1.AwsSdk
+	(*BlobStore)(nil),         // 44: covey.cluster.v1.BlobStore
+	(*Advisories)(nil),        // 45: covey.cluster.v1.Advisories
+	(*Authority)(nil),         // 46: covey.cluster.v1.Authority
+	(*GossipKey)(nil),         // 47: covey.cluster.v1.GossipKey
+	(*Member)(nil),            // 48: covey.cluster.v1.Member
+	(Role)(0),                 // 49: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 50: covey.cluster.v1.VersionConfig
+	(*Release)(nil),           // 51: covey.cluster.v1.Release
+	(*LiveVersion)(nil),       // 52: covey.cluster.v1.LiveVersion
+	(*VersionRef)(nil),        // 53: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 54: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 55: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 56: covey.cluster.v1.Token
+	(*Limits)(nil),            // 57: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 58: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 59: covey.cluster.v1.Usage
+	(*Resource)(nil),          // 60: covey.cluster.v1.Resource
+}
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	40, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
 	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster

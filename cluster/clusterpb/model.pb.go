@@ -10,12 +10,11 @@
 package clusterpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -3288,51 +3287,48 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_model_proto_rawDescData
 }
 
-var (
-	file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-	file_cluster_clusterpb_model_proto_msgTypes  = make([]protoimpl.MessageInfo, 33)
-	file_cluster_clusterpb_model_proto_goTypes   = []any{
-		Role(0),                // 0: covey.cluster.v1.Role
-		NetworkMode(0),         // 1: covey.cluster.v1.NetworkMode
-		TokenKind(0),           // 2: covey.cluster.v1.TokenKind
-		Scope(0),               // 3: covey.cluster.v1.Scope
-		(*Member)(nil),         // 4: covey.cluster.v1.Member
-		(*NetworkRules)(nil),   // 5: covey.cluster.v1.NetworkRules
-		(*Artifact)(nil),       // 6: covey.cluster.v1.Artifact
-		(*Image)(nil),          // 7: covey.cluster.v1.Image
-		(*Layer)(nil),          // 8: covey.cluster.v1.Layer
-		(*VersionConfig)(nil),  // 9: covey.cluster.v1.VersionConfig
-		(*Permissions)(nil),    // 10: covey.cluster.v1.Permissions
-		(*Grant)(nil),          // 11: covey.cluster.v1.Grant
-		(*Provision)(nil),      // 12: covey.cluster.v1.Provision
-		(*Rate)(nil),           // 13: covey.cluster.v1.Rate
-		(*Version)(nil),        // 14: covey.cluster.v1.Version
-		(*Alias)(nil),          // 15: covey.cluster.v1.Alias
-		(*Function)(nil),       // 16: covey.cluster.v1.Function
-		(*Limits)(nil),         // 17: covey.cluster.v1.Limits
-		(*BudgetStatus)(nil),   // 18: covey.cluster.v1.BudgetStatus
-		(*App)(nil),            // 19: covey.cluster.v1.App
-		(*VersionRef)(nil),     // 20: covey.cluster.v1.VersionRef
-		(*NodeShare)(nil),      // 21: covey.cluster.v1.NodeShare
-		(*Assignment)(nil),     // 22: covey.cluster.v1.Assignment
-		(*Token)(nil),          // 23: covey.cluster.v1.Token
-		(*Usage)(nil),          // 24: covey.cluster.v1.Usage
-		(*Reservation)(nil),    // 25: covey.cluster.v1.Reservation
-		(*ReservedShare)(nil),  // 26: covey.cluster.v1.ReservedShare
-		(*BlobStore)(nil),      // 27: covey.cluster.v1.BlobStore
-		(*AwsSdk)(nil),         // 28: covey.cluster.v1.AwsSdk
-		(*Secret)(nil),         // 29: covey.cluster.v1.Secret
-		(*SealingKey)(nil),     // 30: covey.cluster.v1.SealingKey
-		(*Authority)(nil),      // 31: covey.cluster.v1.Authority
-		(*GossipKey)(nil),      // 32: covey.cluster.v1.GossipKey
-		nil,                    // 33: covey.cluster.v1.Member.VersionsEntry
-		nil,                    // 34: covey.cluster.v1.Member.LabelsEntry
-		nil,                    // 35: covey.cluster.v1.VersionConfig.LabelsEntry
-		nil,                    // 36: covey.cluster.v1.VersionConfig.NodeSelectorEntry
-		(*AdvisoryPolicy)(nil), // 37: covey.cluster.v1.AdvisoryPolicy
-	}
-)
-
+var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_cluster_clusterpb_model_proto_goTypes = []any{
+	(Role)(0),              // 0: covey.cluster.v1.Role
+	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
+	(TokenKind)(0),         // 2: covey.cluster.v1.TokenKind
+	(Scope)(0),             // 3: covey.cluster.v1.Scope
+	(*Member)(nil),         // 4: covey.cluster.v1.Member
+	(*NetworkRules)(nil),   // 5: covey.cluster.v1.NetworkRules
+	(*Artifact)(nil),       // 6: covey.cluster.v1.Artifact
+	(*Image)(nil),          // 7: covey.cluster.v1.Image
+	(*Layer)(nil),          // 8: covey.cluster.v1.Layer
+	(*VersionConfig)(nil),  // 9: covey.cluster.v1.VersionConfig
+	(*Permissions)(nil),    // 10: covey.cluster.v1.Permissions
+	(*Grant)(nil),          // 11: covey.cluster.v1.Grant
+	(*Provision)(nil),      // 12: covey.cluster.v1.Provision
+	(*Rate)(nil),           // 13: covey.cluster.v1.Rate
+	(*Version)(nil),        // 14: covey.cluster.v1.Version
+	(*Alias)(nil),          // 15: covey.cluster.v1.Alias
+	(*Function)(nil),       // 16: covey.cluster.v1.Function
+	(*Limits)(nil),         // 17: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),   // 18: covey.cluster.v1.BudgetStatus
+	(*App)(nil),            // 19: covey.cluster.v1.App
+	(*VersionRef)(nil),     // 20: covey.cluster.v1.VersionRef
+	(*NodeShare)(nil),      // 21: covey.cluster.v1.NodeShare
+	(*Assignment)(nil),     // 22: covey.cluster.v1.Assignment
+	(*Token)(nil),          // 23: covey.cluster.v1.Token
+	(*Usage)(nil),          // 24: covey.cluster.v1.Usage
+	(*Reservation)(nil),    // 25: covey.cluster.v1.Reservation
+	(*ReservedShare)(nil),  // 26: covey.cluster.v1.ReservedShare
+	(*BlobStore)(nil),      // 27: covey.cluster.v1.BlobStore
+	(*AwsSdk)(nil),         // 28: covey.cluster.v1.AwsSdk
+	(*Secret)(nil),         // 29: covey.cluster.v1.Secret
+	(*SealingKey)(nil),     // 30: covey.cluster.v1.SealingKey
+	(*Authority)(nil),      // 31: covey.cluster.v1.Authority
+	(*GossipKey)(nil),      // 32: covey.cluster.v1.GossipKey
+	nil,                    // 33: covey.cluster.v1.Member.VersionsEntry
+	nil,                    // 34: covey.cluster.v1.Member.LabelsEntry
+	nil,                    // 35: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                    // 36: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AdvisoryPolicy)(nil), // 37: covey.cluster.v1.AdvisoryPolicy
+}
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	33, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
