@@ -79,6 +79,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	var callers sync.Map // plugins.HostHandler by version
 	e := newReal(t, newSandbox(t), func(cfg *Config) {
 		cfg.Node, cfg.Runtimes = "node-7", []runtimes.Runtime{h.Runtime}
+		cfg.CPUs = 64 // calls that meet poll for each other, which on a busy machine looks like overload
 		cfg.Code = func(context.Context, string) (*os.File, error) { return os.Open(path) }
 		cfg.Host = func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error) {
 			serve, ok := callers.Load(caller.Version)
@@ -91,6 +92,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	spec := func(version uint64, o plugintest.Options) *Spec {
 		return realSpec("conformance", func(s *Spec) {
 			s.Runtime, s.Handler, s.Version, s.Concurrency, s.IdleTTL = h.Name, h.handler, version, max(o.Concurrency, 1), time.Minute
+			s.Max = min(o.Concurrency, 1)    // calls must meet in one instance, however slowly it takes them
 			s.StartTimeout = testenv.Timeout // many interpreters start at once
 			s.Env = maps.Clone(o.Env)
 			if s.Env == nil {
@@ -159,6 +161,7 @@ func startTarget(t *testing.T, box *sandbox.Sandbox, o plugintest.Options) *targ
 	})
 	return &target{e: e, spec: realSpec("conformance", func(s *Spec) {
 		s.Env, s.Concurrency, s.IdleTTL = o.Env, max(o.Concurrency, 1), time.Minute
+		s.Max = min(o.Concurrency, 1)
 	}).sized(o.Memory)}
 }
 

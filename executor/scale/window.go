@@ -65,7 +65,7 @@ func (w *Window) Limit() int {
 
 // Ramping reports whether the instance would take more calls, given time and CPU.
 func (w *Window) Ramping() bool {
-	return 8*w.size < 7*w.ceiling && !w.at.Before(w.fullUntil) && !w.at.Before(w.fixedUntil)
+	return w.size < w.ceiling && !w.at.Before(w.fullUntil) && !w.at.Before(w.fixedUntil)
 }
 
 // Computing reports whether the instance should get a call only if the others are busier. Otherwise
@@ -94,7 +94,7 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 	room := (cpu.Share+0.5)/max(w.demand, float64(in.Runnable), 1) - float64(cpu.Busy)
 	lasting := silent >= 2*Target || now.Sub(w.lastFree) >= patience
 	outgrown := lags && room >= 2 || lasting && room >= 1
-	if short || blocked || outgrown {
+	if short || blocked || outgrown || in.Running >= w.ceiling {
 		w.fullUntil = now.Add(fullFor)
 	}
 

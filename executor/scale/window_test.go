@@ -16,6 +16,7 @@ func TestWindowFollowsItsSamples(t *testing.T) {
 		ramping bool
 	}{
 		{"keeps up", Instance{Running: 16}, 64, true},
+		{"is close to its ceiling", Instance{Running: 24}, 96, true},
 		{"is idle", Instance{}, 16, true},
 		{"always lags a little", Instance{Running: 16, Lag: MaxLag / 2, Runnable: 1}, 16, false},
 		{"is blocked", Instance{Running: 1, Lag: MaxLag}, 0, false},
