@@ -49,7 +49,7 @@ func (p *pool) longestWaitLocked(now time.Time) time.Duration {
 // shedLocked refuses the oldest calls under overload, and those that have waited too long.
 func (p *pool) shedLocked(now time.Time) {
 	spec, q := p.spec.Load(), &p.queue
-	q.policy.Observe(now, q.n+p.inFlight, p.sampleLocked(now).Oldest, p.meanRun)
+	q.policy.Observe(now, p.sampleLocked(now))
 	q.passOver(now)
 	for q.n > q.policy.Limit() {
 		p.m.drops.Inc()

@@ -27,7 +27,7 @@ func (p *pool) sampleLocked(now time.Time) scale.Sample {
 	q := &p.queue
 	s := scale.Sample{
 		Ready: p.ready, Starting: p.starting, Concurrency: p.concurrency(),
-		Running: p.inFlight, Queued: q.n, Refused: q.policy.Refused(),
+		Running: p.inFlight, Queued: q.n, Arrivals: q.policy.Arrivals(),
 		Warm: now.Sub(q.firstReady), Call: p.meanRun, Start: p.meanCold, CPU: p.cpu,
 	}
 	if q.n > 0 {

@@ -197,3 +197,15 @@ func TestShortCallPassesLongOnesThatHoldEveryCPU(t *testing.T) {
 		})
 	}
 }
+
+func TestCallsAreNotRefusedWhileSlowStartsCatchUp(t *testing.T) {
+	onFakes(t, onFourCPUs(time.Second, false), func(t *testing.T, r *rig) {
+		r.l.initTime = 1500 * time.Millisecond
+		var wg sync.WaitGroup
+		for range 400 {
+			wg.Go(func() { r.crowd(t, testSpec(), 1, nil) })
+			time.Sleep(time.Second / 15)
+		}
+		wg.Wait()
+	})
+}

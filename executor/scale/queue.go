@@ -8,6 +8,9 @@ import (
 // period is the time over which a Queue compares arrivals and departures, unless a call takes longer.
 const period = time.Second
 
+// awaitingStarts is how many calls may pile up without counting as overload, while instances start.
+const awaitingStarts = 500
+
 // late is the wait that leaves a call too little of a second.
 const late = 850 * time.Millisecond
 
@@ -22,7 +25,7 @@ type Queue struct {
 
 	// The current period.
 	since           time.Time
-	served, refused int
+	served, arrived int
 
 	previous int // unfinished calls at the end of the previous period
 	// rises counts the times that their number rose by an eighth, less the times that it fell. mark is
@@ -32,9 +35,9 @@ type Queue struct {
 	constant    bool // they have not changed, as with a fixed number of callers
 	behind      int  // periods in a row in which more calls arrived than finished
 
-	limit       int       // 0 unless the version is overloaded
-	filled      time.Time // when the queue last reached that limit
-	refusedRate float64
+	limit    int       // 0 unless the version is overloaded
+	filled   time.Time // when the queue last reached that limit
+	arrivals float64
 }
 
 // Admit reports whether a call may join the given number of waiting calls.
@@ -45,11 +48,8 @@ func (q *Queue) Admit(now time.Time, length int) bool {
 	if length > 0 && length+1 >= q.Limit() {
 		q.filled = now
 	}
-	if length >= q.Limit() {
-		q.refused++
-		return false
-	}
-	return true
+	q.arrived++
+	return length < q.Limit()
 }
 
 // Served records that a call got a slot.
@@ -73,16 +73,21 @@ func (q *Queue) Limit() int {
 	return q.limit
 }
 
-// Refused returns how many calls a second were refused in the latest period.
-func (q *Queue) Refused() float64 { return q.refusedRate }
+// Arrivals returns the calls a second in the latest period, refused ones included. It is 0 unless
+// they are known to arrive whether or not others finish.
+func (q *Queue) Arrivals() float64 {
+	if !q.unbounded && !q.Overloaded() {
+		return 0
+	}
+	return q.arrivals
+}
 
 // Observe updates the limit. Call it at each Interval while calls wait or the version is overloaded.
-// unfinished counts waiting and running calls, waited is the age of the oldest waiting one, and call
-// the mean duration of a call.
-func (q *Queue) Observe(now time.Time, unfinished int, waited, call time.Duration) {
-	q.call = call
+func (q *Queue) Observe(now time.Time, s Sample) {
+	q.call = s.Call
+	unfinished, waited := s.Queued+s.Running, s.Oldest
 	elapsed := now.Sub(q.since)
-	if elapsed < max(period, call) {
+	if elapsed < max(period, s.Call) {
 		return
 	}
 	change := unfinished - q.previous
@@ -95,7 +100,8 @@ func (q *Queue) Observe(now time.Time, unfinished int, waited, call time.Duratio
 	case unfinished < q.mark-step:
 		q.rises, q.mark = max(q.rises-1, 0), unfinished
 	}
-	if q.behind++; q.served == 0 || change <= 1 {
+	scalingOut := s.Starting > 0 && s.Queued < awaitingStarts
+	if q.behind++; q.served == 0 || change <= 1 || scalingOut {
 		q.behind = 0
 	}
 	q.unbounded = q.unbounded || q.rises >= 3
@@ -106,6 +112,6 @@ func (q *Queue) Observe(now time.Time, unfinished int, waited, call time.Duratio
 	if now.Sub(q.filled) < 2*elapsed {
 		q.limit = max(int(Target*time.Duration(q.served)/elapsed), 1)
 	}
-	q.refusedRate = float64(q.refused) / elapsed.Seconds()
-	q.since, q.previous, q.served, q.refused = now, unfinished, 0, 0
+	q.arrivals = float64(q.arrived) / elapsed.Seconds()
+	q.since, q.previous, q.served, q.arrived = now, unfinished, 0, 0
 }

@@ -11,9 +11,9 @@ type Sample struct {
 	Ready, Starting, Ramping int
 	// Min is the number of instances to keep, and Concurrency the most calls that each may run.
 	Min, Concurrency int
-	// Running and Queued count calls. Refused is [Queue.Refused].
+	// Running and Queued count calls. Arrivals is [Queue.Arrivals].
 	Running, Queued int
-	Refused         float64
+	Arrivals        float64
 	// Oldest is the age of the oldest queued call, and Warm how long there has been a ready instance.
 	Oldest, Warm time.Duration
 	// Events is true if that call is an event, of which a node queues only a few.
@@ -68,7 +68,9 @@ func (s Sample) lacking() int {
 		if !s.Events { // a slot serves several short calls in the time that a start takes
 			slots *= min(1, float64(s.Call)/float64(s.Start))
 		}
-		slots += s.Refused * s.Call.Seconds()
+		if s.Arrivals > 0 && !s.Events { // by Little's law, and a third more to work off the queue
+			slots = max(s.Arrivals*s.Call.Seconds()*4/3-float64(s.Running), 1)
+		}
 	}
 	return ceil(slots / float64(s.perInstance()))
 }

@@ -18,7 +18,7 @@ func (s *Sim) sample(p *pool) scale.Sample {
 	p.cpu.Share = scale.Share(s.cfg.CPUs, float64(neighbours*s.cfg.CPUs), neighbours)
 	in := scale.Sample{
 		Ready: len(p.all), Starting: p.starting, Ramping: p.ramping, Min: p.min, Concurrency: s.functions[p.fn].Concurrency,
-		Running: p.inFlight, Queued: p.queue.len(), Refused: p.admission.Refused(), Events: s.cfg.Workload.Events,
+		Running: p.inFlight, Queued: p.queue.len(), Arrivals: p.admission.Arrivals(), Events: s.cfg.Workload.Events,
 		Call: time.Duration(p.meanRun), Start: time.Duration(p.meanCold), CPU: p.cpu,
 	}
 	if in.Queued > 0 {
@@ -72,7 +72,7 @@ func (s *Sim) control(p *pool) {
 		s.active[i], s.active[j] = s.active[j], s.active[i]
 		s.observe(s.active[i])
 	}
-	p.admission.Observe(clock(s.now), p.queue.len()+p.inFlight, s.sample(p).Oldest, time.Duration(p.meanRun))
+	p.admission.Observe(clock(s.now), s.sample(p))
 	for in := s.sample(p); in.Queued > p.admission.Limit() || min(in.Oldest, in.Warm) > queueWait; in = s.sample(p) {
 		c := p.queue.pop()
 		c.load = s.peek(p.node, p.fn)
