@@ -449,11 +449,11 @@ func (p *pool) dropIfUnused() bool {
 func (p *pool) load() capacity.Load {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	spec, open, now := p.spec.Load(), len(p.open), p.queue.firstReady
-	if p.queue.n > 0 { // only then does the time matter
-		open, now = 0, time.Now()
+	spec, open := p.spec.Load(), len(p.open)
+	if p.queue.n > 0 {
+		open = 0
 	}
-	slots, ignored := p.sampleLocked(now).Offer()
+	slots, ignored := p.sampleLocked(time.Now()).Offer()
 	return capacity.Load{
 		Instances: p.ready, Starting: p.starting, InFlight: p.inFlight, Queued: p.queue.n,
 		Free: max(p.ready*slots-p.inFlight-p.queue.n, open), Full: p.queue.n >= p.queue.policy.Limit(),

@@ -7,6 +7,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/wake"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // payloadExpansion is the memory assumed per byte of payload, which may be a compressed image. A
@@ -56,9 +57,12 @@ func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int
 		s.pinged, s.answered = now, false
 		wake.Up(s.ping)
 	}
-	if s.answered {
+	switch {
+	case s.answered:
 		s.pinged = time.Time{}
-	} else {
+	case in.spec.Runtime == plugins.RuntimeHTTP: // the runtime answers, so a ping only gives the server time
+		seen.Lag = max(seen.Lag, 1)
+	default:
 		seen.Lag = max(seen.Lag, now.Sub(s.pinged), 1)
 	}
 	s.window.Observe(now, seen, in.p.cpu)

@@ -142,7 +142,7 @@ func (c *Client) Ready(ctx context.Context) error {
 }
 
 // Unread returns how many calls the instance's web server has yet to read, and how long the oldest
-// has waited. An instance that is behind with starting workers has none, but a minimal wait. Unread does
+// has waited. An instance that is behind with workers or connections has none, but a minimal wait. Unread does
 // not block, and is safe for concurrent use.
 func (c *Client) Unread() (calls int, longest time.Duration) {
 	if web, ok := c.protocol.(*webConn); ok {

@@ -12,9 +12,6 @@ import (
 const (
 	// readAllowance is how long a server that keeps up may take to read a request.
 	readAllowance = 10 * time.Millisecond
-	// dialAllowance is how long a connection may take. That is the node's work, unless the server's
-	// backlog is full, and then it takes a second.
-	dialAllowance = 500 * time.Millisecond
 	// maxLookups is the number of unread requests after which the later ones are taken for unread too.
 	maxLookups = 16
 )
@@ -50,20 +47,29 @@ func (u *unreadRequests) remove(e *list.Element) {
 
 // count drops the requests that the server has read, and describes the rest.
 func (u *unreadRequests) count(server Process) (requests int, longest time.Duration) {
-	now := time.Now()
+	now, dialing := time.Now(), 0
 	for _, e := range u.before(now.Add(-readAllowance)) {
 		r := e.Value.(*unreadRequest)
 		conn := r.conn.Load()
 		age := now.Sub(r.began) - time.Duration(r.written.Load())
 		switch {
-		case age < readAllowance, conn == nil && age < dialAllowance:
-		case conn != nil && requests < maxLookups && server.Unread(addrPort(conn.RemoteAddr()), addrPort(conn.LocalAddr())) != r.size:
+		case conn == nil:
+			dialing++
+		case age < readAllowance:
+		case requests < maxLookups && server.Unread(addrPort(conn.RemoteAddr()), addrPort(conn.LocalAddr())) != r.size:
 			u.remove(e)
 		default:
 			requests, longest = requests+1, max(longest, age)
 		}
 	}
-	return requests, longest
+	// Connecting is the node's work, so it is no lag. But the server has yet to show that it keeps up.
+	switch {
+	case requests > 0:
+		return requests + dialing, longest
+	case dialing > maxDials:
+		return 0, time.Nanosecond
+	}
+	return 0, 0
 }
 
 // before returns the requests that began before t.

@@ -13,7 +13,7 @@
 // average. Unlike idle time, it means the same on a machine that other programs keep busy.
 //
 // The package is pure. It has no clock, lock or I/O, and the executor and the simulator both run it.
-// Each rule has a workload that fails without it; see docs/internals/scaling.md.
+// For the workloads behind its rules, see docs/internals/scaling.md.
 package scale
 
 import "time"

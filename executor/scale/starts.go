@@ -92,11 +92,18 @@ func (s Sample) tolerable() time.Duration {
 func (s Sample) Offer() (slots int, ignored float64) {
 	demand := float64(s.CPU.Busy) * s.CPU.Each
 	computing := 2*demand >= float64(s.Running)
-	standing := s.Oldest >= period || s.Ready > 0 && s.Warm >= patience && s.Oldest >= Target
+	warming := s.Ready == 1 && s.Warm < 2*patience
+	standing := s.Oldest >= Target
+	switch {
+	case s.Ready == 0:
+		standing = s.Oldest >= period
+	case warming:
+		standing = s.Oldest >= period && s.Warm >= patience
+	}
 	switch {
 	case standing, computing && s.drain() >= MaxLag:
 		return s.perInstance(), 0
-	case computing, s.Concurrency == 1:
+	case computing && !warming, s.Concurrency == 1:
 		return s.Concurrency, 0
 	}
 	return s.Concurrency, demand

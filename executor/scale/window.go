@@ -24,6 +24,8 @@ const (
 	shortOfMemory = 0.75
 	// patience lets an instance warm up and work off the calls that waited for its start.
 	patience = 2500 * time.Millisecond
+	// maxStep is the most calls that a window admits at once. It is half of Node.js's listen backlog.
+	maxStep = 256
 	// fullFor is how long an instance counts as full after it has reached a limit of its own.
 	fullFor = 10 * time.Second
 	// A window stays fixed for holdFactor times as long as a call lay unread, up to maxHold. Probing it
@@ -51,7 +53,7 @@ func NewWindow(concurrency int) Window {
 // Follow spares a new instance the search for a size that another of its version has found.
 func (w *Window) Follow(other *Window) {
 	if !other.Computing() {
-		w.size, w.fixedUntil = min(other.size, w.ceiling), other.fixedUntil
+		w.size, w.fixedUntil = min(other.size, w.ceiling, maxStep), other.fixedUntil
 	}
 }
 
@@ -85,7 +87,8 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 	}
 	// An instance that lags but finishes calls is only busy. If it neither finishes nor computes, it is blocked.
 	lags, silent := in.Lag >= MaxLag, min(in.Lag, now.Sub(w.lastFinish))
-	blocked := silent >= MaxLag && in.Runnable == 0 && !w.Computing()
+	waits := in.Runnable == 0 && w.demand < 0.75 // one sample may fall into a pause
+	blocked := silent >= MaxLag && waits
 	short := in.Memory >= shortOfMemory
 	w.closed = silent >= MaxLag || in.Lag >= Target || short
 
@@ -99,7 +102,7 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 	}
 
 	switch fixed := now.Before(w.fixedUntil); {
-	case lags && in.Runnable == 0 && in.Unread > 0: // all its workers are taken
+	case lags && waits && in.Unread > 0: // all its workers are taken
 		if !fixed {
 			w.size = in.Running - in.Unread
 		}
@@ -137,7 +140,7 @@ func (w *Window) next(in Instance, cpu CPU) int {
 	if in.Memory > 0 {
 		growth = min(growth, shortOfMemory/in.Memory)
 	}
-	size, grown := w.size, max(w.size, ceil(growth*float64(used)))
+	size, grown := w.size, max(w.size, min(ceil(growth*float64(used)), used+maxStep))
 	// Many calls on a few threads are cheap. The lag shows if they fall behind, and a JIT compiler's
 	// threads must not hold them back.
 	cheap := float64(used) >= 32*cpu.Share && float64(in.Runnable) <= 4*cpu.Share

@@ -99,7 +99,7 @@ func Table() []Row {
 		{Name: "rendering", Kind: EventLoop, StartCPU: 250 * ms, CPU: 10 * ms, Load: Ramp, Rate: 150, Instances: 2},
 		{Name: "rendering, overload", Kind: EventLoop, StartCPU: 250 * ms, CPU: 10 * ms, Wait: 400 * ms, Load: Overload, Rate: 400, Instances: 4},
 		{Name: "rendering, long wait", Kind: EventLoop, StartCPU: 40 * ms, CPU: 70 * ms, Wait: 1600 * ms, Load: Overload, Rate: 60, Instances: 2},
-		{Name: "rendering, long calls", Kind: EventLoop, StartCPU: 250 * ms, CPU: 900 * ms, Load: Overload, Rate: 280, Nodes: 2, CPUs: 64, Instances: 200},
+		{Name: "rendering, long calls", Kind: EventLoop, StartCPU: 250 * ms, CPU: 900 * ms, Load: Overload, Rate: 280, Length: time.Minute, Nodes: 2, CPUs: 64, Instances: 200},
 		{Name: "rendering, 32 CPUs", Kind: EventLoop, StartCPU: s, CPU: 20 * ms, Wait: 50 * ms, Rate: 500, CPUs: 32, Instances: 40},
 		{Name: "rare report", Kind: EventLoop, StartCPU: 100 * ms, CPU: ms, Heavy: 3 * s, Wait: 2 * s, Rate: 50, Instances: 3},
 		{Name: "API", Kind: Goroutines, StartCPU: 5 * ms, CPU: 20 * us, Wait: 100 * ms, Rate: 5000, Instances: 2},
@@ -131,7 +131,7 @@ func Table() []Row {
 	}
 	for i := range rows {
 		rows[i].Nodes, rows[i].CPUs = max(rows[i].Nodes, 1), max(rows[i].CPUs, 2)
-		rows[i].Length = 30 * s
+		rows[i].Length = max(rows[i].Length, 30*s)
 	}
 	return rows
 }
