@@ -40,6 +40,9 @@ func Starts(s Sample) int {
 	if min(s.Oldest, s.Warm) >= max(period, 8*s.drain()) { // one more lets short calls pass long ones that hold every CPU
 		spare += 0.5
 	}
+	if s.Concurrency > 1 && s.Oldest < Target { // the few calls of a blocked instance understate what a new one takes
+		round = s.Ready
+	}
 	wanted := min(s.lacking(), round)
 	if s.Ready > 0 && float64(wanted)*s.CPU.Each > spare { // each will want as much CPU as the others
 		wanted = ceil(spare / s.CPU.Each)
