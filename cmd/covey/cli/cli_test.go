@@ -182,7 +182,7 @@ func fakeCluster() http.Handler {
 		RequestID: "r1", App: "default", Function: "hello", Version: 2, Caller: "t1", Entry: "n1", Start: when, Took: 12 * time.Millisecond,
 		Outcome: "ok", BytesIn: 3, BytesOut: 4, Usage: wire.Usage{Billed: 10 * time.Millisecond, CPU: time.Millisecond, MemoryPeak: 8 << 20, MemoryLimit: 256 << 20},
 		Attempts: []wire.AttemptRecord{
-			{Node: "n2", Reason: "idle", Took: time.Millisecond, Error: "its queue is full"},
+			{Node: "n2", Reason: "kept", Took: time.Millisecond, Error: "its queue is full"},
 			{Node: "n9", Reason: "a word of a newer node", Took: time.Millisecond, Error: "connection reset", Started: true},
 			{Node: "n1", Reason: "only", Cold: true, Took: 10 * time.Millisecond, Steps: []wire.Step{
 				{Name: "place", Took: 2 * time.Millisecond},
