@@ -77,10 +77,11 @@ func (b *bench) scalingRow(ctx context.Context, r workload.Row) error {
 // addReference plays a row on fresh nodes, with the fixed setting that is best in the simulator.
 func (b *bench) addReference(ctx context.Context, r workload.Row, x *row) error {
 	b.cluster.stop()
-	best, err := sweep.Reference(r)
+	compared, err := sweep.Compare([]workload.Row{r}, false)
 	if err != nil {
 		return err
 	}
+	best := compared[0].Reference
 	return b.perform(ctx, step{nodes: r.Nodes, run: func(ctx context.Context) error {
 		instances := best.Max * r.Nodes
 		got, err := b.play(ctx, r, "--max", fmt.Sprint(instances), "--concurrency", fmt.Sprint(best.Concurrency))

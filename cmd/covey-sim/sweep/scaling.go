@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -65,48 +66,76 @@ func Simulate(row workload.Row, fixed Setting) (Outcome, error) {
 	return Outcome{Setting: fixed, Good: r.Good(0), GoodAtEnd: r.Good(int(row.Length/time.Second) - lastSeconds), Instances: r.Instances}, nil
 }
 
-// Reference returns the outcome of the best fixed setting. It tries settings from half to eight times
-// the slots that Little's law demands, divided among few or many instances.
-func Reference(row workload.Row) (best Outcome, _ error) {
+// settings returns the fixed settings to try. They have from half to eight times the slots that
+// Little's law demands, divided among few or many instances.
+func settings(row workload.Row) (all []Setting) {
 	rate := min(row.Rate/float64(row.Nodes), float64(row.CPUs)/row.CPU.Seconds())
-	tried := map[Setting]bool{}
-	for _, factor := range []float64{0.5, 1, 1.4, 2, 4, 8} {
+	for _, factor := range []float64{1, 1.4, 2, 4, 8, 0.5} {
 		slots := int(math.Ceil(factor * max(rate*(row.CPU+row.Wait).Seconds(), 1)))
-		for _, instances := range []int{1, max(row.CPUs/4, 2), row.CPUs, (slots + 1) / workload.SyncWorkers} {
+		for _, instances := range []int{row.CPUs, 1, max(row.CPUs/4, 2), (slots + 1) / workload.SyncWorkers} {
 			each := min((slots+instances-1)/instances, row.Kind.Concurrency())
-			fixed := Setting{Max: (slots + each - 1) / each, Concurrency: each}
-			if tried[fixed] || best.Good == 1 {
-				continue
-			}
-			tried[fixed] = true
-			got, err := Simulate(row, fixed)
-			if err != nil {
-				return best, err
-			}
-			if best.Max == 0 || got.Good > best.Good {
-				best = got
+			if fixed := (Setting{Max: (slots + each - 1) / each, Concurrency: each}); !slices.Contains(all, fixed) {
+				all = append(all, fixed)
 			}
 		}
 	}
-	return best, nil
+	return all
 }
 
-// Compare runs the rows on all CPUs. With lazy, a row that passes against a perfect reference gets
-// that one instead of a sweep.
+// ideal returns an outcome that the setting cannot beat: its threads and slots are fully used from the
+// end of one start until the last call is due.
+func ideal(row workload.Row, fixed Setting) Outcome {
+	w := row.Workload()
+	start := row.StartCPU + row.StartWait
+	var calls, timely, computing, running float64
+	for c := range w.Calls {
+		calls, computing, running = calls+1, computing+c.Run.Seconds(), running+(c.Run+c.Wait).Seconds()
+		if c.At+w.Slack >= start {
+			timely++
+		}
+	}
+	threads, slots := fixed.Concurrency, fixed.Concurrency
+	if row.Kind == workload.EventLoop {
+		threads = 1
+	} else if row.Kind == workload.SyncServer {
+		slots = min(slots, workload.SyncWorkers)
+	}
+	perSecond := float64(row.Nodes) * min(float64(min(row.CPUs, fixed.Max*threads))/computing, float64(fixed.Max*slots)/running)
+	length := row.Length - start + w.Slack + row.CPU + row.Wait
+	return Outcome{Good: min(timely/calls, perSecond*length.Seconds()), GoodAtEnd: 1}
+}
+
+// compare runs one row. With lazy, it skips the settings that cannot change the verdict.
+func compare(row workload.Row, lazy bool) (c Comparison, err error) {
+	c.Row = row
+	if c.Policy, err = Simulate(row, Setting{}); err != nil {
+		return c, err
+	}
+	for _, fixed := range settings(row) {
+		worst := Comparison{Policy: c.Policy, Reference: ideal(row, fixed)}
+		decided := worst.Passed() == c.Passed() && !worst.Collapsed()
+		if lazy && decided || worst.Reference.Good <= c.Reference.Good {
+			continue
+		}
+		got, err := Simulate(row, fixed)
+		if err != nil {
+			return c, err
+		}
+		if got.Good > c.Reference.Good {
+			c.Reference = got
+		}
+	}
+	return c, nil
+}
+
+// Compare runs the rows on all CPUs. With lazy, a Reference is only good enough for Passed and Collapsed.
 func Compare(rows []workload.Row, lazy bool) ([]Comparison, error) {
 	all := make([]Comparison, len(rows))
 	var group errgroup.Group
-	group.SetLimit(runtime.NumCPU())
+	group.SetLimit(runtime.GOMAXPROCS(0))
 	for i, row := range rows {
 		group.Go(func() (err error) {
-			c := &all[i]
-			c.Row, c.Reference = row, Outcome{Good: 1, GoodAtEnd: 1}
-			if c.Policy, err = Simulate(row, Setting{}); err != nil {
-				return err
-			}
-			if !lazy || !c.Passed() || c.Collapsed() {
-				c.Reference, err = Reference(row)
-			}
+			all[i], err = compare(row, lazy)
 			return err
 		})
 	}
