@@ -61,10 +61,6 @@ func Command(interpreter, dir string) []string {
 		// The young generation is three times this size. The default in newer V8
 		// versions is too large for small instances.
 		"--max-semi-space-size=16",
-		// Collect when the heap has grown by half. Large instances raise this later.
-		"--heap-growing-percent=50",
-		// Keep warmed-up bytecode however long the process stays idle.
-		"--no-flush-bytecode",
 		path.Join(dir, "main.js"),
 	}
 }

@@ -2,6 +2,8 @@
 // It speaks the protocol in plugins/frame/DESIGN.md on descriptor 3.
 'use strict';
 
+require('./flags.js').atStart(); // before any other module is compiled
+
 const fs = require('node:fs');
 const net = require('node:net');
 const { Output } = require('./output.js');
@@ -35,9 +37,6 @@ function main() {
 	if (!isSocket(dataPlane)) {
 		die('a runtime needs the data plane on descriptor 3', 1);
 	}
-	// The heap has its size now. The flag would otherwise override the limits of worker threads, and
-	// V8 would reject compiled code that was cached under another value.
-	require('node:v8').setFlagsFromString('--max-old-space-size=0');
 	// Node has made the descriptor close-on-exec.
 	const socket = new net.Socket({
 		fd: dataPlane,

@@ -2,7 +2,6 @@
 // exit.
 'use strict';
 
-const v8 = require('node:v8');
 const Module = require('node:module');
 const { CoveyError } = require('./covey/errors.js');
 const shared = require('./covey/shared.js');
@@ -10,6 +9,7 @@ const codec = require('./codec.js');
 const { Call } = require('./call.js');
 const { replace, tagStreams, writeLog } = require('./console.js');
 const { failureOf } = require('./failure.js');
+const v8Flags = require('./flags.js');
 const { flags, types } = require('./frames.js');
 const { load } = require('./load.js');
 const { noteImport, provideToImport, provideToRequire } = require('./provide.js');
@@ -19,8 +19,6 @@ const { ProtocolError, kinds } = codec;
 
 const version = 1;
 const window = 1 << 20;
-// Instances with up to smallMemory bytes collect garbage more often.
-const smallMemory = 512 << 20;
 // A call that an uncaught error may have left hanging fails this many milliseconds before its timeout.
 const timeoutMargin = 250;
 
@@ -90,6 +88,7 @@ class Runtime {
 	// initialise loads the function.
 	async initialise(setup) {
 		const began = performance.now();
+		v8Flags.forLoading();
 		try {
 			for (const [name, value] of setup.env) {
 				process.env[name] = value;
@@ -101,7 +100,6 @@ class Runtime {
 				provideToRequire(process.env.NODE_PATH);
 			}
 			provideToImport(setup.code, setup.cache);
-			limitMemory(setup.memory);
 			if (setup.concurrency > 1) {
 				tagStreams();
 			}
@@ -124,6 +122,7 @@ class Runtime {
 			this.#hooks.exit(0);
 			return;
 		}
+		v8Flags.forServing(setup.memory);
 		this.stats(began); // Prewarming and loading are not part of the first call.
 		this.#initTime = performance.now() - began;
 		this.ready();
@@ -224,16 +223,6 @@ class Runtime {
 			}, body, signal);
 		};
 		return { write: writeLog, ask, invoke: (context, name, body, options) => ask(context, 'invoke', name, body, options) };
-	}
-}
-
-// limitMemory sets how much V8's heap may grow between collections; the heap limit
-// itself cannot change at run time. The process starts with a setting for small
-// instances (see Command in nodejs.go). Large instances trade memory for fewer
-// collections.
-function limitMemory(memory) {
-	if (memory === 0 || memory > smallMemory) {
-		v8.setFlagsFromString(`--heap-growing-percent=${memory === 0 || memory > 2 * smallMemory ? 0 : 100}`);
 	}
 }
 

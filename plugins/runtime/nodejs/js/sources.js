@@ -1,7 +1,6 @@
 // Scans the function's source files.
 'use strict';
 
-const { spawnSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
 
@@ -36,7 +35,7 @@ function imports(code, name) {
 function locate(err, code, first) {
 	let left = limit;
 	for (const file of new Set([first, ...sources(code)])) {
-		const { status, stderr } = spawnSync(process.execPath, ['--check', file], { encoding: 'utf8', timeout: timeoutMs });
+		const { status, stderr } = require('node:child_process').spawnSync(process.execPath, ['--check', file], { encoding: 'utf8', timeout: timeoutMs });
 		if (status !== 0 && stderr.startsWith(file)) {
 			err.stack = `${stderr.split('\n\n')[0]}\n\n${err.stack}`;
 			return;

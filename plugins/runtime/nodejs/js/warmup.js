@@ -18,8 +18,10 @@ const common = [
 ];
 
 const calls = 20;
-// While a function scales out, its processes are taken within this many milliseconds, and need the CPU more than a warm-up.
-const delay = 400;
+// On a busy node, as while a function scales out, calls need the CPU more than a warm-up does. So that
+// begins only after delayFactor times as long as the start has waited, up to maxDelay milliseconds.
+const delayFactor = 20;
+const maxDelay = 5000;
 
 // warmUp stops as soon as wanted() is true, because a caller is then waiting for the process.
 async function warmUp(wanted) {
@@ -28,7 +30,9 @@ async function warmUp(wanted) {
 		() => format('info', formatWithOptions({}, 'dummy %s', 1), { n: 1 }, 'dummy'),
 		...['script.handler', 'module.handler'].map((handler) => () => exercise(handler)),
 	];
-	await new Promise((resolve) => setTimeout(resolve, delay).unref());
+	const { user, system } = process.cpuUsage();
+	const waited = Math.max(performance.now() - (user + system) / 1000, 0);
+	await new Promise((resolve) => setTimeout(resolve, Math.min(delayFactor * waited, maxDelay)).unref());
 	for (const step of steps) {
 		await new Promise(setImmediate); // The loop reads the socket first.
 		if (wanted()) {
