@@ -13,15 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The daemon must get the CPU before functions do, or busy functions would delay
-// heartbeats and every other call. Linux divides the CPU among cgroups first, then among
-// sessions if autogroups are enabled, and only then by nice value, so the sandbox lowers
-// all three. It stops short of idle priority, at which any other program on the machine
-// could starve the functions.
+// Busy functions must not delay heartbeats and every other call. Linux divides the CPU among
+// cgroups first, then among sessions if autogroups are enabled, and only then by nice value, so
+// the sandbox uses all three. It stops short of idle priority, at which any other program on the
+// machine could starve the functions.
 const (
-	// cpuWeight (version 2) and cpuShares (version 1) give all instances together half
-	// the daemon's weight.
-	cpuWeight, cpuShares = "50", "512"
+	// cpuWeight (version 2) and cpuShares (version 1) give all instances together the daemon's
+	// weight. With less, the daemon preempts a busy web server after each response, and
+	// neither works in batches.
+	cpuWeight, cpuShares = "100", "1024"
 	sessionNice          = "10"
 	// processNice is added to the daemon's own nice value.
 	processNice = 5
@@ -29,7 +29,7 @@ const (
 	autogroupInterval = 100 * time.Millisecond
 )
 
-// lowerPriority lowers the CPU weight of the whole tree, and reports whether it could.
+// lowerPriority makes the whole tree share one CPU weight, and reports whether it could.
 func (t cgroupTree) lowerPriority() bool {
 	if t.version == 2 {
 		return writeFile(filepath.Join(t.dirs[""], "cpu.weight"), cpuWeight) == nil

@@ -39,7 +39,7 @@ type Sandbox struct {
 	jailPool    *jailPool
 	slots       *slots
 	description Description
-	// lowersSessions is false if the tree has a lower CPU weight, which overrides autogroups.
+	// lowersSessions is false if the tree has its own CPU weight, which overrides autogroups.
 	lowersSessions bool
 	// networkProblem is why the mode has no network namespaces.
 	networkProblem string
