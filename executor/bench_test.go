@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -35,26 +36,26 @@ type instantInstance struct {
 	once sync.Once
 }
 
-func (p *instantInstance) Ready(context.Context) error  { return nil }
-func (p *instantInstance) Drain()                       {}
-func (p *instantInstance) Wait()                        {}
-func (p *instantInstance) Ping(context.Context) error   { return nil }
-func (p *instantInstance) Done() <-chan struct{}        { return p.gone }
-func (p *instantInstance) Close() error                 { return nil }
-func (p *instantInstance) Pid() int                     { return 1 }
-func (p *instantInstance) State() sandbox.State         { return sandbox.State{} }
-func (p *instantInstance) Kill()                        { p.once.Do(func() { close(p.gone) }) }
-func (p *instantInstance) Memory() (int64, error)       { return 0, nil }
-func (p *instantInstance) Usage() sandbox.Usage         { return sandbox.Usage{} }
-func (p *instantInstance) Waiting() bool                { return false }
-func (p *instantInstance) Runnable() int                { return 0 }
-func (p *instantInstance) RecentMemory() int64          { return 0 }
-func (p *instantInstance) Unread() (int, time.Duration) { return 0, 0 }
-func (p *instantInstance) Serial() bool                 { return false }
-func (p *instantInstance) MaxWorkers() int              { return 0 }
-func (p *instantInstance) Workers() int                 { return 0 }
-func (p *instantInstance) Expect(int64)                 {}
-func (p *instantInstance) DivideWeight(int)             {}
+func (p *instantInstance) Ready(context.Context) error    { return nil }
+func (p *instantInstance) Drain()                         {}
+func (p *instantInstance) Wait()                          {}
+func (p *instantInstance) Ping(context.Context) error     { return nil }
+func (p *instantInstance) Done() <-chan struct{}          { return p.gone }
+func (p *instantInstance) Close() error                   { return nil }
+func (p *instantInstance) Pid() int                       { return 1 }
+func (p *instantInstance) State() sandbox.State           { return sandbox.State{} }
+func (p *instantInstance) Kill()                          { p.once.Do(func() { close(p.gone) }) }
+func (p *instantInstance) Memory() (int64, error)         { return 0, nil }
+func (p *instantInstance) Usage() sandbox.Usage           { return sandbox.Usage{} }
+func (p *instantInstance) Waiting() bool                  { return false }
+func (p *instantInstance) Runnable() int                  { return 0 }
+func (p *instantInstance) RecentMemory() int64            { return 0 }
+func (p *instantInstance) Progress() (int, time.Duration) { return math.MaxInt, 0 }
+func (p *instantInstance) Serial() bool                   { return false }
+func (p *instantInstance) MaxWorkers() int                { return 0 }
+func (p *instantInstance) Workers() int                   { return 0 }
+func (p *instantInstance) Expect(int64)                   {}
+func (p *instantInstance) DivideWeight(int)               {}
 
 func (p *instantInstance) Claim(context.Context, time.Time) (*plugins.Worker, error) { return nil, nil }
 

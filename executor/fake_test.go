@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 	"syscall"
 	"testing"
@@ -228,7 +229,7 @@ func (p fakePlane) Ping(ctx context.Context) error {
 	return p.l.ping(ctx)
 }
 
-func (p fakePlane) Unread() (int, time.Duration) { return 0, 0 }
+func (p fakePlane) Progress() (int, time.Duration) { return math.MaxInt, 0 }
 
 func (p fakePlane) Drain() {
 	p.set(func() { p.drained = true })

@@ -55,7 +55,7 @@ type plane interface {
 	Ready(ctx context.Context) error
 	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error)
 	Ping(ctx context.Context) error
-	Unread() (calls int, longest time.Duration)
+	Progress() (read int, lag time.Duration)
 	Workers() int
 	MaxWorkers() int
 	Serial() bool

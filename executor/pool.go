@@ -138,7 +138,9 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	if s.payload = payload; in.sharing != nil {
 		in.sharing.payload += payload
 	}
-	in.calls++
+	if in.calls++; in.calls == 1 && p.ready == 1 && p.queue.n == 0 {
+		p.queue.firstReady = time.Now()
+	}
 	if in.busy++; in.busy == 1 {
 		p.changeCPULocked(func(cpu *scale.CPU) { cpu.Busy++ })
 		wake.Up(in.woken)

@@ -100,7 +100,8 @@ type waitQueue struct {
 	memoryWaiters int   // number with waitForMemory set
 
 	policy scale.Queue
-	// firstReady is when the pool last went from no ready instance to one.
+	// firstReady is when the pool last went from no ready instance to one. If that was ready
+	// ahead of its first call, as after a deploy, it is the time of the call.
 	firstReady time.Time
 }
 

@@ -180,7 +180,7 @@ func (in *instance) inspect() {
 	var memory int64
 	if in.sharing != nil {
 		memory, seen.Workers = in.process.RecentMemory(), in.plane.Workers()
-		seen.Unread, seen.Lag = in.plane.Unread()
+		seen.Read, seen.Lag = in.plane.Progress()
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

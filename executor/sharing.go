@@ -31,6 +31,19 @@ func (s *sharing) blocked(now time.Time) bool {
 	return !s.pinged.IsZero() && !s.answered && now.Sub(s.pinged) >= scale.MaxLag
 }
 
+// pong reports whether a ping has been answered since the previous sample, and otherwise makes sure that
+// one is under way. A ping follows the calls that were admitted before it, so its answer shows that they were read.
+func (s *sharing) pong(now time.Time) bool {
+	switch {
+	case s.pinged.IsZero():
+		s.pinged, s.answered = now, false
+		wake.Up(s.ping)
+	case s.answered:
+		s.pinged = time.Time{}
+	}
+	return s.answered
+}
+
 // concurrency returns the most calls that an instance may run.
 func (p *pool) concurrency() int {
 	switch n := p.spec.Load().Concurrency; {
@@ -52,18 +65,9 @@ func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int
 		s.idleMemory = memory
 	}
 	seen.Memory = float64(memory-s.idleMemory) / float64(max(in.spec.Memory-s.idleMemory, 1))
-	// A ping follows the calls that the previous sample admitted, so its answer shows that they were read.
-	if s.pinged.IsZero() {
-		s.pinged, s.answered = now, false
-		wake.Up(s.ping)
-	}
-	switch {
-	case s.answered:
-		s.pinged = time.Time{}
-	case in.spec.Runtime == plugins.RuntimeHTTP: // the runtime answers, so a ping only gives the server time
-		seen.Lag = max(seen.Lag, 1)
-	default:
-		seen.Lag = max(seen.Lag, now.Sub(s.pinged), 1)
+	seen.Read = min(seen.Read, in.busy)
+	if in.spec.Runtime != plugins.RuntimeHTTP && !s.pong(now) {
+		seen.Read, seen.Lag = 0, now.Sub(s.pinged)
 	}
 	s.window.Observe(now, seen, in.p.cpu)
 	in.p.recountLocked(in)

@@ -141,17 +141,17 @@ func (c *Client) Ready(ctx context.Context) error {
 	return err
 }
 
-// Unread returns how many calls the instance's web server has yet to read, and how long the oldest
-// has waited. An instance that is behind with workers or connections has none, but a minimal wait. Unread does
-// not block, and is safe for concurrent use.
-func (c *Client) Unread() (calls int, longest time.Duration) {
+// Progress returns how many of its open requests a web server has read, and how long the oldest of the
+// others has waited. For other runtimes a ping must tell, and read is only a bound: 0 while calls wait
+// for workers, and otherwise math.MaxInt. Progress does not block, and is safe for concurrent use.
+func (c *Client) Progress() (read int, lag time.Duration) {
 	if web, ok := c.protocol.(*webConn); ok {
-		return web.unread.count(c.runner.process)
+		return web.sent.progress(c.runner.process)
 	}
 	if workers := c.runner.frames.workers.Load(); workers != nil && workers.behind() {
-		return 0, time.Nanosecond
+		return 0, 0
 	}
-	return 0, 0
+	return math.MaxInt, 0
 }
 
 // Serial is [Conn.Serial].

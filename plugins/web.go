@@ -3,6 +3,7 @@ package plugins
 import (
 	"bytes"
 	"cmp"
+	"container/list"
 	"context"
 	"encoding/json"
 	"errors"
@@ -39,7 +40,7 @@ const (
 type webConn struct {
 	*Conn
 	pool    webPool
-	unread  unreadRequests
+	sent    sentRequests
 	meter   meter
 	reads   atomic.Uint64 // counts signs of life
 	settled chan struct{} // always closed: disconnecting is the only way to cancel a request
@@ -70,11 +71,9 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 		return nil, err
 	}
 	began, replayable := time.Now(), call.Replayable()
-	pending := &unreadRequest{began: began, size: len(head) + len(call.Body)}
-	defer c.unread.remove(c.unread.add(pending))
 	conn, err := c.pool.get(ctx, call.Deadline, replayable)
 	for sent := false; ; sent = true {
-		x := &webExchange{c: c, ctx: ctx, conn: conn, pending: pending, proxied: call.Proxied, timeout: call.Remaining}
+		x := &webExchange{c: c, ctx: ctx, conn: conn, proxied: call.Proxied, timeout: call.Remaining}
 		if err != nil {
 			if ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || sent {
 				return nil, x.classify(err)
@@ -125,8 +124,8 @@ type webExchange struct {
 	c       *webConn
 	ctx     context.Context
 	conn    *serverConn
-	pending *unreadRequest
-	stop    func() bool // stops watching ctx
+	request *list.Element // in c.sent
+	stop    func() bool   // stops watching ctx
 	proxied bool
 	timeout time.Duration
 
@@ -148,7 +147,7 @@ func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
 	x.stop = context.AfterFunc(x.ctx, x.conn.close)
 	_ = x.conn.SetDeadline(call.Deadline) // reads and writes report a closed connection
 	x.conn.reader.Reset(readerFunc(x.receive))
-	upload := call.Upload
+	upload, size := call.Upload, len(head)+len(call.Body)
 	if len(call.Body) > MaxBufferedRequest {
 		upload = &Upload{Source: bytes.NewReader(bytes.Clone(call.Body)), Length: int64(len(call.Body))}
 	} else {
@@ -156,8 +155,7 @@ func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
 	}
 	// A server may respond without reading the whole request, so a failed write is not final.
 	x.exclusive = x.conn.write(head) != nil
-	x.pending.written.Store(int64(time.Since(x.pending.began)))
-	x.pending.conn.Store(x.conn)
+	x.request = x.c.sent.add(x.conn, size)
 	if upload != nil && upload.Length != 0 {
 		x.startUpload(upload)
 	}
@@ -317,6 +315,7 @@ func (x *webExchange) finish() {
 	if !x.closed && !x.exclusive && !x.response.Close && x.response.Request.Method != http.MethodHead &&
 		x.conn.reader.Buffered() == 0 && x.stop() {
 		x.closed = true
+		x.c.sent.end(x.request)
 		x.c.pool.put(x.conn)
 	}
 }
@@ -325,6 +324,7 @@ func (x *webExchange) finish() {
 func (x *webExchange) Close() error {
 	if !x.closed {
 		x.closed = true
+		x.c.sent.end(x.request)
 		x.stop()
 		x.conn.close()
 	}

@@ -23,10 +23,10 @@ func Share(cpus int, others float64, apps int) float64 {
 }
 
 // Saturated reports whether a call should wait even for a free slot, because the running ones already
-// wait longer than Target for a CPU (by Little's law). call is their mean duration, or 0 if unknown.
+// wait half of Target for a CPU (by Little's law). call is their mean duration, or 0 if unknown.
 func (c CPU) Saturated(running int, call time.Duration) bool {
 	waiting := float64(c.Busy)*c.Each - c.Share
-	return waiting*float64(cmp.Or(call, time.Second)) > float64(running)*float64(Target)
+	return waiting*float64(cmp.Or(call, time.Second)) > float64(running)*float64(Target/2)
 }
 
 // spare returns the CPUs that the calls leave. Of many processes that mostly wait,
@@ -35,9 +35,9 @@ func (c CPU) spare(workers int) float64 {
 	return c.Share - max(float64(c.Busy)*c.Each-float64(max(c.Busy, workers)/8), 0)
 }
 
-// Observe adds a sample of a busy instance to Each, which covers one sample of each, up to 24.
+// Observe adds a sample of a busy instance to Each, which covers one sample of each, up to 12 batches.
 func (c *CPU) Observe(runnable int) {
-	c.Each += (float64(runnable) - c.Each) / float64(min(max(c.Busy, 1), 24))
+	c.Each += (float64(runnable) - c.Each) / min(float64(max(c.Busy, 1)), 12*max(c.Share, 2))
 }
 
 // Demand returns the CPUs that the version's calls and starts want.

@@ -14,7 +14,7 @@ type Sample struct {
 	// Running and Queued count calls. Arrivals is [Queue.Arrivals].
 	Running, Queued int
 	Arrivals        float64
-	// Oldest is the age of the oldest queued call, and Warm how long there has been a ready instance.
+	// Oldest is the age of the oldest queued call, and Warm how long there has been an instance that has had a call.
 	Oldest, Warm time.Duration
 	// Events is true if that call is an event, of which a node queues only a few.
 	Events bool
@@ -28,6 +28,9 @@ type Sample struct {
 // firstRound is how many instances may start at once for each CPU. Beyond that, a round of starts at
 // most doubles their number, because the queue that grows during a slow start overstates the need.
 const firstRound = 16
+
+// warmUp is about how long a JIT compiler needs under load.
+const warmUp = 10 * time.Second
 
 // Starts returns how many more instances should start now. The caller applies the hard limits:
 // the version's maximum, the node's memory, and the backoff after failed starts.
@@ -60,7 +63,7 @@ func (s Sample) lacking() int {
 		return 0
 	case s.Ready == 0:
 		return s.Queued
-	case 4*s.Ramping >= s.Ready, s.CPU.Saturated(s.Running, s.Call):
+	case 4*s.Ramping >= s.Ready:
 		return 0
 	}
 	slots := float64(s.Queued)
@@ -95,7 +98,7 @@ func (s Sample) tolerable() time.Duration {
 func (s Sample) Offer() (slots int, ignored float64) {
 	demand := float64(s.CPU.Busy) * s.CPU.Each
 	computing := 2*demand >= float64(s.Running)
-	warming := s.Ready == 1 && s.Warm < 2*patience
+	warming := s.Ready == 1 && s.Warm < warmUp
 	standing := s.Oldest >= Target
 	switch {
 	case s.Ready == 0:

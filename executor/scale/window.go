@@ -9,10 +9,10 @@ import (
 type Instance struct {
 	// Running counts its calls, and Finished those that have ended since the previous sample.
 	Running, Finished int
-	// Lag is zero if it has just shown that it reads its calls. Otherwise it is how long that
-	// proof is overdue. Unread is how many of the running calls it is known not to have read.
-	Lag    time.Duration
-	Unread int
+	// Read is how many of the running calls it has just shown to have read, and Lag is how long that
+	// proof is overdue for the others.
+	Read int
+	Lag  time.Duration
 	// Runnable counts its threads that want a CPU, and Workers its worker processes, if any.
 	Runnable, Workers int
 	// Memory is the fraction that it has taken of the memory that was free when it was last idle.
@@ -38,11 +38,12 @@ const (
 type Window struct {
 	ceiling, size int
 	closed        bool
+	read          int     // in the latest sample
 	finished      float64 // calls in about the last Target
 	demand        float64 // its mean over that time
-	// The latest sample, and the latest with a finished call and with a free slot.
-	at, lastFinish, lastFree time.Time
-	fullUntil, fixedUntil    time.Time
+	// The latest sample, and the latest with a call read or finished, and with a free slot.
+	at, lastProgress, lastFree time.Time
+	fullUntil, fixedUntil      time.Time
 }
 
 // NewWindow returns the window of a new instance that may run up to concurrency calls.
@@ -83,14 +84,14 @@ func (w *Window) Hold(now time.Time, size int) {
 func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 	w.record(now, in)
 	if w.closed && in.Lag == 0 { // so late an answer says nothing about the calls that came since
-		in.Lag = 1
+		in.Read = 0
 	}
-	// An instance that lags but finishes calls is only busy. If it neither finishes nor computes, it is blocked.
-	lags, silent := in.Lag >= MaxLag, min(in.Lag, now.Sub(w.lastFinish))
+	// An instance that lags but makes progress is only busy. If it neither does that nor computes, it is blocked.
+	lags, silent := in.Lag >= MaxLag, min(in.Lag, now.Sub(w.lastProgress))
 	waits := in.Runnable == 0 && w.demand < 0.75 // one sample may fall into a pause
 	blocked := silent >= MaxLag && waits
 	short := in.Memory >= shortOfMemory
-	w.closed = silent >= MaxLag || in.Lag >= Target || short
+	w.closed = silent >= MaxLag || short
 
 	// If it computes, another instance needs a CPU to itself. The node needs one too, so the last
 	// is taken only after a while.
@@ -102,9 +103,9 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 	}
 
 	switch fixed := now.Before(w.fixedUntil); {
-	case lags && waits && in.Unread > 0: // all its workers are taken
+	case lags && waits && in.Read > 0: // all its workers are taken
 		if !fixed {
-			w.size = in.Running - in.Unread
+			w.size = in.Read
 		}
 		w.fixedUntil = now.Add(min(holdFactor*in.Lag, maxHold))
 	case !fixed:
@@ -119,43 +120,39 @@ func (w *Window) record(now time.Time, in Instance) {
 	kept := math.Exp(-float64(elapsed) / float64(Target))
 	w.finished = kept*w.finished + float64(in.Finished)
 	w.demand = kept*w.demand + min(1-kept, 0.25)*float64(in.Runnable)
-	if in.Finished > 0 {
-		w.lastFinish = now
+	if in.Finished > 0 || in.Read > w.read {
+		w.lastProgress = now
 	}
 	if in.Running < w.Limit() || elapsed > time.Second {
 		w.lastFree = now
 	}
-	w.at = now
+	w.at, w.read = now, in.Read
 }
 
 // next returns the size that follows a sample.
 func (w *Window) next(in Instance, cpu CPU) int {
 	used := in.Running
 	growth := 4.0
-	if w.Computing() {
+	if w.Computing() || in.Lag > 0 {
 		growth = 1.25
-	} else if in.Runnable > 0 {
-		growth = 2
 	}
 	if in.Memory > 0 {
 		growth = min(growth, shortOfMemory/in.Memory)
 	}
-	size, grown := w.size, max(w.size, min(ceil(growth*float64(used)), used+maxStep))
+	grown := func(from int) int { return max(w.size, min(ceil(growth*float64(from)), from+maxStep)) }
+	size := grown(in.Read)
 	// Many calls on a few threads are cheap. The lag shows if they fall behind, and a JIT compiler's
 	// threads must not hold them back.
 	cheap := float64(used) >= 32*cpu.Share && float64(in.Runnable) <= 4*cpu.Share
 	switch {
 	case w.closed || in.Lag >= MaxLag:
-		size = min(size, used*31/32)
+		// The calls that it has read do not count: a busy Node.js accepts one connection in each turn
+		// of its loop, and meanwhile serves the open ones at full speed.
+		size = min(w.size, in.Read+(used-in.Read)*31/32)
 	case cpu.spare(in.Workers) < 0.25 && !cheap:
-		if in.Lag == 0 {
-			size = grown
-		}
 		// One more than the CPUs lets short calls pass long ones that hold them all.
 		size = min(size, max(used*31/32, int(cpu.Share)+1))
-	case in.Lag == 0:
-		size = grown
 	}
 	// By Little's law, w.finished calls finish within Target, however busy the instance is.
-	return max(size, min(int(w.finished), grown))
+	return max(size, min(int(w.finished), grown(used)))
 }

@@ -15,16 +15,18 @@ func TestWindowFollowsItsSamples(t *testing.T) {
 		limit   int
 		ramping bool
 	}{
-		{"keeps up", Instance{Running: 16}, 64, true},
-		{"is close to its ceiling", Instance{Running: 24}, 96, true},
+		{"keeps up", Instance{Running: 16, Read: 16}, 64, true},
+		{"is close to its ceiling", Instance{Running: 24, Read: 24}, 96, true},
 		{"is idle", Instance{}, 16, true},
 		{"always lags a little", Instance{Running: 16, Lag: MaxLag / 2, Runnable: 1}, 16, false},
+		{"is working off its unread calls", Instance{Running: 48, Read: 40, Lag: MaxLag / 2}, 50, true},
+		{"computes for long beside a free CPU", Instance{Running: 1, Lag: MaxLag, Runnable: 1}, 0, false},
 		{"is blocked", Instance{Running: 1, Lag: MaxLag}, 0, false},
 		{"is blocked for lack of CPUs", Instance{Running: 16, Lag: MaxLag, Runnable: 4}, 0, true},
-		{"keeps the CPUs busy", Instance{Running: 16, Runnable: 4}, 15, true},
-		{"keeps the CPUs busy with quick calls", Instance{Running: 16, Finished: 100, Runnable: 4}, 20, true},
-		{"has used half of its memory", Instance{Running: 16, Memory: 0.5}, 24, true},
-		{"is short of memory", Instance{Running: 2, Memory: 0.8}, 0, false},
+		{"keeps the CPUs busy", Instance{Running: 16, Read: 16, Runnable: 4}, 15, true},
+		{"keeps the CPUs busy with quick calls", Instance{Running: 16, Read: 16, Finished: 100, Runnable: 4}, 20, true},
+		{"has used half of its memory", Instance{Running: 16, Read: 16, Memory: 0.5}, 24, true},
+		{"is short of memory", Instance{Running: 2, Read: 2, Memory: 0.8}, 0, false},
 	} {
 		w, now := NewWindow(100), time.Unix(0, 0)
 		w.size = 16
@@ -34,6 +36,31 @@ func TestWindowFollowsItsSamples(t *testing.T) {
 		}
 		if w.Limit() != c.limit || w.Ramping() != c.ramping {
 			t.Errorf("an instance that %s may run %d calls, and ramping is %v", c.name, w.Limit(), w.Ramping())
+		}
+	}
+}
+
+// A cold Express app with thousands of waiting calls does this on two CPUs. The simulator has neither
+// a JIT compiler nor connections.
+func TestWindowStaysOpenForABusyWebServer(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name   string
+		sample Instance
+		limit  int
+	}{
+		{"reads while its compiler runs", Instance{Running: 2000, Read: 1900, Lag: MaxLag / 2, Runnable: 5}, 1900 + maxStep},
+		{"is slow to accept a few connections", Instance{Running: 2000, Read: 1936, Finished: 25, Lag: time.Second, Runnable: 1}, 1998},
+		{"reads nothing any more", Instance{Running: 2000, Read: 1936, Lag: time.Second, Runnable: 1}, 0},
+	} {
+		w, now := NewWindow(4000), time.Unix(0, 0)
+		w.size = 2000
+		for range 20 {
+			now = now.Add(Interval)
+			w.Observe(now, c.sample, CPU{Share: 2, Busy: 1, Each: float64(c.sample.Runnable)})
+		}
+		if w.Limit() != c.limit {
+			t.Errorf("a server that %s may run %d calls, want %d", c.name, w.Limit(), c.limit)
 		}
 	}
 }

@@ -47,7 +47,9 @@ func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
 		p.publish()
 	}
 	in.busy++
-	in.calls++
+	if in.calls++; in.calls == 1 && len(p.all) == 1 {
+		p.firstReady = s.now
+	}
 	p.inFlight++
 	p.admission.Served()
 	s.recount(in)
@@ -93,15 +95,16 @@ func (s *Sim) inspect(in *instance) scale.Instance {
 		seen.Runnable = min(in.computing, s.cfg.CPUs)
 	}
 	switch {
+	case f.Kind == workload.SyncServer:
+		if seen.Read = in.busy - in.unread.len(); seen.Read < in.busy {
+			seen.Lag = time.Duration(s.now - in.unread.oldest().begun)
+		}
 	case in.pinged == 0:
-		in.pinged, in.pong, seen.Lag = s.now, s.now+s.backlog(in), 1
+		in.pinged, in.pong = s.now, s.now+s.backlog(in)
 	case s.now < in.pong && in.computing > 0:
 		seen.Lag = time.Duration(s.now - in.pinged)
 	default:
-		in.pinged = 0
-	}
-	if f.Kind == workload.SyncServer && in.unread.len() > 0 {
-		seen.Unread, seen.Lag = in.unread.len(), time.Duration(s.now-in.unread.oldest().begun+1)
+		in.pinged, seen.Read = 0, in.busy
 	}
 	return seen
 }
