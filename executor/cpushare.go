@@ -15,8 +15,11 @@ type cpuShares struct {
 // minShare is the CPU use, in millionths of a CPU, below which an app takes nothing from others.
 const minShare = 100_000
 
-// appUse sums the CPU use of an app's instances, in millionths of a CPU.
-type appUse struct{ total, most int64 }
+// cpuUse is the latest sample of an instance, or the sum of an app's.
+type cpuUse struct {
+	rate     int64 // millionths of a CPU since the previous sample
+	runnable uint  // instances that want a CPU
+}
 
 // divisor returns the number by which the app's instances divide their weight.
 func (c *cpuShares) divisor(app string) int {
@@ -26,31 +29,30 @@ func (c *cpuShares) divisor(app string) int {
 	return 1
 }
 
-// update recomputes the divisors. Instances of one app have equal weights, so those that want a CPU
-// get about equal time, however contended it is. total/most therefore counts them, and leaves out
-// those that wait.
-func (c *cpuShares) update(apps map[string]appUse) {
+// update recomputes the divisors. Instances that wait do not count, or the few of them that have
+// woken up would stand behind every other process.
+func (c *cpuShares) update(apps map[string]cpuUse) {
 	var total int64
 	for _, use := range apps {
-		total += use.total
+		total += use.rate
 	}
 	divisors := map[string]int{}
 	for app, use := range apps {
-		if use.total >= max(total/int64(2*len(apps)), minShare) {
-			divisors[app] = 1 << (bits.Len64(uint64(use.total/use.most)) - 1) // powers of two change less often
+		if use.runnable > 0 && use.rate >= max(total/int64(2*len(apps)), minShare) {
+			divisors[app] = 1 << (bits.Len(use.runnable) - 1) // powers of two change less often
 		}
 	}
 	c.divisors.Store(&divisors)
 }
 
 // addCPUUse adds the latest samples of the pool's instances to apps.
-func (p *pool) addCPUUse(apps map[string]appUse) {
+func (p *pool) addCPUUse(apps map[string]cpuUse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for in := range p.all {
-		if rate := in.cpuRate.Load(); rate > 0 {
+		if in.cpu.rate > 0 {
 			use := apps[p.key.App]
-			apps[p.key.App] = appUse{total: use.total + rate, most: max(use.most, rate)}
+			apps[p.key.App] = cpuUse{use.rate + in.cpu.rate, use.runnable + in.cpu.runnable}
 		}
 	}
 }

@@ -124,7 +124,7 @@ type instance struct {
 	woken   chan struct{} // tells the supervisor that the instance has had a call
 	charged atomic.Int64  // bytes of the memory budget; once it is ready, written under p.mu
 	probing atomic.Bool   // see replaceIfHung
-	cpuRate atomic.Int64  // millionths of a CPU between the latest samples
+	cpu     cpuUse        // guarded by pool.mu
 	peak    atomic.Int64  // highest memory reading
 
 	// Guarded by p.mu.
@@ -376,7 +376,7 @@ func (in *instance) watch() {
 
 	checks, next := time.Tick(in.health.interval), time.NewTimer(minSampleInterval)
 	defer next.Stop()
-	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.process.Usage(), weight: 1, told: in.charged.Load()}
+	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.process.Usage(), told: in.charged.Load()}
 	files := newFileWatch(in)
 	defer files.early.Stop()
 	defer files.clearHealth()

@@ -36,7 +36,7 @@ func (e *Executor) maintain(ctx context.Context) {
 func (e *Executor) maintainOnce() {
 	now := time.Now()
 	var unused []*pool
-	apps := map[string]appUse{}
+	apps := map[string]cpuUse{}
 	for _, p := range *e.pools.Load() {
 		p.reap(now)
 		p.advise(now)

@@ -75,16 +75,20 @@ func (in *instance) sample(s *sampler) time.Duration {
 	}
 	usage := in.process.Usage()
 	in.observePeak(usage.Peak)
+	cpu, grown := usage.CPU-s.previous.CPU, usage.Peak > s.previous.Peak+s.previous.Peak/8
+	dormant := !busy && finished == s.finished && cpu < elapsed/100
+	var use cpuUse
+	if !dormant && elapsed > 0 {
+		use.rate = int64(cpu) * milliCPU * milliCPU / int64(elapsed)
+		if !in.process.Waiting() {
+			use.runnable = 1
+		}
+	}
 	p.mu.Lock()
+	in.cpu = use
 	p.recordLocked(usage.Peak, observations, now)
 	p.mu.Unlock()
 
-	cpu, grown := usage.CPU-s.previous.CPU, usage.Peak > s.previous.Peak+s.previous.Peak/8
-	dormant := !busy && finished == s.finished && cpu < elapsed/100
-	in.cpuRate.Store(0)
-	if !dormant && elapsed > 0 {
-		in.cpuRate.Store(int64(cpu) * milliCPU * milliCPU / int64(elapsed))
-	}
 	if weight := p.e.cpuShares.divisor(p.key.App); weight != s.weight {
 		s.weight = weight
 		in.process.DivideWeight(weight)

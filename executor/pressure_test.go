@@ -171,3 +171,33 @@ func TestOverdraftLeavesMemoryForTheDaemon(t *testing.T) {
 		}
 	}
 }
+
+func TestStartGetsTheWeightOfItsAppsRunnableInstances(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			for range 200 {
+				f.set(func() { f.computing, f.cpu = f.n <= 4, f.cpu+5*time.Millisecond })
+				time.Sleep(100 * time.Millisecond)
+			}
+			return echo(ctx, f, call)
+		}
+		l.onLaunch = func(_ context.Context, n int, f *fakeInstance) error {
+			time.Sleep(time.Millisecond)
+			f.set(func() {
+				if n > 24 && f.weight != 4 {
+					t.Errorf("beside 4 instances that compute and 20 that wait, a start divides its weight by %d", f.weight)
+				}
+			})
+			return nil
+		}
+	}, func(t *testing.T, r *rig) {
+		var wg sync.WaitGroup
+		wg.Go(func() { r.crowd(t, testSpec(), 24, nil) })
+		time.Sleep(15 * time.Second)
+		r.crowd(t, testSpec(), 1, nil)
+		wg.Wait()
+		if n := len(r.l.instances()); n != 25 {
+			t.Errorf("%d instances started, want 25", n)
+		}
+	})
+}

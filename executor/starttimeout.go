@@ -40,6 +40,8 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 	case <-ctx.Done():
 		return nil
 	}
+	// With more weight than the running instances, a start would make their calls queue for further starts.
+	proc.DivideWeight(in.p.e.cpuShares.divisor(in.p.key.App))
 	step, longest := max(timeout/startSamples, time.Millisecond), LongestStart(timeout)
 	timeout += max(0, min(in.startPeriod, longest-timeout))
 	began := time.Now()

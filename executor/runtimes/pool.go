@@ -163,7 +163,7 @@ type Function struct {
 
 // Take returns a prewarmed or new runtime process, with the code mounted and its memory
 // limited. It blocks while the code is fetched, unpacked and, if the runtime requires it,
-// compiled. On error it releases everything.
+// compiled. On error it releases everything. The caller sets the process's CPU weight.
 func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 	if f.Image {
 		return p.takeImage(ctx, f)

@@ -266,8 +266,11 @@ func (p *warmPool) add(ctx context.Context) time.Duration {
 	memory, _ := p.missingLocked()
 	p.mu.Unlock()
 	b, err := p.pool.start(ctx, p.rt, sandbox.Spec{Memory: memory})
-	if err == nil && p.pool.writable(p.rt.Name) {
-		b.process.PrepareWritable()
+	if err == nil {
+		b.process.DivideWeight(backgroundDivisor)
+		if p.pool.writable(p.rt.Name) {
+			b.process.PrepareWritable()
+		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
