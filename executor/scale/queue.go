@@ -11,13 +11,17 @@ const period = time.Second
 // awaitingStarts is how many calls may pile up without counting as overload, while instances start.
 const awaitingStarts = 500
 
+// crowd is the length from which a queue that does not drain is overload. A limit on connections, here
+// or at the callers, may keep it from growing.
+const crowd = 1000
+
 // late is the wait that leaves a call too little of a second.
 const late = 850 * time.Millisecond
 
 // Queue tells lasting overload from a burst. Like CoDel (RFC 8289), it leaves a queue alone until
 // that has stood for a while, and then keeps it near Target. A standing queue is not enough, though:
 // a batch drains by itself, and callers who wait for their answers slow down by themselves. Only
-// overload makes a queue grow again and again.
+// overload makes a queue grow again and again, or keeps a crowd in it.
 //
 // The zero value is an empty queue.
 type Queue struct {
@@ -91,7 +95,8 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 		return
 	}
 	change := unfinished - q.previous
-	q.constant = max(change, -change) <= 1
+	crowded := s.Queued >= crowd && 8*q.arrived >= 7*q.served && q.served > 0
+	q.constant = max(change, -change) <= 1 && !crowded
 	switch step := q.mark/8 + 1; {
 	case waited < Target:
 		q.rises, q.unbounded = 0, false
@@ -101,10 +106,11 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 		q.rises, q.mark = max(q.rises-1, 0), unfinished
 	}
 	scalingOut := s.Starting > 0 && s.Queued < awaitingStarts
-	if q.behind++; q.served == 0 || change <= 1 || scalingOut {
+	keepingUp := change <= 1 && !crowded
+	if q.behind++; q.served == 0 || keepingUp || scalingOut {
 		q.behind = 0
 	}
-	q.unbounded = q.unbounded || q.rises >= 3
+	q.unbounded = q.unbounded || q.rises >= 3 || crowded && q.behind >= 3
 	if q.unbounded && q.behind >= 2 && waited >= period {
 		q.filled = now
 	}

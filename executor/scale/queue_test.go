@@ -1,0 +1,38 @@
+package scale
+
+import (
+	"testing"
+	"time"
+)
+
+// The simulator has neither callers who wait nor limits on connections.
+func TestQueueThatDoesNotGrowIsOverloadOnlyWithACrowd(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name                    string
+		queued, arrived, served int // the last two in each second
+		want                    bool
+	}{
+		{"120 callers wait for their answers", 120, 40, 40, false},
+		{"a batch drains", 5000, 0, 500, false},
+		{"a backlog drains behind a slow start", 5000, 1000, 1500, false},
+		{"all connections are taken", 2500, 2000, 2000, true},
+	} {
+		var q Queue
+		now := time.Unix(0, 0)
+		q.Admit(now, 0)
+		for range 5 {
+			for range c.arrived {
+				q.Admit(now, c.queued)
+			}
+			for range c.served {
+				q.Served()
+			}
+			now, c.queued = now.Add(period), c.queued+c.arrived-c.served
+			q.Observe(now, Sample{Ready: 1, Running: 10, Queued: c.queued, Oldest: 2 * time.Second})
+		}
+		if q.Overloaded() != c.want {
+			t.Errorf("%s: overloaded is %v", c.name, q.Overloaded())
+		}
+	}
+}
