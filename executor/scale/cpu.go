@@ -14,6 +14,8 @@ type CPU struct {
 	Each float64
 	// Starts counts its starts, except those that were last seen to wait.
 	Starts int
+
+	usual float64 // Each, averaged over several samples even if only one instance is busy
 }
 
 // Share returns the CPUs that a version can count on: those that other apps leave, or else an equal
@@ -38,6 +40,7 @@ func (c CPU) spare(workers int) float64 {
 // Observe adds a sample of a busy instance to Each, which covers one sample of each, up to 12 batches.
 func (c *CPU) Observe(runnable int) {
 	c.Each += (float64(runnable) - c.Each) / min(float64(max(c.Busy, 1)), 12*max(c.Share, 2))
+	c.usual += (c.Each - c.usual) / 8
 }
 
 // Demand returns the CPUs that the version's calls and starts want.

@@ -47,8 +47,9 @@ func Starts(s Sample) int {
 		round = s.Ready
 	}
 	wanted := min(s.lacking(), round)
-	if s.Ready > 0 && float64(wanted)*s.CPU.Each > spare { // each will want as much CPU as the others
-		wanted = ceil(spare / s.CPU.Each)
+	// Each will want as much CPU as the others, which a single sample may have caught in a pause.
+	if each := max(s.CPU.Each, s.CPU.usual); s.Ready > 0 && float64(wanted)*each > spare {
+		wanted = ceil(spare / each)
 	}
 	forCalls := min(wanted-s.Starting, ceil(spare)-s.CPU.Starts)
 	least := max(s.Min, min(s.Queued, 1))

@@ -36,11 +36,11 @@ const (
 // Window limits the calls in a shared instance, as TCP's congestion window limits packets. It starts
 // at one call and multiplies while the instance keeps up, to the version's fixed concurrency.
 type Window struct {
-	ceiling, size int
-	closed        bool
-	read          int     // in the latest sample
-	finished      float64 // calls in about the last Target
-	demand        float64 // its mean over that time
+	ceiling, size   int
+	closed          bool
+	running, read   int     // in the latest sample
+	begun, finished float64 // calls in about the last Target
+	demand          float64 // its mean over that time
 	// The latest sample, and the latest with a call read or finished, and with a free slot.
 	at, lastProgress, lastFree time.Time
 	fullUntil, fixedUntil      time.Time
@@ -82,7 +82,7 @@ func (w *Window) Hold(now time.Time, size int) {
 
 // Observe adapts the window to a sample.
 func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
-	w.record(now, in)
+	w.record(now, in, cpu)
 	if w.closed && in.Lag == 0 { // so late an answer says nothing about the calls that came since
 		in.Read = 0
 	}
@@ -115,18 +115,20 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 }
 
 // record adds a sample to the window's history.
-func (w *Window) record(now time.Time, in Instance) {
+func (w *Window) record(now time.Time, in Instance, cpu CPU) {
 	elapsed := now.Sub(w.at)
 	kept := math.Exp(-float64(elapsed) / float64(Target))
+	w.begun = kept*w.begun + float64(in.Running-w.running+in.Finished)
 	w.finished = kept*w.finished + float64(in.Finished)
-	w.demand = kept*w.demand + min(1-kept, 0.25)*float64(in.Runnable)
+	// If the version's other instances compute, so will the next calls of one that waits just now.
+	w.demand = kept*w.demand + min(1-kept, 0.25)*max(float64(in.Runnable), cpu.Each)
 	if in.Finished > 0 || in.Read > w.read {
 		w.lastProgress = now
 	}
 	if in.Running < w.Limit() || elapsed > time.Second {
 		w.lastFree = now
 	}
-	w.at, w.read = now, in.Read
+	w.at, w.running, w.read = now, in.Running, in.Read
 }
 
 // next returns the size that follows a sample.
@@ -141,9 +143,9 @@ func (w *Window) next(in Instance, cpu CPU) int {
 	}
 	grown := func(from int) int { return max(w.size, min(ceil(growth*float64(from)), from+maxStep)) }
 	size := grown(in.Read)
-	// Many calls on a few threads are cheap. The lag shows if they fall behind, and a JIT compiler's
-	// threads must not hold them back.
-	cheap := float64(used) >= 32*cpu.Share && float64(in.Runnable) <= 4*cpu.Share
+	// Calls are cheap if a few threads take many of them, and fast. The lag shows if they fall behind,
+	// and a JIT compiler's threads must not hold them back.
+	cheap := min(float64(used), w.begun) >= 32*cpu.Share && float64(in.Runnable) <= 4*cpu.Share
 	switch {
 	case w.closed || in.Lag >= MaxLag:
 		// The calls that it has read do not count: a busy Node.js accepts one connection in each turn
