@@ -12,6 +12,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -125,13 +126,25 @@ func (v *Verifier) Verify(header http.Header, body []byte, now time.Time) error 
 	return v.compare([][]byte{sum}, body)
 }
 
-// DeliveryID returns a text that, together with the body, is the same only for the repetitions of
-// one delivery. It returns "" if the sender provides none.
-func DeliveryID(scheme Scheme, header http.Header) string {
-	if scheme == Stripe || scheme == Slack { // their bodies have an ID
-		return string(scheme)
+// DeliveryID returns a text that is the same only for the repetitions of one delivery, or "" if the
+// sender provides no ID.
+func DeliveryID(scheme Scheme, header http.Header, body []byte) string {
+	id := cmp.Or(header.Get("X-GitHub-Delivery"), header.Get("Webhook-Id"), header.Get("Idempotency-Key"))
+	if scheme == Stripe || scheme == Slack {
+		var event struct {
+			Stripe string `json:"id"`
+			Slack  string `json:"event_id"`
+		}
+		_ = json.Unmarshal(body, &event) // Slack's commands are forms, which have an ID of their own
+		if signed := cmp.Or(event.Slack, event.Stripe); signed != "" {
+			return signed // the rest of the body may change, as Stripe's pending_webhooks does
+		}
+		id = string(scheme)
 	}
-	return cmp.Or(header.Get("X-GitHub-Delivery"), header.Get("Webhook-Id"), header.Get("Idempotency-Key"))
+	if id == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s %x", id, sha256.Sum256(body)) // no signature covers the header
 }
 
 // maxSignatures limits how many signatures of a request are checked. Stripe sends one

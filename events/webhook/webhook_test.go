@@ -146,3 +146,22 @@ func FuzzVerify(f *testing.F) {
 		}
 	})
 }
+
+func TestDeliveryIDTrustsOnlyWhatIsSigned(t *testing.T) {
+	t.Parallel()
+	header := http.Header{"X-Github-Delivery": {"1"}}
+	for _, c := range []struct {
+		scheme webhook.Scheme
+		a, b   string
+		same   bool
+	}{
+		{webhook.Stripe, `{"id":"evt_1","pending_webhooks":2}`, `{"id":"evt_1","pending_webhooks":1}`, true},
+		{webhook.Stripe, `{"id":"evt_1"}`, `{"id":"evt_2"}`, false},
+		{webhook.Slack, `trigger_id=1`, `trigger_id=2`, false},
+		{webhook.GitHub, `{"id":"1","n":1}`, `{"id":"1","n":2}`, false},
+	} {
+		if same := webhook.DeliveryID(c.scheme, header, []byte(c.a)) == webhook.DeliveryID(c.scheme, header, []byte(c.b)); same != c.same {
+			t.Errorf("%s: %s and %s are the same delivery: %v", c.scheme, c.a, c.b, same)
+		}
+	}
+}

@@ -281,8 +281,8 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 func (in *exchange) invokeRoute(t *clusterpb.Trigger, req *plugins.Call) (*plugins.Result, error) {
 	if hook := t.GetRoute().GetWebhook(); hook != nil { // its sender would not wait for an execution's end
 		req.Detach = true
-		if id := webhook.DeliveryID(webhook.Scheme(hook.GetScheme()), in.r.Header); id != "" {
-			req.Execution = dispatch.ExecutionName("webhook "+t.GetName()+" "+id, in.body)
+		if id := webhook.DeliveryID(webhook.Scheme(hook.GetScheme()), in.r.Header, in.body); id != "" {
+			req.Execution = dispatch.ExecutionName("webhook "+t.GetName()+" "+id, nil)
 		}
 	}
 	resp, err := in.invoke(req)
