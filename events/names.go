@@ -20,7 +20,7 @@ const (
 	KindTrigger Kind = "trigger"
 	// KindSend holds a function's outgoing callbacks and destination records.
 	KindSend Kind = "send"
-	// KindRun holds the executions of a durable function that need an invocation.
+	// KindRun holds the executions of a durable function that need an invocation. Failed ones are its dead letters.
 	KindRun Kind = "run"
 	// KindTimer holds those whose timer has fired.
 	KindTimer Kind = "timer"

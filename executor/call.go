@@ -40,7 +40,7 @@ type slot struct {
 
 // arm starts the slot's timer.
 func (s *slot) arm(limit time.Duration) {
-	s.limit = limit
+	s.limit = min(limit, s.in.spec.Timeout)
 	if s.in.forks() {
 		limit += workerBackstop
 	} else if s.cancelsAtDeadline() {
@@ -75,7 +75,7 @@ func (s *slot) disarm() bool { return s.timer.Stop() }
 
 // remaining returns how long a call that begins now may take.
 func (in *instance) remaining(ctx context.Context, req *plugins.Call, now time.Time) time.Duration {
-	remaining := in.spec.Timeout
+	remaining := in.spec.Timeout + in.spec.Extension
 	if deadline, ok := ctx.Deadline(); ok {
 		remaining = min(remaining, deadline.Sub(now))
 	}
@@ -135,6 +135,11 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	in.log.Begin(req.RequestID, req.Trace, req.Depth)
 	s.begun = true
 	s.arm(remaining)
+	if in.spec.Extension > 0 {
+		var stop func()
+		ctx, stop = in.p.e.renewable(ctx, req.RequestID, in.spec.Timeout)
+		defer stop()
+	}
 	resp, err := in.plane.Invoke(ctx, &s.call)
 	took := time.Since(began)
 
@@ -259,7 +264,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	}
 	fnErr, failed := errors.AsType[*plugins.FunctionError](err)
 	switch {
-	case late, errors.Is(err, plugins.ErrTimeout):
+	case late, errors.Is(err, plugins.ErrTimeout), errors.Is(context.Cause(ctx), errNotRenewed):
 		timeout := s.timeoutError()
 		in.log.CallError(s.call.RequestID, timeout.Error())
 		if s.failsAlone() {

@@ -172,6 +172,8 @@ type Spec struct {
 	Scratch int64
 	// Timeout bounds one call from its start in an instance to its last byte.
 	Timeout time.Duration
+	// Extension is how much [Executor.Renew] may add to that.
+	Extension time.Duration
 	// IdleTTL is how long an idle instance is kept. 0 means ten minutes, after which the last
 	// instance of a live version may stay until its memory is needed.
 	IdleTTL time.Duration

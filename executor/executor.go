@@ -69,6 +69,7 @@ type Executor struct {
 	cpuShares  cpuShares
 	startSlots startLimiter // limits concurrent starts
 	waiters    waiters
+	renewals   sync.Map      // of *renewal, by request ID
 	serial     atomic.Uint64 // last instance number
 	boot       string        // keeps instance ids unique across restarts
 

@@ -89,6 +89,6 @@ func (p *pool) dropStaleLocked() {
 		}
 	}
 	if least != nil { // a job gets its whole timeout
-		least.stopLocked(stop{afterCalls, "its secrets have changed", max(maxRetirement, least.spec.Timeout)})
+		least.stopLocked(stop{afterCalls, "its secrets have changed", max(maxRetirement, least.spec.Timeout+least.spec.Extension)})
 	}
 }

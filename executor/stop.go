@@ -96,4 +96,6 @@ func (s *slot) expire() (killed bool) {
 }
 
 // longestCall returns the stop.within that lets every call finish that has a timeout.
-func (in *instance) longestCall() time.Duration { return in.spec.Timeout + cancelGrace }
+func (in *instance) longestCall() time.Duration {
+	return in.spec.Timeout + in.spec.Extension + cancelGrace
+}

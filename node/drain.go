@@ -27,6 +27,7 @@ func (n *Node) drain() {
 		n.awaitClients(ctx)
 	}
 	n.dispatch.Drain()
+	n.durable.Yield()
 	n.connected.Manager.Drain()
 	n.cluster.AnnounceStop(ctx)
 	if jobs := n.dispatch.Jobs(); len(jobs) > 0 {

@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/durable"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
@@ -15,6 +17,10 @@ func (n *Node) openDurable(context.Context) (err error) {
 	cfg := durable.Config{
 		Broker: n.events, Blobs: contentStore{n.quotas}, Control: n.cluster, Invoker: n.path, Dates: n.cluster.Date,
 		MaxBody: n.cfg.MaxBody, Budget: n.budget, Logger: n.cfg.Logger, Registerer: n.registry,
+		Renew: n.exec.Renew,
+		Report: func(ctx context.Context, end dispatch.Ending) ([]*eventspb.Append, error) {
+			return n.dispatch.Report(ctx, end) // the dispatcher is created later
+		},
 		Permit: func(caller *state.Version, target state.FunctionKey) error {
 			q := permission.Request{Kind: "function", App: string(target.App), Name: string(target.Name), Action: permission.Invoke}
 			return n.guard.Check(auth.Caller{Version: caller.Key, Config: caller.Config}, q)

@@ -8,11 +8,14 @@ import (
 
 // The defaults of durable functions and of their apps' limits. All but the timeout are AWS Lambda's.
 const (
-	DefaultDurableTimeout   = 30 * 24 * time.Hour
+	DefaultDurableTimeout   = maxDurableTimeout
 	DefaultDurableRetention = 14 * 24 * time.Hour
 	DefaultExecutions       = 1_000_000
 	DefaultHistoryBytes     = 100 << 20
 )
+
+// DurableExtension is how long its steps can keep one invocation running beyond the version's timeout.
+const DurableExtension = time.Hour
 
 const (
 	maxDurableTimeout   = 366 * 24 * time.Hour

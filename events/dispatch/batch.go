@@ -372,7 +372,7 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string)
 	}
 	o.response = &response{
 		version: resp.Version, status: int(resp.Status), contentType: resp.ContentType,
-		failure: resp.FunctionError, node: resp.Node, took: time.Since(start),
+		failure: resp.FunctionError, node: resp.Node, took: time.Since(start), execution: resp.Execution != "",
 	}
 	body, err := resp.ReadAll(b.d.cfg.MaxBody)
 	switch {

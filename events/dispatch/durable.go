@@ -7,6 +7,9 @@ import (
 	"fmt"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // Pace runs try when its queue's function has room, and again after ErrSaturated. It returns the
@@ -27,6 +30,44 @@ func (d *Dispatcher) workDurable(ctx context.Context, w *events.Work) {
 			return err
 		})
 	}
+}
+
+// Ending is the end of a durable execution that an event from Queue has started.
+type Ending struct {
+	Queue, Execution, Trace string
+	Version                 uint64
+	Depth                   uint8
+	// Failure is nil if the execution has succeeded.
+	Failure *plugins.FunctionError
+	// Payloads is called only if there is a destination.
+	Payloads func() (input, result []byte, err error)
+}
+
+// Report returns the record that the queue's trigger wants for an execution's end, if any. The caller
+// commits it with that end. It takes the send queue, because the destination may be on another engine.
+func (d *Dispatcher) Report(ctx context.Context, end Ending) ([]*eventspb.Append, error) {
+	rule := d.cfg.Rules(end.Queue)
+	if rule == nil {
+		return nil, nil
+	}
+	to, o := rule.OnSuccess, outcome{kind: succeeded, condition: format.Success}
+	if end.Failure != nil {
+		to, o = rule.OnFailure, outcome{kind: permanent, condition: format.RetriesExhausted}
+	}
+	if to == nil {
+		return nil, nil
+	}
+	input, result, err := end.Payloads()
+	if err != nil {
+		return nil, err
+	}
+	o.response = &response{version: end.Version, body: result, failure: end.Failure}
+	event := &eventspb.Message{Id: end.Execution, Body: input, Attributes: map[string]string{events.AttrTrace: end.Trace, events.AttrDepth: depthText(end.Depth)}}
+	m, err := d.recordMessage(ctx, rule, &eventspb.Delivery{Message: event, Lease: &eventspb.Lease{Attempt: 1}}, &o, d.cfg.Clock.Now())
+	if err != nil {
+		return nil, err
+	}
+	return []*eventspb.Append{sendLater(rule, *to, m)}, nil
 }
 
 // NotStarted reports whether an Invoker's error, which must not be nil, means that the call has not

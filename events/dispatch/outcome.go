@@ -96,6 +96,8 @@ type response struct {
 	failure     *plugins.FunctionError
 	node        string
 	took        time.Duration
+	// execution means that the call has only started a durable execution.
+	execution bool
 }
 
 // classify maps the result of an asynchronous call to an outcome.

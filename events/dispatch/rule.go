@@ -19,6 +19,8 @@ type Rule struct {
 	Receiver string
 	// Target, if set, is the queue, topic, bus or stream that gets them instead.
 	Target *Destination
+	// Label, if set, returns the source and the type with which a message reaches the target.
+	Label func(*eventspb.Message) (source, kind string)
 	// Payload encodes a batch as the function's input. If it is nil, a single message's
 	// body is passed unchanged.
 	Payload func(queue string, batch []*eventspb.Delivery) (*Payload, error)

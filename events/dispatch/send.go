@@ -22,16 +22,25 @@ import (
 // and missing or forbidden destinations go through the function's send queue, so they are
 // retried and dead-lettered instead of lost.
 func (d *Dispatcher) forward(from *Rule, to Destination, m *eventspb.Message) *eventspb.Append {
-	app, function, sender := from.App, from.recipient(), ""
-	if from.Function != "" {
-		sender = from.Function + ":" + from.Qualifier
+	inside := to.Kind != ToURL && to.Kind != ToConnection
+	if inside && d.cfg.Exists(from.App, to) && d.permit(from.App, from.sender(), to) == nil {
+		return d.direct(from.App, to, m)
 	}
-	if to.Kind != ToURL && to.Kind != ToConnection && d.cfg.Exists(app, to) && d.permit(app, sender, to) == nil {
-		return d.direct(app, to, m)
+	return sendLater(from, to, m)
+}
+
+// sendLater returns the append that puts m in a rule's send queue.
+func sendLater(from *Rule, to Destination, m *eventspb.Message) *eventspb.Append {
+	m.Attributes[attrSender], m.Attributes[attrToKind], m.Attributes[attrTo] = from.sender(), to.Kind, to.Name
+	return &eventspb.Append{Queue: events.Name(events.KindSend, from.App, from.recipient()), Message: events.Encode(m)}
+}
+
+// sender names the function that needs the permission for the rule's destinations, if any.
+func (r *Rule) sender() string {
+	if r.Function == "" {
+		return ""
 	}
-	m.Attributes[attrSender] = sender
-	m.Attributes[attrToKind], m.Attributes[attrTo] = to.Kind, to.Name
-	return &eventspb.Append{Queue: events.Name(events.KindSend, app, function), Message: events.Encode(m)}
+	return r.Function + ":" + r.Qualifier
 }
 
 func (d *Dispatcher) permit(app, sender string, to Destination) error {
@@ -86,6 +95,9 @@ func (b *batch) relay(ctx context.Context, i int) outcome {
 		}
 	}
 	m.Id, m.Key, m.Barrier = from.GetId(), from.GetKey(), from.GetBarrier()
+	if b.rule.Label != nil {
+		m.Attributes[events.AttrSource], m.Attributes[events.AttrType] = b.rule.Label(from)
+	}
 	for name, value := range from.GetAttributes() {
 		if _, set := m.Attributes[name]; !set && (events.Portable(name) || name == events.AttrCaller) {
 			m.Attributes[name] = value

@@ -149,6 +149,9 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 	if o.kind == succeeded {
 		to = b.rule.OnSuccess
 	}
+	if o.response != nil && o.response.execution {
+		to = nil // see Report
+	}
 	if url == "" && to == nil && b.rule.ResultRetention <= 0 {
 		return nil // most events end here, without reading the clock
 	}
@@ -173,21 +176,30 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 	if to == nil {
 		return nil
 	}
-	body, err := recordOf(b.rule, t, o, now)
-	if err != nil {
-		return fmt.Errorf("encode the record for %s %s: %w", to.Kind, to.Name, err)
-	}
-	m, err := b.d.message(ctx, t.GetMessage(), "application/json", body, now)
+	m, err := b.d.recordMessage(ctx, b.rule, t, o, now)
 	if err != nil {
 		return err
+	}
+	c.appends = append(c.appends, b.d.forward(b.rule, *to, m))
+	return nil
+}
+
+// recordMessage returns the message that tells a destination about an outcome.
+func (d *Dispatcher) recordMessage(ctx context.Context, rule *Rule, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Message, error) {
+	body, err := recordOf(rule, t, o, now)
+	if err != nil {
+		return nil, fmt.Errorf("encode a destination record: %w", err)
+	}
+	m, err := d.message(ctx, t.GetMessage(), "application/json", body, now)
+	if err != nil {
+		return nil, err
 	}
 	m.Attributes[events.AttrSource] = "lambda"
 	m.Attributes[events.AttrType] = "Lambda Function Invocation Result - Failure"
 	if o.kind == succeeded {
 		m.Attributes[events.AttrType] = "Lambda Function Invocation Result - Success"
 	}
-	c.appends = append(c.appends, b.d.forward(b.rule, *to, m))
-	return nil
+	return m, nil
 }
 
 // result returns the write that stores a message's result under its ID.

@@ -161,7 +161,7 @@ type fold struct {
 func newFold(from snapshot, head *durablepb.Execution) *fold {
 	f := &fold{snapshot{head, slices.Clone(from.operations)}, from.head.GetEntries(), map[string]int{}}
 	for i, op := range f.operations {
-		if op.EndMs == 0 {
+		if op.Status != Succeeded { // a repair may reopen it
 			f.index[op.Id] = i
 		}
 	}

@@ -41,7 +41,8 @@ func (e *Engine) resolver(ctx context.Context, q *Checkpoint) (resolver, error) 
 			return refuse("InvalidParameterValueException", err)
 		}
 		key := versionKey(cmp.Or(app, h.App), function, 0).FunctionKey()
-		if caller := view.Version(versionKey(h.App, h.Function, h.Version)); caller == nil {
+		running := cmp.Or(h.GetTrial().GetVersion(), h.Version)
+		if caller := view.Version(versionKey(h.App, h.Function, running)); caller == nil {
 			return refuse("AccessDeniedException", errors.New("the caller has been deleted"))
 		} else if err := e.cfg.Permit(caller, key); err != nil {
 			return refuse("AccessDeniedException", err)
@@ -62,6 +63,15 @@ func (e *Engine) resolver(ctx context.Context, q *Checkpoint) (resolver, error) 
 	}, err
 }
 
+// repeat makes a call that a repair has reopened return to the execution that it started before.
+func repeat(earlier, t *durablepb.Target) *durablepb.Target {
+	refused, same := t.Version == 0, t.App == earlier.GetApp() && t.Function == earlier.GetFunction()
+	if earlier.GetExecution() != "" && (refused || same && t.Execution != "") {
+		t.App, t.Function, t.Execution, t.Repeated = earlier.App, earlier.Function, earlier.Execution, true
+	}
+	return t
+}
+
 func versionKey(app, function string, number uint64) state.VersionKey {
 	return state.VersionKey{App: state.AppName(app), Function: state.FunctionName(function), Number: state.VersionNumber(number)}
 }
@@ -78,11 +88,16 @@ func (w *worker) chain(ctx context.Context) error {
 		return err
 	}
 	i := s.calling(m.Id)
-	if i < 0 {
+	if i < 0 || m.Status == "" && s.operations[i].Status == Ready { // the function repeats a reopened call
 		return w.settle(ctx, done(w.task.GetLease()))
 	} else if m.Status == "" {
 		return w.call(ctx, s.head, s.operations[i])
 	}
+	return w.childEnded(ctx, m)
+}
+
+// childEnded records the outcome of an execution that a chained call has started. It changes m.
+func (w *worker) childEnded(ctx context.Context, m *durablepb.Operation) (err error) {
 	if p := cmp.Or(m.Result, m.Error); p.GetBlob() != "" { // it belongs to the other execution
 		if p.Data, err = w.Payload(ctx, p); err != nil {
 			return err
@@ -113,6 +128,8 @@ func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb
 		return err
 	} else if v == nil {
 		return w.returned(ctx, failed(op.Id, &Failure{Type: "ResourceNotFoundException", Message: op.Target.Name + " has been deleted"}))
+	} else if op.Target.Repeated {
+		return w.rejoinChild(ctx, v, op)
 	} else if op.Target.Execution != "" {
 		return w.startChild(ctx, v, call, op)
 	}
@@ -165,4 +182,29 @@ func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins
 		return err
 	}
 	return w.returned(ctx, failed(op.Id, &Failure{Type: "DurableExecutionAlreadyStartedException", Message: "another caller has taken the name " + child.Name}))
+}
+
+// rejoinChild takes the outcome of the execution that a call has started before, after repairing it if it has failed.
+func (w *worker) rejoinChild(ctx context.Context, v *state.Version, op *durablepb.Operation) error {
+	t := op.Target
+	c, err := w.update(ctx, Ref{t.App, t.Function, t.Execution}, func(c *change) error {
+		if hasFailed(c.head.Status) {
+			c.settle = done(w.task.GetLease())
+			return c.repair(v, "its caller was resumed")
+		} else if !c.ended() {
+			c.settle = done(w.task.GetLease())
+		}
+		return nil
+	})
+	if errors.Is(err, ErrNotFound) { // a new one would repeat its steps
+		return w.returned(ctx, failed(op.Id, &Failure{Type: "ResourceNotFoundException", Message: "the execution of this call has been deleted, or its retention has passed"}))
+	} else if err != nil || c.settle != nil {
+		return err
+	}
+	return w.childEnded(ctx, proto.CloneOf(c.outcomeFor(op.Id)))
+}
+
+// outcomeFor returns an ended execution's outcome for the chained call with an ID.
+func (s snapshot) outcomeFor(call string) *durablepb.Operation {
+	return &durablepb.Operation{Id: call, Status: s.head.Status, Result: s.operations[0].Result, Error: s.operations[0].Error}
 }

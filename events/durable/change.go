@@ -31,11 +31,14 @@ type snapshot struct {
 // rules. They read no clock and do no I/O. After an error, the change must be discarded.
 type change struct {
 	snapshot
-	now int64 // in Unix milliseconds
+	before *durablepb.Execution
+	now    int64 // in Unix milliseconds
 
 	entries []*durablepb.Entry
 	// heartbeat is the callback that got one. Heartbeats overwrite each other outside the history.
 	heartbeat *durablepb.Operation
+	// failure is why the change ends the execution.
+	failure *Failure
 	// enqueue adds the execution to the run queue.
 	enqueue bool
 	// settle, if set, ends the lease of the message that led to the change.
@@ -47,7 +50,7 @@ type rule func(*change) error
 
 // decide returns what a request does to an execution at a time. maxBytes limits the history.
 func decide(before snapshot, now int64, maxBytes uint64, apply rule) (*change, error) {
-	c := &change{snapshot: snapshot{proto.CloneOf(before.head), slices.Clone(before.operations)}, now: now}
+	c := &change{snapshot: snapshot{proto.CloneOf(before.head), slices.Clone(before.operations)}, before: before.head, now: now}
 	c.advance()
 	if err := apply(c); err != nil {
 		return nil, err
@@ -89,6 +92,7 @@ func (c *change) record(e *durablepb.Entry) {
 	}
 	if e.Operation != nil {
 		e.Operation.Entry, c.head.ProgressMs = c.head.Entries, c.now
+		e.Operation.FirstEntry = cmp.Or(e.Operation.FirstEntry, e.Operation.Entry)
 	}
 	c.entries = append(c.entries, e)
 }
@@ -150,7 +154,7 @@ func (c *change) advance() {
 		c.expire(c.edit(i))
 	}
 	if at := c.deadline(); at != 0 && at <= c.now {
-		c.end(TimedOut, at, nil, &Failure{Message: fmt.Sprintf("the execution timed out after %v; raise durable.timeout for later ones", setting.Millis(c.head.TimeoutMs))})
+		c.end(TimedOut, at, nil, &Failure{Message: fmt.Sprintf("the execution timed out after %v; raise durable.timeout, or resume it", setting.Millis(c.head.TimeoutMs))})
 	}
 }
 
@@ -175,10 +179,13 @@ func (c *change) expire(op *durablepb.Operation) {
 	}
 }
 
-// end ends the execution, after which nothing changes it.
+// end ends the execution, after which only a repair changes it.
 func (c *change) end(status string, at int64, result *durablepb.Payload, why *Failure) {
+	if trial := c.head.Trial; trial != nil {
+		c.head.Version, c.head.Trial, c.head.Refusal = trial.Version, nil, "it has ended as "+status
+	}
 	op := c.edit(0)
-	op.Result, op.Error = result, why.payload()
+	op.Result, op.Error, c.failure = result, why.payload(), why
 	c.transition(op, status, at)
 	c.head.Status, c.head.EndMs, c.head.Invocation, c.head.Pause = status, at, nil, nil
 }

@@ -3,9 +3,11 @@ package durable
 import (
 	"crypto/subtle"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
@@ -21,6 +23,9 @@ const (
 	// maxWaitSeconds is 366 days.
 	maxWaitSeconds, maxCallbackSeconds = 31_622_400, 99_999_999
 )
+
+// yieldAfter is the age at which an invocation should end. It leaves time to find a gap between steps.
+const yieldAfter = state.DurableExtension / 4
 
 // The actions of an update.
 const (
@@ -47,6 +52,9 @@ type Checkpoint struct {
 	// ClientToken, if set, makes a repetition of the last checkpoint harmless.
 	ClientToken string
 	Updates     []Update
+	// IgnoresRevocation means that the SDK would run the next step without a token. It gets ErrToken
+	// instead, although the batch has been applied.
+	IgnoresRevocation bool `json:"-"`
 }
 
 // Update is Lambda's OperationUpdate: one action on one operation.
@@ -58,14 +66,20 @@ type Update struct {
 	Error                       *Failure
 
 	ContextOptions       struct{ ReplayChildren bool }
-	StepOptions          struct{ NextAttemptDelaySeconds int64 }
-	WaitOptions          struct{ WaitSeconds int64 }
-	CallbackOptions      struct{ TimeoutSeconds, HeartbeatTimeoutSeconds int64 }
+	StepOptions          struct{ NextAttemptDelaySeconds seconds }
+	WaitOptions          struct{ WaitSeconds seconds }
+	CallbackOptions      struct{ TimeoutSeconds, HeartbeatTimeoutSeconds seconds }
 	ChainedInvokeOptions struct {
 		FunctionName string
 		TenantID     string `json:"TenantId"`
 	}
 }
+
+// seconds is a duration in an update. The JavaScript SDK passes fractions on.
+type seconds float64
+
+// whole rounds up.
+func (s seconds) whole() int64 { return int64(math.Ceil(float64(s))) }
 
 // resolver returns the function of a chained call, and the reason if it cannot be called.
 type resolver func(caller *durablepb.Execution, name string) (*durablepb.Target, *Failure)
@@ -91,8 +105,8 @@ func (u *Update) validate() error {
 	p.Check(isText(u.Name, 256) && isText(chain.FunctionName, 256) && isText(chain.TenantID, 256), "Name, FunctionName and TenantId must have at most 256 ASCII characters")
 	p.Check(actions[u.Type] != nil, "Type %.20q is unknown", u.Type)
 	p.Check(u.Action == actionCancel || slices.Contains(actions[TypeStep], u.Action), "Action %.20q is unknown", u.Action)
-	within := func(name string, seconds, least, most int64) {
-		p.Check(seconds >= least && seconds <= most, "%s is %d; it must be %d to %d", name, seconds, least, most)
+	within := func(name string, s seconds, least, most int64) {
+		p.Check(s > seconds(least-1) && s <= seconds(most), "%s is %v; it must be %d to %d", name, s, least, most)
 	}
 	switch {
 	case u.Type == TypeStep && u.Action == actionRetry:
@@ -130,6 +144,9 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 	} else if !c.holds(q.CheckpointToken, 0) || inv.Revoked {
 		return 0, ErrToken
 	}
+	if inv.Trial && len(q.Updates) > 0 { // from here on, the history belongs to the new version
+		c.head.Trial = nil
+	}
 	last := make(map[string]string, len(q.Updates)) // each operation's action
 	for i := range q.Updates {
 		u := &q.Updates[i]
@@ -146,10 +163,32 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 	}
 	inv.Checkpoints++
 	inv.ClientToken, inv.SeenBefore, inv.Seen = q.ClientToken, inv.Seen, c.head.Entries
-	if c.head.Status == Pausing {
+	yields := inv.Yield || c.head.Status == Pausing || c.now-inv.StartMs >= yieldAfter.Milliseconds()
+	if yields && c.betweenSteps(q.Updates) {
 		inv.Revoked, c.head.Runnable = true, true
 	}
 	return inv.SeenBefore, nil
+}
+
+// betweenSteps reports whether the function runs no step until it has the response to a batch. The SDKs
+// wait for the checkpoint that ends a step, but not for the one that starts it.
+func (s snapshot) betweenSteps(batch []Update) bool {
+	if len(batch) == 0 {
+		return false
+	}
+	last := &batch[len(batch)-1]
+	if last.Type != TypeStep || last.Action == actionStart {
+		return false
+	}
+	parent := s.operations[s.find(last.ID)].ParentId
+	for _, op := range slices.Backward(s.operations[1:]) {
+		if op.Id == parent {
+			parent = op.ParentId
+		} else if op.Status == Started && !external(op) {
+			return false // another branch is at work
+		}
+	}
+	return true
 }
 
 // update applies one update.
@@ -190,7 +229,7 @@ func (c *change) update(u *Update, resolve resolver) error {
 	if failure == nil { // a condition was checked, and is not true yet
 		attempt = Succeeded
 	}
-	op.Status, op.DueMs = Pending, c.now+1000*u.StepOptions.NextAttemptDelaySeconds
+	op.Status, op.DueMs = Pending, c.now+1000*u.StepOptions.NextAttemptDelaySeconds.whole()
 	c.record(&durablepb.Entry{Event: eventName(TypeStep, attempt), Operation: op})
 	return nil
 }
@@ -236,18 +275,20 @@ func (c *change) start(op *durablepb.Operation, u *Update, resolve resolver) {
 	var refusal *Failure
 	switch op.Type {
 	case TypeWait:
-		op.DueMs = c.now + 1000*u.WaitOptions.WaitSeconds
+		op.DueMs = c.now + 1000*u.WaitOptions.WaitSeconds.whole()
 	case TypeCallback:
-		op.CallbackId, op.HeartbeatSeconds = callbackID(c.head, op.Id), uint32(u.CallbackOptions.HeartbeatTimeoutSeconds)
-		if seconds := u.CallbackOptions.TimeoutSeconds; seconds > 0 {
-			op.DueMs = c.now + 1000*seconds
+		op.CallbackId, op.HeartbeatSeconds = callbackID(c.head, op.Id), uint32(u.CallbackOptions.HeartbeatTimeoutSeconds.whole())
+		if timeout := u.CallbackOptions.TimeoutSeconds.whole(); timeout > 0 {
+			op.DueMs = c.now + 1000*timeout
 		}
 	case TypeInvoke:
+		earlier := op.Target
 		op.Target, refusal = resolve(c.head, u.ChainedInvokeOptions.FunctionName)
+		op.Target = repeat(earlier, op.Target)
 		op.Input, op.Target.TenantId = optional(u.Payload), u.ChainedInvokeOptions.TenantID
 	}
 	if c.transition(op, Started, c.now); refusal != nil {
-		op = c.edit(len(c.operations) - 1)
+		op = c.edit(c.find(op.Id))
 		op.Error, c.head.Runnable = refusal.payload(), true
 		c.transition(op, Failed, c.now)
 	}

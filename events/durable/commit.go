@@ -26,8 +26,8 @@ const (
 	changeTimeout = 30 * time.Second
 	// changesKept is the length of Execution.changes.
 	changesKept = 8
-	// failureKept is how long Problems reports an execution that has failed.
-	failureKept = time.Hour
+	// attrGeneration holds Execution.generation in a message of the run queue.
+	attrGeneration = "covey-generation"
 )
 
 // update applies a rule to an execution and commits the change. If another node was faster, it
@@ -59,7 +59,14 @@ func (e *Engine) update(ctx context.Context, ref Ref, apply rule) (*change, erro
 			}
 			return c, err
 		}
-		revision, err := e.commit(ctx, c, atRevision(ref.keyspace(), headPrefix+ref.ID, s.revision))
+		conditions := []*eventspb.Condition{atRevision(ref.keyspace(), headPrefix+ref.ID, s.revision)}
+		if c.head.Trial != nil && !slices.Contains(openKeys(s.head), openKey(c.head)) {
+			conditions = append(conditions, atRevision(ref.keyspace(), sealKey(c.head.Version), 0))
+		}
+		revision, err := e.commit(ctx, c, conditions...)
+		if refusal, ok := errors.AsType[*events.ConditionError](err); ok && refusal.Index == 1 {
+			return nil, conflict("version %d of %s is being deleted", c.head.Version, ref.Function)
+		}
 		if err == nil {
 			s.snapshot, s.revision = c.snapshot, revision
 		}
@@ -94,6 +101,14 @@ func (e *Engine) commit(ctx context.Context, c *change, conditions ...*eventspb.
 	defer abandon()
 	ctx, write := events.BeginWrite(writing, c.head.App)
 	defer write.End()
+	records, err := e.destinationRecord(ctx, c)
+	if err != nil {
+		return 0, fmt.Errorf("report the end of execution %s: %w", c.head.Name, err)
+	}
+	purges, err := e.withdraw(ctx, c.before)
+	if err != nil {
+		return 0, fmt.Errorf("find the dead letter of execution %s: %w", c.head.Name, err)
+	}
 	blob, err := e.spill(ctx, c)
 	if err != nil {
 		return 0, err
@@ -103,7 +118,7 @@ func (e *Engine) commit(ctx context.Context, c *change, conditions ...*eventspb.
 	if err != nil {
 		return 0, fmt.Errorf("encode execution %s: %w", c.head.Name, err)
 	}
-	txn.Conditions = conditions
+	txn.Conditions, txn.Purges, txn.Appends = conditions, purges, append(txn.Appends, records...)
 	for unknown, retries := false, backoff.New(10*time.Millisecond, time.Second); ; {
 		out, err := e.cfg.Broker.Commit(ctx, txn)
 		if unknown = unknown || errors.Is(err, errdefs.ErrOutcomeUnknown); err == nil {
@@ -141,19 +156,16 @@ func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
 		b.put(ref.heartbeats()+op.Id, strconv.AppendInt(nil, op.HeartbeatMs, 10))
 	}
 	if c.enqueue {
-		b.append(ref, events.KindRun, &eventspb.Message{})
+		b.append(ref, events.KindRun, &eventspb.Message{Attributes: map[string]string{attrGeneration: generation(h)}})
 	}
 	if c.settle != nil {
 		b.Settles = append(b.Settles, c.settle)
 	}
-	if int(h.Entries) == len(c.entries) { // the first change
-		b.put(namePrefix+h.Name, []byte(h.Id))
-		b.put(openKey(h), nil).Keyspace = openKeyspace(h.App)
-	}
+	b.index(c.before, h)
 	head := b.put(headPrefix+h.Id, b.encode(h))
 	if head.Owns = ref.history(); c.ended() {
 		head.TtlMs = h.RetentionMs
-		b.close(h, c.operations[0])
+		b.close(c)
 	} else if at := c.timer(); at != 0 {
 		head.Timer = &eventspb.Timer{UnixMs: at, Queue: ref.name(events.KindTimer)}
 	}
@@ -187,17 +199,47 @@ func (b *builder) append(to Ref, kind events.Kind, m *eventspb.Message) {
 }
 
 // recipient returns the ID of the execution that a message is for.
-func recipient(m *eventspb.Message) string { return strings.TrimPrefix(m.GetId(), headPrefix) }
+func recipient(m *eventspb.Message) string {
+	_, rest, _ := strings.Cut(m.GetId(), "/")
+	id, _, _ := strings.Cut(rest, "/")
+	return id
+}
 
-// close adds what follows from an execution's end.
-func (b *builder) close(h *durablepb.Execution, root *durablepb.Operation) {
-	b.put(namePrefix+h.Name, []byte(h.Id)).TtlMs = h.RetentionMs
-	b.Deletes = append(b.Deletes, &eventspb.Delete{Keyspace: openKeyspace(h.App), Key: openKey(h)})
-	if p := h.Parent; p != nil {
+// generation returns the value of attrGeneration.
+func generation(h *durablepb.Execution) string {
+	if h.Generation == 0 {
+		return ""
+	}
+	return fmt.Sprint(h.Generation)
+}
+
+// index updates an execution's name and its keys among the open executions.
+func (b *builder) index(before, h *durablepb.Execution) {
+	old, current := openKeys(before), openKeys(h)
+	if h.EndMs != 0 {
+		b.put(namePrefix+h.Name, []byte(h.Id)).TtlMs = h.RetentionMs
+	} else if len(old) == 0 {
+		b.put(namePrefix+h.Name, []byte(h.Id))
+	}
+	for _, key := range current {
+		if !slices.Contains(old, key) {
+			b.put(key, nil).Keyspace = openKeyspace(h.App)
+		}
+	}
+	for _, key := range old {
+		if !slices.Contains(current, key) {
+			b.Deletes = append(b.Deletes, &eventspb.Delete{Keyspace: openKeyspace(h.App), Key: key})
+		}
+	}
+}
+
+// close reports an execution's end to its caller, or else its failure as a dead letter.
+func (b *builder) close(c *change) {
+	if p := c.head.Parent; p != nil {
 		// The message carries the outcome, because the execution may be deleted before it arrives.
-		outcome := &durablepb.Operation{Id: p.Operation, Status: h.Status, Result: root.Result, Error: root.Error}
-		b.append(Ref{p.App, p.Function, p.Id}, events.KindChain, &eventspb.Message{Body: b.encode(outcome), Blob: cmp.Or(root.Result, root.Error).GetBlob()})
-	} else if h.Status == Failed || h.Status == TimedOut {
-		b.put(failedKey, []byte(h.Id)).TtlMs = failureKept.Milliseconds()
+		outcome := c.outcomeFor(p.Operation)
+		b.append(Ref{p.App, p.Function, p.Id}, events.KindChain, &eventspb.Message{Body: b.encode(outcome), Blob: cmp.Or(outcome.Result, outcome.Error).GetBlob()})
+	} else if hasFailed(c.head.Status) {
+		b.Appends = append(b.Appends, c.deadLetter())
 	}
 }

@@ -4,7 +4,7 @@
 // # Model
 //
 // An execution is a head and an append-only history, both items of the events group. Folding the
-// history gives its operations. The rules (change.go, checkpoint.go and lifecycle.go) are a pure
+// history gives its operations. The rules (change.go, checkpoint.go, lifecycle.go and repair.go) are a pure
 // function from that state, a time and a request to a change. The [Engine] on any node commits a
 // change as one transaction, conditional on the head's revision, together with the head's timer and
 // the messages that lead to invocations and chained calls.

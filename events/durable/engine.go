@@ -60,6 +60,10 @@ type Config struct {
 	Dates   clock.Dates
 	// Permit returns an error unless a version may invoke a function.
 	Permit func(caller *state.Version, target state.FunctionKey) error
+	// Report returns the destination records for an execution that has ended.
+	Report func(context.Context, dispatch.Ending) ([]*eventspb.Append, error)
+	// Renew restarts the timeout of an invocation, if it runs on this node. It must not block.
+	Renew func(requestID string)
 	// Span exports a span that has ended, and returns its W3C traceparent. It must not block.
 	Span func(Span) (traceparent string)
 	// MaxBody is the largest input and response of a function, in bytes.
@@ -78,6 +82,9 @@ type Engine struct {
 	log     zerolog.Logger
 	cache   *cache
 	metrics *metrics
+	// stopping is done once invocations should go on elsewhere.
+	stopping context.Context
+	stop     context.CancelFunc
 	// draining is done once callers should wait for their executions elsewhere.
 	draining context.Context
 	drain    context.CancelFunc
@@ -87,7 +94,9 @@ type Engine struct {
 
 // New returns an Engine and registers its metrics.
 func New(cfg Config) (*Engine, error) {
-	if cfg.Broker == nil || cfg.Blobs == nil || cfg.Control == nil || cfg.Invoker == nil || cfg.Dates == nil || cfg.Permit == nil || cfg.MaxBody <= 0 || cfg.Registerer == nil {
+	lacksService := cfg.Broker == nil || cfg.Blobs == nil || cfg.Control == nil || cfg.Invoker == nil
+	lacksHook := cfg.Dates == nil || cfg.Permit == nil || cfg.Report == nil || cfg.Renew == nil
+	if lacksService || lacksHook || cfg.MaxBody <= 0 || cfg.Registerer == nil {
 		return nil, errors.New("configure durable executions: every field except Span and Budget is required")
 	}
 	m, err := newMetrics(cfg.Registerer)
@@ -95,9 +104,13 @@ func New(cfg Config) (*Engine, error) {
 		return nil, fmt.Errorf("register the metrics of durable executions: %w", err)
 	}
 	e := &Engine{cfg: cfg, log: cfg.Logger.With().Str("component", "durable").Logger(), cache: newCache(), metrics: m}
+	e.stopping, e.stop = context.WithCancel(context.Background())
 	e.draining, e.drain = context.WithCancel(context.Background())
 	return e, nil
 }
+
+// Yield makes the invocations that depend on this node end between two steps, from now on. It does not block.
+func (e *Engine) Yield() { e.stop() }
 
 // Drain waits until no synchronous call is waiting for an execution, and ends those that still are when
 // ctx is done. Their executions go on.
@@ -121,14 +134,23 @@ func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news P
 	}
 	var seen uint32
 	c, err := e.update(ctx, ref, func(c *change) (err error) {
+		if e.stopping.Err() != nil {
+			c.yield(c.head.GetInvocation().GetRequestId())
+		}
 		seen, err = c.checkpoint(q, resolve)
 		return err
 	})
 	if err != nil {
 		return news, "", orUnknown(err, ErrToken)
 	}
-	if inv := c.head.Invocation; inv != nil && !inv.Revoked {
-		next = token(inv, inv.Checkpoints)
+	switch inv := c.head.Invocation; {
+	case inv == nil:
+	case !inv.Revoked:
+		if next = token(inv, inv.Checkpoints); len(q.Updates) > 0 && len(c.entries) > 0 {
+			e.cfg.Renew(inv.RequestId)
+		}
+	case q.IgnoresRevocation:
+		return news, "", ErrToken
 	}
 	news, err = e.encoder(ctx).page(c.snapshot, cursor{seen: seen}, maxEvents, pageBytes)
 	e.metrics.checkpoints.Observe(time.Since(begun).Seconds())
@@ -152,8 +174,8 @@ func (e *Engine) Stop(ctx context.Context, ref Ref, why *Failure) (*durablepb.Ex
 	return headOf(e.update(ctx, ref, func(c *change) error { c.stop(why); return nil }))
 }
 
-// Pause stops the invocations of an open execution, and returns it. A running one ends at its next
-// checkpoint. If timeout is true, the pause also postpones the execution's deadline.
+// Pause stops the invocations of an open execution, and returns it. A running one ends once no step
+// is running. If timeout is true, the pause also postpones the execution's deadline.
 func (e *Engine) Pause(ctx context.Context, ref Ref, reason string, timeout bool) (*durablepb.Execution, error) {
 	return headOf(e.update(ctx, ref, func(c *change) error { return errors.Join(checkReason(reason), c.pause(reason, timeout)) }))
 }
@@ -191,7 +213,7 @@ func (e *Engine) Callback(ctx context.Context, id string, a Answer) error {
 	return orUnknown(err, ErrCallbackClosed)
 }
 
-// Delete removes an execution that has ended, which frees its name.
+// Delete removes an execution that has ended, with its dead letter. That frees its name.
 func (e *Engine) Delete(ctx context.Context, ref Ref) error {
 	head, revision, err := e.head(ctx, ref)
 	if err != nil {
@@ -199,7 +221,12 @@ func (e *Engine) Delete(ctx context.Context, ref Ref) error {
 	} else if head.EndMs == 0 {
 		return conflict("execution %s is %s; stop it first", head.Name, head.Status)
 	}
+	purges, err := e.withdraw(ctx, head)
+	if err != nil {
+		return err
+	}
 	_, err = e.cfg.Broker.Commit(ctx, &eventspb.Txn{
+		Purges:     purges,
 		Conditions: []*eventspb.Condition{atRevision(ref.keyspace(), headPrefix+ref.ID, revision)},
 		Deletes:    []*eventspb.Delete{{Keyspace: ref.keyspace(), Key: headPrefix + ref.ID}, {Keyspace: ref.keyspace(), Key: namePrefix + head.Name}},
 	})

@@ -151,7 +151,7 @@ func TestPauseReachesARunningInvocation(t *testing.T) {
 	simulate(t, func(f *fixture) {
 		in := f.begin("a")
 		x, err := f.Pause(f.Context(), in.ref, "audit", true)
-		in.checkpoint(wait("w", 5))
+		in.checkpoint(wait("w", 5), "s STEP SUCCEED")
 		f.equal([]any{x.GetStatus(), err, in.CheckpointToken}, []any{Pausing, nil, ""})
 		in.reply(`{"Status":"FAILED"}`) // as the JavaScript SDK does without a token
 		f.quiet(310 * time.Second)      // past the timeout
@@ -165,7 +165,7 @@ func TestPauseReachesARunningInvocation(t *testing.T) {
 		f.is(err, ErrToken)
 		in.reply(succeeded)
 		f.quiet(10 * time.Second)
-		f.equal(f.history(in.ref, false), "WaitStarted InvocationCompleted ExecutionPaused WaitSucceeded ExecutionResumed WaitStarted ExecutionStopped")
+		f.equal(f.history(in.ref, false), "WaitStarted StepSucceeded InvocationCompleted ExecutionPaused WaitSucceeded ExecutionResumed WaitStarted ExecutionStopped")
 	})
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -36,11 +37,14 @@ import (
 type fixture struct {
 	*testing.T
 	*Engine
-	cluster control
-	broker  *flakyBroker
-	calls   chan *invocation
-	blobs   sync.Map
-	spans   sync.Map // of Span, by name
+	cluster  control
+	broker   *flakyBroker
+	calls    chan *invocation
+	blobs    sync.Map
+	spans    sync.Map // of Span, by name
+	endings  sync.Map // of dispatch.Ending, by execution
+	renewals atomic.Int32
+	worker   *Engine
 }
 
 type control struct{ *statetest.Cluster }
@@ -84,12 +88,14 @@ func simulate(t *testing.T, test func(*fixture)) {
 		var tasks sync.WaitGroup
 		defer tasks.Wait()
 		defer stop()
-		worker := f.newEngine()
+		f.worker = f.newEngine()
 		tasks.Go(func() {
 			for ctx.Err() == nil {
 				works, _ := single.Lease(ctx, &eventspb.LeaseRequest{Max: 10, WaitMs: 20_000})
 				for _, w := range works {
-					tasks.Go(func() { worker.Work(ctx, w.Tasks[0], func(_ context.Context, try func() error) error { return try() }) })
+					tasks.Go(func() {
+						f.worker.Work(ctx, w.Tasks[0], func(_ context.Context, try func() error) error { return try() })
+					})
 				}
 			}
 		})
@@ -100,6 +106,11 @@ func simulate(t *testing.T, test func(*fixture)) {
 func (f *fixture) newEngine() *Engine {
 	e, err := New(Config{
 		Broker: f.broker, Blobs: f, Control: f.cluster, Invoker: f, MaxBody: 6 << 20, Registerer: prometheus.NewRegistry(), Logger: zerolog.Nop(),
+		Renew: func(string) { f.renewals.Add(1) },
+		Report: func(_ context.Context, end dispatch.Ending) ([]*eventspb.Append, error) {
+			f.endings.Store(end.Execution, end)
+			return nil, nil
+		},
 		Dates: func() (time.Time, bool) { return time.Now(), true },
 		Span:  func(s Span) string { f.spans.Store(s.Name, s); return "trace of " + s.Name },
 		Permit: func(_ *state.Version, target state.FunctionKey) error {

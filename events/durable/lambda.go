@@ -116,8 +116,12 @@ const cursorFormat = "%d.%d"
 func (n *encoder) page(s snapshot, from cursor, limit int, room int64) (Page, error) {
 	p := Page{Operations: []operation{}}
 	closed := map[string]bool{} // the contexts that a replay does not enter
-	for i, op := range s.operations {
-		hidden := closed[op.ParentId]
+	shown := s.operations
+	if from.seen == 0 && s.head.GetInvocation().GetTrial() {
+		shown = s.forTrial()
+	}
+	for i, op := range shown {
+		hidden := closed[op.ParentId] || op.Type == TypeInvoke && op.Status == Ready // the function makes a reopened call anew
 		if from.seen == 0 && op.Type == TypeContext && (hidden || op.EndMs != 0 && !op.ReplayChildren) {
 			closed[op.Id] = true
 		}

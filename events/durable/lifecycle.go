@@ -49,8 +49,8 @@ func (c *change) begin(lease *eventspb.Lease, requestID, secret string) error {
 		c.dequeue(lease)
 		return nil
 	}
-	h.Invocation = &durablepb.Invocation{RequestId: requestID, StartMs: start, Secret: secret, Seen: h.Entries}
-	h.LeaseSeq, h.LeaseAttempt, h.Runnable = lease.GetSeq(), lease.GetAttempt(), false
+	h.Invocation = &durablepb.Invocation{RequestId: requestID, StartMs: start, Secret: secret, Seen: h.Entries, Trial: h.Trial != nil}
+	h.LeaseSeq, h.LeaseAttempt, h.Runnable = lease.GetSeq(), lease.GetAttempt(), h.Trial != nil // a trial only replays
 	return nil
 }
 
@@ -70,9 +70,18 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 	} else if inv.GetRequestId() != requestID {
 		return errSuperseded
 	}
-	if inv.Revoked && out.Status == Failed {
-		// The JavaScript SDK goes on without a token, and takes the next refusal as final. A real failure recurs in the replay.
-		out = output{Status: Pending}
+	if inv.Trial && c.head.Trial != nil {
+		if failure != nil || out.Status != Pending && out.Status != Succeeded {
+			why := cmp.Or(failure, out.Error, &Failure{Message: "its response does not come from the durable execution SDK"})
+			c.recordInvocation(inv, why)
+			c.refuse(why)
+			return nil
+		}
+		c.head.Trial = nil
+	}
+	if (inv.Revoked || c.head.Trial != nil) && out.Status != Succeeded {
+		// An SDK may take the refusal of its checkpoint as final. A real failure recurs in the replay.
+		out, failure = output{Status: Pending}, nil
 	}
 	if failure == nil && out.Status == Pending && !c.head.Runnable && !slices.ContainsFunc(c.operations, Waits) {
 		failure = &Failure{Type: "InvalidParameterValueException", Message: "Cannot return PENDING status with no pending operations."}
@@ -168,14 +177,30 @@ func (c *change) resume(reason string) error {
 	if c.ended() {
 		return conflict("execution %s cannot be resumed, because it has ended as %s", h.Name, h.Status)
 	}
+	if h.Status == Paused {
+		c.recordResumption(reason)
+	}
+	c.unpause()
+	return nil
+}
+
+func (c *change) unpause() {
+	h := c.head
 	if h.GetPause().GetTimeoutPaused() {
 		h.DeadlineMs += max(c.now-h.Pause.RequestMs, 0)
 	}
-	if h.Status == Paused {
-		c.record(&durablepb.Entry{Event: ExecutionResumed, Pause: &durablepb.Pause{RequestMs: c.now, Reason: reason}})
-	}
 	h.Status, h.Pause = Running, nil
-	return nil
+}
+
+func (c *change) recordResumption(reason string) {
+	c.record(&durablepb.Entry{Event: ExecutionResumed, Pause: &durablepb.Pause{RequestMs: c.now, Reason: reason}})
+}
+
+// yield asks an invocation to end once no step is running.
+func (c *change) yield(requestID string) {
+	if inv := c.head.Invocation; inv != nil && inv.RequestId == requestID {
+		inv.Yield = true
+	}
 }
 
 // Answer is what a callback receives: a heartbeat, or else a failure, or else a success.

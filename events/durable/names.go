@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base32"
@@ -88,13 +89,16 @@ func isWord(text string, limit int) bool {
 }
 
 // FunctionARN returns the ARN of an execution's version.
-func FunctionARN(x *durablepb.Execution) string {
-	return arn.New("lambda", fmt.Sprintf("function:%s:%d", x.GetFunction(), x.GetVersion()))
+func FunctionARN(x *durablepb.Execution) string { return versionARN(x.GetFunction(), x.GetVersion()) }
+
+func versionARN(function string, version uint64) string {
+	return arn.New("lambda", fmt.Sprintf("function:%s:%d", function, version))
 }
 
 // ARN returns an execution's ARN. All apps have the same account, so its last part names the app.
+// A repair does not change it, because steps may use it as an idempotency key.
 func ARN(x *durablepb.Execution) string {
-	return FunctionARN(x) + "/durable-execution/" + x.GetName() + "/" + rootID(x)
+	return versionARN(x.GetFunction(), cmp.Or(x.GetFirstVersion(), x.GetVersion())) + "/durable-execution/" + x.GetName() + "/" + rootID(x)
 }
 
 // rootID returns the ID of the operation that stands for the execution.
@@ -140,7 +144,6 @@ const (
 	headPrefix = "head/"   // ID → Execution
 	namePrefix = "name/"   // NAME → ID
 	sealPrefix = "sealed/" // VERSION → empty, while the version is being pruned
-	failedKey  = "failed"  // the ID of the last execution that failed
 )
 
 func (r Ref) name(kind events.Kind) string { return events.Name(kind, r.App, r.Function) }
@@ -159,6 +162,17 @@ func openKeyspace(app string) string { return events.Name(events.KindOpen, app, 
 
 func openKey(x *durablepb.Execution) string {
 	return openPrefix(x.GetFunction(), x.GetVersion()) + x.GetId()
+}
+
+// openKeys returns the keys that keep an execution's versions from being deleted.
+func openKeys(x *durablepb.Execution) []string {
+	if x.Entries == 0 || x.EndMs != 0 {
+		return nil
+	}
+	if t := x.Trial; t != nil && !hasFailed(t.Status) {
+		return []string{openKey(x), openPrefix(x.Function, t.Version) + x.Id}
+	}
+	return []string{openKey(x)}
 }
 
 func openPrefix(function string, version uint64) string {

@@ -21,15 +21,18 @@ const (
 	problemsPerQueue = 3
 )
 
-// Problem is an execution that makes no progress or, if it has ended, one that has failed.
+// Problem is an execution that makes no progress, or else the dead letters of a function.
 type Problem struct {
 	Execution *durablepb.Execution
-	// Reason may quote the function, so it can hold control characters.
+	// Failed counts the dead letters of Function, which has no ID.
+	Function Ref
+	Failed   uint64
+	// Reason may quote the function, so it can hold control characters. Of dead letters, it is the oldest one's.
 	Reason string
 }
 
-// Problems returns a few of each function's stalled executions, and the last that failed or timed
-// out within an hour, unless another execution called it. Waiting for a timer or a callback is no problem.
+// Problems returns a few of each function's stalled executions, and counts its failed ones. Waiting for
+// a timer or a callback is no problem.
 func (e *Engine) Problems(ctx context.Context) (found []Problem, err error) {
 	for _, kind := range []events.Kind{events.KindRun, events.KindChain, events.KindTimer} {
 		functions, queues, err := e.queues(ctx, string(kind)+"/")
@@ -40,8 +43,12 @@ func (e *Engine) Problems(ctx context.Context) (found []Problem, err error) {
 			if q := queues[i]; q.GetReady()+q.GetDelayed()+q.GetLeased() > 0 {
 				found, err = e.addStalled(ctx, found, f, kind)
 			}
-			if kind == events.KindRun && err == nil {
-				found, err = e.addFailed(ctx, found, f)
+			if q := queues[i]; q.GetDead() > 0 && err == nil {
+				var oldest *eventspb.BrowseResponse
+				oldest, err = e.cfg.Broker.Browse(ctx, &eventspb.BrowseRequest{Queue: q.GetQueue(), Dead: true, Max: 1})
+				for _, m := range oldest.GetMessages() {
+					found = append(found, Problem{Function: f, Failed: q.GetDead(), Reason: m.GetReason()})
+				}
 			}
 			if err != nil {
 				return found, err
@@ -67,25 +74,10 @@ func (e *Engine) addStalled(ctx context.Context, found []Problem, ref Ref, kind 
 			return found, err
 		case x.GetStatus() != Running:
 		case x.Failures >= stalledFailures:
-			found = append(found, Problem{x, fmt.Sprintf("%d invocations in a row have failed, the last with %s", x.Failures, m.GetReason())})
+			found = append(found, Problem{Execution: x, Reason: fmt.Sprintf("%d invocations in a row have failed, the last with %s", x.Failures, m.GetReason())})
 		case waiting && x.ProgressMs < cutoff:
-			found = append(found, Problem{x, cmp.Or(m.GetReason(), "it has waited for a free instance for over a minute")})
+			found = append(found, Problem{Execution: x, Reason: cmp.Or(m.GetReason(), "it has waited for a free instance for over a minute")})
 		}
 	}
 	return found, err
-}
-
-func (e *Engine) addFailed(ctx context.Context, found []Problem, function Ref) ([]Problem, error) {
-	x, err := e.follow(ctx, function, failedKey)
-	if err != nil {
-		return found, orUnknown(err, nil)
-	}
-	last, err := e.events(ctx, RefOf(x), x.Events-1, x.Events) // InvocationCompleted may follow the end
-	for _, entry := range last {
-		if op := entry.Operation; op.GetType() == TypeExecution && op.EndMs != 0 {
-			why, _ := e.Failure(ctx, op.Error) // the status reports lost blobs by itself
-			found = append(found, Problem{x, clip(why.String(), maxReason)})
-		}
-	}
-	return found, orUnknown(err, nil)
 }

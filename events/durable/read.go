@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -45,12 +46,8 @@ func (e *Engine) Find(ctx context.Context, app, function, name string) (*durable
 	if !isWord(app, maxName) || !isWord(function, maxName) || !isWord(name, maxName) {
 		return nil, ErrNotFound
 	}
-	return e.follow(ctx, Ref{App: app, Function: function}, namePrefix+name)
-}
-
-// follow returns the execution whose ID is stored under a key of its function.
-func (e *Engine) follow(ctx context.Context, ref Ref, key string) (*durablepb.Execution, error) {
-	item, err := e.cfg.Broker.Get(ctx, ref.keyspace(), key)
+	ref := Ref{App: app, Function: function}
+	item, err := e.cfg.Broker.Get(ctx, ref.keyspace(), namePrefix+name)
 	if item == nil {
 		return nil, cmp.Or(err, ErrNotFound)
 	}
@@ -235,6 +232,15 @@ func (e *Engine) queues(ctx context.Context, prefix string) (functions []Ref, _ 
 	return functions, res.GetQueues(), err
 }
 
+// VersionsInUse returns the versions of an app that open executions need.
+func (e *Engine) VersionsInUse(ctx context.Context, app string) (keys []state.VersionKey, _ error) {
+	found, _, err := e.openVersions(ctx, app, "")
+	for _, i := range found {
+		keys = append(keys, versionKey(app, i.function.Function, i.version))
+	}
+	return keys, err
+}
+
 // openVersions returns an index for each version that has open executions, and the number of those
 // in the whole app. An empty function stands for all. It skips from version to version.
 func (e *Engine) openVersions(ctx context.Context, app, function string) (found []index, total uint64, err error) {
@@ -280,6 +286,7 @@ func (e *Engine) merge(ctx context.Context, indexes []index, p Paging) (batch []
 		if slices.SortFunc(batch, func(a, b listed) int { return cmp.Compare(a.ID, b.ID) }); req.Reverse {
 			slices.Reverse(batch)
 		}
+		batch = slices.CompactFunc(batch, func(a, b listed) bool { return a.Ref == b.Ref }) // one on trial has two versions
 		batch, more = batch[:min(len(batch), size)], more || page.GetMore() || len(batch) > size
 	}
 	return batch, more, nil

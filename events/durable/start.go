@@ -51,7 +51,11 @@ func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Cal
 			return nil, err
 		}
 	}
-	head, created, err := e.start(ctx, v, &durablepb.Execution{Name: name, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth)}, input, nil)
+	head := &durablepb.Execution{Name: name, Qualifier: call.Qualifier, Queue: call.Queue, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth)}
+	if call.Detach && call.Queue == "" {
+		head.Queue = events.Name(events.KindAsync, call.App, call.Function)
+	}
+	head, created, err := e.start(ctx, v, head, input, nil)
 	if err != nil && call.Queue != "" { // the event waits, and its name makes any repetition harmless
 		return nil, busy(v, err.Error())
 	} else if err != nil {
@@ -154,7 +158,7 @@ func (e *Engine) await(ctx context.Context, head *durablepb.Execution, deadline 
 		ctx, cancel = context.WithDeadline(ctx, deadline)
 		defer cancel()
 	}
-	err := e.cfg.Broker.AwaitDelete(ctx, openKeyspace(head.App), openKey(head))
+	err := e.awaitEnd(ctx, head)
 	if hold := budget.From(ctx); err == nil && hold.Trusted() {
 		err = hold.Assign(budget.App, head.App)
 	}
@@ -175,6 +179,16 @@ func (e *Engine) await(ctx context.Context, head *durablepb.Execution, deadline 
 	return errdefs.New(class, fmt.Sprintf("the execution goes on, but this call stopped waiting (%v); see `covey execution show %s %s`", err, head.Function, head.Name))
 }
 
+// awaitEnd follows an execution from version to version until it has ended.
+func (e *Engine) awaitEnd(ctx context.Context, head *durablepb.Execution) (err error) {
+	for err == nil && head.EndMs == 0 {
+		if err = e.cfg.Broker.AwaitDelete(ctx, openKeyspace(head.App), openKey(head)); err == nil {
+			head, _, err = e.head(ctx, RefOf(head))
+		}
+	}
+	return err
+}
+
 func (e *Engine) outcome(ctx context.Context, ref Ref, res *plugins.Result) error {
 	s, err := e.load(ctx, ref)
 	if err != nil {
@@ -184,9 +198,14 @@ func (e *Engine) outcome(ctx context.Context, ref Ref, res *plugins.Result) erro
 		return err
 	}
 	why, err := e.Failure(ctx, s.operations[0].Error)
-	why = cmp.Or(why, &Failure{})
-	res.FunctionError = &plugins.FunctionError{
-		Type: why.Type, Message: cmp.Or(why.Message, "the execution is "+s.head.Status), Stack: strings.Join(why.Stack, "\n"), Unhandled: true,
-	}
+	res.FunctionError = functionError(s.head, why)
 	return err
+}
+
+// functionError describes an execution that has not succeeded. why may be nil.
+func functionError(h *durablepb.Execution, why *Failure) *plugins.FunctionError {
+	why = cmp.Or(why, &Failure{})
+	return &plugins.FunctionError{
+		Type: why.Type, Message: cmp.Or(why.Message, "the execution is "+h.Status), Stack: strings.Join(why.Stack, "\n"), Unhandled: true,
+	}
 }

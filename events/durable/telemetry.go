@@ -68,7 +68,7 @@ func (e *Engine) observe(c *change) {
 		switch {
 		case entry.EventId == 1:
 			e.metrics.started.WithLabelValues(h.App, h.Function).Inc()
-		case op.GetType() == TypeExecution:
+		case op.GetType() == TypeExecution && op.EndMs != 0:
 			e.metrics.ended.WithLabelValues(h.App, h.Function, strings.ToLower(op.Status)).Inc()
 		case op.GetStatus() == Pending && op.Error != nil, entry.Error != nil && !c.ended():
 			e.metrics.retries.WithLabelValues(h.App, h.Function).Inc()

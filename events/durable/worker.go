@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -35,7 +36,7 @@ type worker struct {
 }
 
 // Work processes and settles a message from a queue whose kind is durable. It implements
-// dispatch.Config.Durable. No message is ever dead-lettered: it is retried until its execution ends.
+// dispatch.Config.Durable. A message is retried until its execution ends.
 func (e *Engine) Work(ctx context.Context, task *events.Task, pace dispatch.Pace) {
 	kind, app, function, _ := events.Split(task.GetLease().GetQueue())
 	w := &worker{Engine: e, task: task, requestID: ulid.Make().String(), secret: rand.Text()}
@@ -49,6 +50,9 @@ func (e *Engine) Work(ctx context.Context, task *events.Task, pace dispatch.Pace
 	w.calling = calling
 
 	work := map[events.Kind]func(context.Context) error{events.KindRun: w.invoke, events.KindTimer: w.tick, events.KindChain: w.chain}[kind]
+	if strings.HasPrefix(task.GetMessage().GetId(), letterPrefix) {
+		work = w.redrive
+	}
 	err := pace(calling, func() error {
 		ctx, hold := e.cfg.Budget.Hold(writing, budget.Share{Kind: budget.App, Name: app})
 		defer hold.Release()
@@ -111,7 +115,13 @@ func (w *worker) tick(ctx context.Context) error {
 // invoke calls the execution's function once.
 func (w *worker) invoke(ctx context.Context) error {
 	lease := w.task.GetLease()
-	c, err := w.update(ctx, w.ref, func(c *change) error { return c.begin(lease, w.requestID, w.secret) })
+	c, err := w.update(ctx, w.ref, func(c *change) error {
+		if w.task.GetMessage().GetAttributes()[attrGeneration] != generation(c.head) {
+			c.settle = done(lease)
+			return nil
+		}
+		return c.begin(lease, w.requestID, w.secret)
+	})
 	if err != nil || c.settle != nil {
 		return err
 	} else if c.ended() { // by a limit
@@ -124,6 +134,9 @@ func (w *worker) invoke(ctx context.Context) error {
 	h := c.head
 	call := w.newCall(h, &durablepb.Target{App: h.App, Function: h.Function, Version: h.Version}, event)
 	call.Replay = true
+	defer context.AfterFunc(w.stopping, func() { // the instance may be on another node
+		_, _ = w.update(w.calling, w.ref, func(c *change) error { c.yield(w.requestID); return nil }) // or the drain's timeout ends it
+	})()
 	r, err := w.deliver(ctx, call)
 	if err != nil {
 		return err

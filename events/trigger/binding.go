@@ -157,7 +157,7 @@ func newBinding(t *clusterpb.Trigger, format string, schemas *schema.Validator) 
 		t.Batch = 1 // a batch only shares its write
 	}
 	source := resolve(t)
-	b.rule.Payload = payloadOf(source, format)
+	b.rule.Payload, b.rule.Label = payloadOf(source, format), source.kind.label
 	if format == "lambda" {
 		b.rule.Identify = source.kind.lambdaID
 	}

@@ -19,6 +19,7 @@ func bucketKind() Kind {
 		Subscribes: true,
 		source:     retention("5m"),
 		trigger:    changeSettings,
+		label:      objectLabel,
 		content: changeContent(func(t resolved, m *eventspb.Message, c *eventspb.Change) any {
 			return objectDetail(objectOf(t, m, c))
 		}),
@@ -54,6 +55,14 @@ func objectOf(t resolved, m *eventspb.Message, c *eventspb.Change) format.Object
 	o.Size, o.ETag = object.GetBytes(), object.GetEtag()
 	o.ContentType, o.Metadata = object.GetHeaders()["Content-Type"], object.GetMetadata()
 	return o
+}
+
+// objectLabel returns the source and the detail type that S3 gives an object change on EventBridge.
+func objectLabel(m *eventspb.Message) (source, kind string) {
+	if changeOf(m).GetNew() == nil {
+		return "aws.s3", "Object Deleted"
+	}
+	return "aws.s3", "Object Created"
 }
 
 // objectDetail returns the EventBridge detail for an object change.

@@ -177,7 +177,7 @@ func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 	if t.GetRoute().GetFiles().GetDir() != "" && v.Config.GetRuntime() == "go" {
 		return fmt.Errorf("function %s is a single Go binary and has no folders; use staticBucket", t.GetFunction())
 	}
-	return nil
+	return CheckDurable(view, t)
 }
 
 // loopOf returns the sources through which triggers would bring t's events back to it, or nil. Loops

@@ -1,6 +1,7 @@
 package trigger
 
 import (
+	"errors"
 	"math"
 	"slices"
 
@@ -11,7 +12,7 @@ import (
 )
 
 // durablePolicy returns the policy for one of a durable function's own queues. Losing a message
-// would strand its execution, so none is dead-lettered.
+// would strand its execution, so none runs out of attempts.
 func durablePolicy(view *state.View, kind events.Kind, app, function string) events.Policy {
 	p := events.Policy{Serve: true, Attempts: math.MaxInt, MaxInFlight: max(view.MemberCount(), 1) * forwardsPerNode}
 	if kind == events.KindRun {
@@ -38,4 +39,16 @@ func durableRule(view *state.View, t *clusterpb.Trigger, r *dispatch.Rule) *disp
 	own := *r
 	own.Durable = true
 	return &own
+}
+
+// CheckDurable refuses the settings that would limit only the starts of executions, and not their steps.
+func CheckDurable(view *state.View, t *clusterpb.Trigger) error {
+	switch some, _ := view.Durable(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier()); {
+	case !some || t.GetDisabled():
+	case t.GetSchedule().GetNoOverlap():
+		return errors.New("noOverlap cannot keep durable executions apart; remove it, and take a lock in the first step")
+	case t.GetMaxConcurrency() > 0:
+		return errors.New("a trigger's maxConcurrency cannot limit durable executions; set maxConcurrency on the function instead")
+	}
+	return nil
 }

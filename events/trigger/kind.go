@@ -32,6 +32,8 @@ type Kind struct {
 	validate func(*clusterpb.Trigger) error
 	// content returns an event as JSON, or nil to use the message's body.
 	content func(resolved, *eventspb.Message) []byte
+	// label is dispatch.Rule.Label.
+	label func(*eventspb.Message) (source, kind string)
 	// lambda encodes a batch as AWS Lambda would. The default is EventBridge's format.
 	lambda func(resolved, []*eventspb.Delivery) ([]byte, error)
 	// google encodes an event as Google Cloud would. Without it, the kind lacks that format.

@@ -588,7 +588,7 @@ components:
       description: The kind of queue, such as a trigger's, a function's asynchronous calls or its outgoing deliveries.
       schema:
         type: string
-        enum: [queue, trigger, async, send]
+        enum: [queue, trigger, async, send, run]
     Qualifier:
       name: Qualifier
       in: query
@@ -734,6 +734,11 @@ components:
       in: query
       description: Only executions with this status, such as failed.
       schema: {type: string}
+    execution-version:
+      name: version
+      in: query
+      description: Only executions on this version.
+      schema: {type: integer}
     executions:
       name: executions
       in: query

@@ -932,6 +932,7 @@ paths:
         - {$ref: '#/components/parameters/path.app'}
         - {$ref: '#/components/parameters/function'}
         - {$ref: '#/components/parameters/execution-status'}
+        - {$ref: '#/components/parameters/execution-version'}
         - {$ref: '#/components/parameters/open'}
         - {$ref: '#/components/parameters/marker'}
         - {$ref: '#/components/parameters/max'}
@@ -1011,6 +1012,7 @@ paths:
       tags: [executions]
   /v1/apps/{app}/executions/{name}/{execution}/resume:
     post:
+      description: Finished steps do not run again. It fails with 409, and keeps the execution as it was, if the version cannot replay the history.
       operationId: resumeExecution
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -1029,7 +1031,7 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Continues a paused execution
+      summary: Continues a paused or failed execution, or moves an open one to another version
       tags: [executions]
   /v1/apps/{app}/executions/{name}/{execution}/stop:
     post:
@@ -1757,7 +1759,7 @@ paths:
       tags: [secrets]
   /v1/apps/{app}/secrets/{secret}:
     delete:
-      description: It fails while a version with an alias names it.
+      description: It fails while a version with an alias or an open execution names it.
       operationId: deleteSecret
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -3120,6 +3122,11 @@ components:
       in: query
       name: status
       schema: {type: string}
+    execution-version:
+      description: Only executions on this version.
+      in: query
+      name: version
+      schema: {type: integer}
     executions:
       description: If true, stops open durable executions. Otherwise they block the deletion.
       in: query
@@ -3249,7 +3256,7 @@ components:
       in: path
       name: waiting
       required: true
-      schema: {enum: [queue, trigger, async, send], type: string}
+      schema: {enum: [queue, trigger, async, send, run], type: string}
     prefix: {description: Only keys with this prefix., in: query, name: prefix, schema: {type: string}}
     qualifier:
       description: A version number, an alias or $LATEST; default is the alias live.
@@ -4264,6 +4271,9 @@ components:
       properties:
         pause_timeout: {description: '`pause_timeout` makes a pause postpone the execution''s deadline.', type: boolean}
         reason: {description: '`reason` is kept in the history.', type: string}
+        version:
+          description: '`version` is the number or alias on which to resume. By default an open execution keeps its version, and a failed one gets that which its call would get now.'
+          type: string
       type: object
     ExecutionDetail:
       description: ExecutionDetail is an execution with a page of its timeline.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"sync"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -12,8 +13,44 @@ import (
 // Executions returns a page of an app's durable executions, newest first.
 func (c *Client) Executions(ctx context.Context, app string, q wire.ExecutionQuery) (*wire.Executions, error) {
 	var out wire.Executions
-	query := url.Values{"function": {q.Function}, "status": {q.Status}, "open": {fmt.Sprint(q.Open)}, "marker": {q.Marker}, "max": {fmt.Sprint(q.Limit)}}
+	query := url.Values{
+		"function": {q.Function}, "status": {q.Status}, "version": {fmt.Sprint(q.Version)}, "open": {fmt.Sprint(q.Open)},
+		"marker": {q.Marker}, "max": {fmt.Sprint(q.Limit)},
+	}
 	return &out, c.fetch(ctx, http.MethodGet, appPath(app, "executions")+"?"+query.Encode(), nil, &out, true)
+}
+
+// EachExecution calls do for every execution that matches q, newest first and for up to 16 at once. An
+// error of do does not spare the others. It returns how many calls succeeded, and the first error with a count.
+func (c *Client) EachExecution(ctx context.Context, app string, q wire.ExecutionQuery, do func(wire.Execution) error) (done int, _ error) {
+	var first error
+	failed := 0
+	for q.Limit = 16; ; {
+		page, err := c.Executions(ctx, app, q)
+		if err != nil {
+			return done, err
+		}
+		errs := make([]error, len(page.Items))
+		var calls sync.WaitGroup
+		for i, x := range page.Items {
+			calls.Go(func() { errs[i] = do(x) })
+		}
+		calls.Wait()
+		for _, err := range errs {
+			if err == nil {
+				done++
+			} else if failed++; first == nil {
+				first = err
+			}
+		}
+		if q.Marker = page.Next; q.Marker == "" {
+			break
+		}
+	}
+	if first != nil {
+		return done, fmt.Errorf("%d of %d failed, for example: %w", failed, failed+done, first)
+	}
+	return done, nil
 }
 
 // Execution describes an execution of q.Function. q.Marker and q.Limit select the events of its timeline.

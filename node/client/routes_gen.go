@@ -256,7 +256,8 @@ func (c *Client) PauseExecution(ctx context.Context, app, name, execution string
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/executions/"+url.PathEscape(name)+"/"+url.PathEscape(execution)+"/pause", in, &out, true)
 }
 
-// ResumeExecution continues a paused execution.
+// ResumeExecution continues a paused or failed execution, or moves an open one to another version. Finished steps do
+// not run again. It fails with 409, and keeps the execution as it was, if the version cannot replay the history.
 func (c *Client) ResumeExecution(ctx context.Context, app, name, execution string, in wire.ExecutionChange) (*wire.Execution, error) {
 	var out wire.Execution
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/executions/"+url.PathEscape(name)+"/"+url.PathEscape(execution)+"/resume", in, &out, true)
@@ -382,7 +383,7 @@ func (c *Client) Secrets(ctx context.Context, app string) ([]wire.Secret, error)
 	return out.Items, err
 }
 
-// DeleteSecret deletes a secret. It fails while a version with an alias names it.
+// DeleteSecret deletes a secret. It fails while a version with an alias or an open execution names it.
 func (c *Client) DeleteSecret(ctx context.Context, app, secret string) error {
 	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/secrets/"+url.PathEscape(secret), nil, nil, false)
 }

@@ -74,6 +74,22 @@ func actions() map[string]action {
 				return err
 			},
 		},
+		"repair": {
+			"Resume", "Resume ${execution} on the live version of ${app}/${name}?", repairEffect,
+			"covey execution resume ${app}/${name} ${execution} --version live", "executions/${app}/${name}/${execution}",
+			func(ctx context.Context, c *client.Client, p url.Values) error {
+				return repair(ctx, c, p, p.Get("execution"))
+			},
+		},
+		"repair-all": {
+			"Resume all", "Resume all ${status} executions of ${app}/${name} on its live version?", repairEffect,
+			"covey execution resume ${app}/${name} --status ${status} --version live", "executions/${app}/${name}",
+			func(ctx context.Context, c *client.Client, p url.Values) error {
+				q := wire.ExecutionQuery{Function: p.Get("name"), Status: p.Get("status")}
+				_, err := c.EachExecution(ctx, p.Get("app"), q, func(x wire.Execution) error { return repair(ctx, c, p, x.Name) })
+				return err
+			},
+		},
 		"pause": {
 			"Pause", "Pause the trigger ${trigger}?", "It stops calling ${name} until you resume it.",
 			"covey trigger disable ${app}/${trigger}", function, switchTrigger(false),
@@ -88,6 +104,13 @@ func actions() map[string]action {
 		},
 		"undrain": {"Stop draining", "Stop draining the node ${node}?", "It takes calls again.", "covey node resume ${node}", "nodes", drain(false)},
 	}
+}
+
+const repairEffect = "Finished steps do not run again. If the code does not fit an execution's steps so far, that execution stays as it is."
+
+func repair(ctx context.Context, c *client.Client, p url.Values, execution string) error {
+	_, err := c.ResumeExecution(ctx, p.Get("app"), p.Get("name"), execution, wire.ExecutionChange{Version: "live"})
+	return err
 }
 
 func shift(ctx context.Context, c *client.Client, p url.Values) error {

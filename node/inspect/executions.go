@@ -7,41 +7,50 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// maxExecutions is how many stalled executions the status names, and how many failed ones.
+// maxExecutions is how many problems with executions the status names.
 const maxExecutions = 10
 
-// executionProblems warns of the executions that make no progress. One that has failed only gets a
-// note, because that may be what its code intends.
-func (in *Inspector) executionProblems(ctx context.Context) (stalled []wire.Alert, notes []string) {
+// executionProblems warns of the executions that have failed or make no progress.
+func (in *Inspector) executionProblems(ctx context.Context) (alerts []wire.Alert, notes []string) {
 	if !slices.ContainsFunc(in.cluster.View().Functions(""), func(f *state.Function) bool {
 		return slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return v.Config.GetDurable() })
 	}) {
 		return nil, nil
 	}
 	found, err := in.cfg.Durable.Problems(ctx)
-	for _, p := range found {
-		x, quoted := p.Execution, fmt.Sprintf("%.200q", p.Reason)
-		// Backquotes would make the function's text look like a command that Covey recommends.
-		reason := strings.ReplaceAll(quoted, "`", "'")
-		name := fmt.Sprintf("execution %s of %s/%s:%d", x.Name, x.App, x.Function, x.Version)
-		see := fmt.Sprintf("see `covey execution show %s/%s %s`", x.App, x.Function, x.Name)
-		if x.EndMs != 0 && len(notes) < maxExecutions {
-			notes = append(notes, fmt.Sprintf("%s has failed: %s; %s", name, reason, see))
-		} else if x.EndMs == 0 && len(stalled) < maxExecutions {
-			stalled = append(stalled, wire.Alert{
-				Severity: wire.Warning, Text: fmt.Sprintf("%s makes no progress: %s", name, reason),
-				Remedy: see + "; it stays on its version, so if the code is at fault, stop it and start another",
-			})
-		}
+	for _, p := range found[:min(len(found), maxExecutions)] {
+		alerts = append(alerts, executionAlert(p))
 	}
-	if more := len(found) - len(stalled) - len(notes); more > 0 {
+	if more := len(found) - len(alerts); more > 0 {
 		notes = append(notes, fmt.Sprintf("at least %d more executions have stalled or failed; see `covey execution list`", more))
 	}
 	if err != nil { // the cause has an alert of its own
 		notes = append(notes, "not all durable executions could be checked: "+err.Error())
 	}
-	return stalled, notes
+	return alerts, notes
+}
+
+func executionAlert(p durable.Problem) wire.Alert {
+	// Backquotes would make the function's text look like a command that Covey recommends.
+	reason := strings.ReplaceAll(fmt.Sprintf("%.200q", p.Reason), "`", "'")
+	if x := p.Execution; x != nil {
+		return wire.Alert{
+			Severity: wire.Warning, Text: fmt.Sprintf("execution %s of %s/%s:%d makes no progress: %s", x.Name, x.App, x.Function, x.Version, reason),
+			Remedy: fmt.Sprintf("see `covey execution show %s/%s %s`; if the code is at fault, deploy a fix and run `covey execution resume %[1]s/%[2]s %[3]s --version live`",
+				x.App, x.Function, x.Name),
+		}
+	}
+	f := p.Function
+	text := fmt.Sprintf("%d executions of %s/%s have failed, the first with %s", p.Failed, f.App, f.Function, reason)
+	if p.Failed == 1 {
+		text = fmt.Sprintf("an execution of %s/%s has failed with %s", f.App, f.Function, reason)
+	}
+	return wire.Alert{
+		Severity: wire.Warning, Text: text,
+		Remedy: fmt.Sprintf("deploy a fix and run `covey dlq redrive run/%s --app %s`, or accept the failure with `covey dlq purge run/%[1]s --app %[2]s`", f.Function, f.App),
+	}
 }

@@ -71,7 +71,7 @@ func (ts *tables) find(view *state.View, ver *state.Version) *target {
 func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target {
 	t := &target{
 		version: ver, name: ver.Key.String(), assignment: AssignmentOf(view, ver),
-		timeout: ver.Timeout(), idempotent: ver.Config.GetIdempotent() && !ver.Config.GetJob(),
+		timeout: ver.Timeout() + extension(ver), idempotent: ver.Config.GetIdempotent() && !ver.Config.GetJob(),
 	}
 	if f := view.Function(ver.Key.App, ver.Key.Function); f != nil {
 		t.rate = f.Rate()
@@ -153,6 +153,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		SDK:          view.AWSSDK().GetDigest(),
 		Memory:       int64(c.GetMemoryBytes()),
 		Timeout:      ver.Timeout(),
+		Extension:    extension(ver),
 		IdleTTL:      time.Duration(c.GetIdleTtlMs()) * time.Millisecond,
 		StartTimeout: time.Duration(c.GetStartTimeoutMs()) * time.Millisecond,
 		StopTimeout:  cmp.Or(time.Duration(c.GetStopTimeoutMs())*time.Millisecond, state.DefaultStopTimeout),
@@ -169,6 +170,14 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Network:      view.NetworkPolicy(ver.Key.App, c),
 		MinLevel:     sandbox.Level(c.GetMinSandbox()),
 	}, true
+}
+
+// extension returns a version's executor.Spec.Extension.
+func extension(ver *state.Version) time.Duration {
+	if ver.Config.GetDurable() {
+		return state.DurableExtension
+	}
+	return 0
 }
 
 // isCapped reports whether the version's function has a concurrency limit.

@@ -208,8 +208,7 @@ func (c sdkCluster) pauseAndResume(t *testing.T) {
 		release()
 		l.awaitStatus(arn, "PAUSED", "")
 		for _, n := range c.witness.Notes() {
-			// The JavaScript SDK notices a pause one checkpoint late, so it may enter the next step.
-			if n.Execution == name && n.Step != "first" && (n.Acknowledged || language == "python") {
+			if n.Execution == name && n.Step != "first" {
 				t.Errorf("it went on while it was paused: %+v", n)
 			}
 		}

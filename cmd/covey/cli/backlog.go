@@ -16,8 +16,9 @@ import (
 type backlogCommands struct{ *session }
 
 // queueHelp documents the QUEUE argument.
-const queueHelp = `QUEUE is queue/NAME, trigger/NAME, async/FUNCTION (asynchronous calls) or
-send/FUNCTION (requests to URLs). You can omit the prefix if the name is unique.`
+const queueHelp = `QUEUE is queue/NAME, trigger/NAME, async/FUNCTION (asynchronous calls), send/FUNCTION
+(requests to URLs) or run/FUNCTION (failed durable executions, which a redrive resumes).
+You can omit the prefix if the name is unique.`
 
 // dlqCommand is `covey dlq`, which covers the dead letters of every kind of queue.
 func (g backlogCommands) dlqCommand() *cobra.Command {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,12 +20,18 @@ import (
 // executionCommands inspect and control the executions of durable functions.
 type executionCommands struct{ *session }
 
+const resumeHelp = `Finished steps do not run again.
+
+A failed execution repeats the steps that made it fail, on the version that its call would get now.
+An open one keeps its version unless you give --version. If that version's code does not fit the
+steps so far, the command fails, and the execution stays as it was.`
+
 // command is `covey execution`.
 func (g executionCommands) command() *cobra.Command {
 	cmd := group("execution", "Inspect and control the executions of durable functions", g.listCommand(), g.showCommand(), g.callbackCommand(), g.deleteCommand(),
 		g.changeCommand("stop", "End an execution for good", "A running step is not interrupted, and finished steps are not undone.", (*client.Client).StopExecution),
-		g.changeCommand("pause", "Pause an execution", "A running invocation ends at its next checkpoint. Timers and callbacks go on.", (*client.Client).PauseExecution),
-		g.changeCommand("resume", "Resume a paused execution", "It gets the timers and callbacks that ended meanwhile.", (*client.Client).ResumeExecution))
+		g.changeCommand("pause", "Pause an execution", "A running invocation ends once none of its steps is running. Timers and callbacks go on.", (*client.Client).PauseExecution),
+		g.changeCommand("resume", "Resume a paused or failed execution, or move one to another version", resumeHelp, (*client.Client).ResumeExecution))
 	for _, sub := range cmd.Commands() {
 		sub.ValidArgsFunction = g.complete
 	}
@@ -45,7 +52,7 @@ func (g executionCommands) complete(cmd *cobra.Command, args []string, prefix st
 		if err != nil || len(args) > 1 || cmd.Name() == "list" {
 			return nil, err
 		}
-		page, err := c.Executions(ctx, app, wire.ExecutionQuery{Function: function, Open: cmd.Name() != "show" && cmd.Name() != "delete"})
+		page, err := c.Executions(ctx, app, wire.ExecutionQuery{Function: function, Open: !slices.Contains([]string{"show", "delete", "resume"}, cmd.Name())})
 		for _, x := range page.Items {
 			names = append(names, x.Name)
 		}
@@ -83,12 +90,17 @@ func (g executionCommands) listCommand() *cobra.Command {
 			return g.printTable(t, page)
 		}),
 	}
-	statuses := strings.ToLower(strings.Join(durable.Statuses(), ", "))
-	cmd.Flags().StringVar(&q.Status, "status", "", "list only those with this status ("+statuses+")")
-	cmd.Flags().BoolVar(&q.Open, "open", false, "list only executions that have not ended")
-	completeFlag(cmd, "status", strings.Split(statuses, ", ")...)
+	filterFlags(cmd, &q)
 	pageFlags(cmd, &q)
 	return cmd
+}
+
+func filterFlags(cmd *cobra.Command, q *wire.ExecutionQuery) {
+	statuses := strings.ToLower(strings.Join(durable.Statuses(), ", "))
+	cmd.Flags().StringVar(&q.Status, "status", "", "select the executions with this status ("+statuses+")")
+	cmd.Flags().BoolVar(&q.Open, "open", false, "select the executions that have not ended")
+	cmd.Flags().Uint64Var(&q.Version, "on-version", 0, "select the executions on this version")
+	completeFlag(cmd, "status", strings.Split(statuses, ", ")...)
 }
 
 func executionStatus(x wire.Execution) string {
@@ -192,25 +204,73 @@ type executionChange func(c *client.Client, ctx context.Context, app, function, 
 
 func (g executionCommands) changeCommand(verb, short, more string, change executionChange) *cobra.Command {
 	var in wire.ExecutionChange
+	var q wire.ExecutionQuery
 	cmd := &cobra.Command{
-		Use: verb + " [APP/]FUNCTION NAME", Short: short, Long: short + ". " + more, Args: exactly(2, "FUNCTION and NAME"),
-		Example: "  covey execution " + verb + " order order-17 --reason 'ticket 4711'",
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, function string, args []string) error {
-			x, err := change(c, cmd.Context(), app, function, args[1], in)
-			if err != nil {
-				return fmt.Errorf("%s execution %s: %w", verb, args[1], err)
-			} else if g.json() {
-				return g.printJSON(x)
-			}
-			g.say("execution %s: %s", x.Name, x.Status)
-			return nil
-		}),
+		Use: verb + " [APP/]FUNCTION [NAME]", Short: short, Args: between(1, 2, "FUNCTION, and a NAME or a filter"),
+		Long:    short + ". " + more + "\n\nInstead of a NAME, --status or --open selects many executions.",
+		Example: fmt.Sprintf("  covey execution %s order order-17 --reason 'ticket 4711'\n  covey execution %[1]s order --open --on-version 3", verb),
 	}
 	cmd.Flags().StringVar(&in.Reason, "reason", "", "the reason to record (in the execution's history)")
-	if verb == "pause" {
+	filterFlags(cmd, &q)
+	confirm := func(string, ...any) error { return nil }
+	switch verb {
+	case "stop":
+		confirm = g.confirmation(cmd)
+	case "pause":
 		cmd.Flags().BoolVar(&in.PauseTimeout, "pause-timeout", false, "postpone the execution's timeout by the length of the pause")
+	case "resume":
+		cmd.Flags().StringVar(&in.Version, "version", "", "the version or alias to go on with")
+		cmd.Example += " --version live\n  covey execution resume order --status failed"
 	}
+	cmd.RunE = g.withName(func(cmd *cobra.Command, c *client.Client, app, function string, args []string) error {
+		one := func(name string) (*wire.Execution, error) { return change(c, cmd.Context(), app, function, name, in) }
+		if len(args) == 2 && q == (wire.ExecutionQuery{}) {
+			x, err := one(args[1])
+			if err != nil {
+				return fmt.Errorf("%s execution %s: %w", verb, args[1], err)
+			}
+			return g.showChanged(x)
+		}
+		if len(args) == 2 || q.Status == "" && !q.Open {
+			return usagef("give either a NAME, or select executions with --status or --open")
+		}
+		if err := confirm("%s all the selected executions of %s/%s for good", verb, app, function); err != nil {
+			return err
+		}
+		q.Function = function
+		if err := g.changeAll(cmd.Context(), c, app, q, one); err != nil {
+			return fmt.Errorf("%s the executions of %s: %w", verb, function, err)
+		}
+		return nil
+	})
 	return cmd
+}
+
+// changeAll prints each execution as it changes.
+func (g executionCommands) changeAll(ctx context.Context, c *client.Client, app string, q wire.ExecutionQuery, change func(name string) (*wire.Execution, error)) error {
+	var printing sync.Mutex
+	n, err := c.EachExecution(ctx, app, q, func(selected wire.Execution) error {
+		x, err := change(selected.Name)
+		printing.Lock()
+		defer printing.Unlock()
+		if err != nil {
+			g.say("error for %s: %s", selected.Name, excerpt(err.Error(), 400))
+			return err
+		}
+		return g.showChanged(x)
+	})
+	if n == 0 && err == nil {
+		g.say("no execution matches")
+	}
+	return err
+}
+
+func (g executionCommands) showChanged(x *wire.Execution) error {
+	if g.json() {
+		return g.printJSON(x)
+	}
+	g.say("execution %s: %s on version %d", x.Name, x.Status, x.Version)
+	return nil
 }
 
 func (g executionCommands) deleteCommand() *cobra.Command {

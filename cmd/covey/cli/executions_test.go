@@ -193,7 +193,16 @@ func TestExecutionThatMakesNoProgressIsReportedAndCanBeStopped(t *testing.T) {
 		})
 	}
 	status("warning +execution stuck of shop/order:1 makes no progress.*`covey execution show shop/order stuck`")
-	status(`note +execution bad of shop/order:1 has failed: "no stock"`)
+	status(`warning +an execution of shop/order has failed with "no stock"`)
+	s.want(ExitOK, "dlq show order", `(?s)no stock.*"execution":"bad"`)
+	s.want(ExitUsage, "execution resume order", "either a NAME")
+	s.want(ExitConflict, "execution resume order --status failed", "1 of 1 failed.*bad stays on version 1")
+	s.want(ExitOK, "execution pause order --open --on-version 2", "no execution matches")
+	api := s.Client()
+	defer api.Close()
+	if _, err := api.Purge(t.Context(), "shop", "run", "order", wire.Selection{}); !errors.Is(err, client.ErrInvalid) {
+		t.Errorf("a purge that would strand open executions: %v", err)
+	}
 
 	s.want(ExitOK, "execution pause order stuck --reason lunch", "paus")
 	s.await("execution show order stuck", `invocation \w+ +failed.*\n.*execution +paused .* lunch`)
@@ -234,7 +243,26 @@ func TestExecutionsAreNamedBeforeADeletionStopsThem(t *testing.T) {
 
 	start("o3")
 	trigger := ", triggers: {leap: {schedule: '0 0 29 2 *', noOverlap: true}}}"
-	s.want(ExitOK, s.deploy(strings.Replace(durableOrder, "}", trigger, 1))+" --dry-run", "noOverlap does not keep executions apart")
+	s.want(ExitUsage, s.deploy(strings.Replace(durableOrder, "}", trigger, 1))+" --dry-run", "noOverlap cannot keep durable executions apart")
 	s.await("app delete shop --yes", "stopping the open execution order/o3")
 	s.await("execution list", "TOOK\n$")
+}
+
+func TestOpenExecutionKeepsWhatItNeeds(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	api := s.Client()
+	defer api.Close()
+	s.must(api.PutSecret(t.Context(), "shop", "KEY", []byte("1")))
+	s.want(ExitOK, s.deploy(plainOther+strings.Replace(durableOrder, "}", ", secrets: [KEY], permissions: [function/other: invoke]}", 1)), "")
+	s.want(ExitOK, "invoke order --async --execution o1", "")
+	s.want(ExitUsage, s.deploy(durableOrder), "function other, which the open executions of shop/order:1 may call")
+	s.want(ExitOK, s.deploy(plainOther+durableOrder), "")
+	s.want(ExitOK, "secret list", "KEY .*order:1")
+	s.want(ExitConflict, "secret delete KEY --yes", "needed by the open executions of order:1")
+
+	s.want(ExitUsage, "execution stop order --open", "--yes")
+	s.want(ExitOK, "execution stop order --open --yes", "o1: stopped")
+	s.want(ExitOK, "secret delete KEY --yes", "")
+	s.want(ExitOK, s.deploy(durableOrder), "")
 }

@@ -57,7 +57,7 @@ type Execution struct {
 	Seen uint32 `protobuf:"varint,20,opt,name=seen,proto3" json:"seen,omitempty"`
 	// The function must be invoked again, after the current invocation if there is one.
 	Runnable bool `protobuf:"varint,21,opt,name=runnable,proto3" json:"runnable,omitempty"`
-	// The run queue has a message for the execution. It never has two.
+	// The run queue has a message for the execution. It never has two of one generation.
 	Queued     bool        `protobuf:"varint,22,opt,name=queued,proto3" json:"queued,omitempty"`
 	Invocation *Invocation `protobuf:"bytes,23,opt,name=invocation,proto3" json:"invocation,omitempty"`
 	// The last lease under which an invocation began. An earlier one cannot begin another.
@@ -69,7 +69,17 @@ type Execution struct {
 	// The random IDs of the latest changes, by which a node recognizes its own after a lost response.
 	Changes []uint32 `protobuf:"fixed32,28,rep,packed,name=changes,proto3" json:"changes,omitempty"`
 	// When an operation last changed.
-	ProgressMs    int64 `protobuf:"varint,29,opt,name=progress_ms,json=progressMs,proto3" json:"progress_ms,omitempty"`
+	ProgressMs int64 `protobuf:"varint,29,opt,name=progress_ms,json=progressMs,proto3" json:"progress_ms,omitempty"`
+	// The qualifier of the call that started it, and the queue whose trigger has its destinations, if any.
+	Qualifier string `protobuf:"bytes,30,opt,name=qualifier,proto3" json:"qualifier,omitempty"`
+	Queue     string `protobuf:"bytes,31,opt,name=queue,proto3" json:"queue,omitempty"`
+	// The version on which it began, once it has been repaired. Its ARN keeps that.
+	FirstVersion uint64 `protobuf:"varint,32,opt,name=first_version,json=firstVersion,proto3" json:"first_version,omitempty"`
+	// A repair raises this to void the execution's messages in the run queue.
+	Generation uint32 `protobuf:"varint,33,opt,name=generation,proto3" json:"generation,omitempty"`
+	Trial      *Trial `protobuf:"bytes,34,opt,name=trial,proto3" json:"trial,omitempty"`
+	// Why the last trial failed.
+	Refusal       string `protobuf:"bytes,35,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,6 +317,109 @@ func (x *Execution) GetProgressMs() int64 {
 	return 0
 }
 
+func (x *Execution) GetQualifier() string {
+	if x != nil {
+		return x.Qualifier
+	}
+	return ""
+}
+
+func (x *Execution) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Execution) GetFirstVersion() uint64 {
+	if x != nil {
+		return x.FirstVersion
+	}
+	return 0
+}
+
+func (x *Execution) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Execution) GetTrial() *Trial {
+	if x != nil {
+		return x.Trial
+	}
+	return nil
+}
+
+func (x *Execution) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+// Trial is what a repaired execution returns to if its version cannot replay the history.
+type Trial struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Status        string                 `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	Pause         *Pause                 `protobuf:"bytes,3,opt,name=pause,proto3" json:"pause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Trial) Reset() {
+	*x = Trial{}
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Trial) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Trial) ProtoMessage() {}
+
+func (x *Trial) ProtoReflect() protoreflect.Message {
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Trial.ProtoReflect.Descriptor instead.
+func (*Trial) Descriptor() ([]byte, []int) {
+	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Trial) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Trial) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *Trial) GetPause() *Pause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
 // Parent identifies an operation of another execution.
 type Parent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -320,7 +433,7 @@ type Parent struct {
 
 func (x *Parent) Reset() {
 	*x = Parent{}
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[1]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -332,7 +445,7 @@ func (x *Parent) String() string {
 func (*Parent) ProtoMessage() {}
 
 func (x *Parent) ProtoReflect() protoreflect.Message {
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[1]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -345,7 +458,7 @@ func (x *Parent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parent.ProtoReflect.Descriptor instead.
 func (*Parent) Descriptor() ([]byte, []int) {
-	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{1}
+	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Parent) GetApp() string {
@@ -389,15 +502,19 @@ type Invocation struct {
 	// These answer a repetition of the last checkpoint.
 	ClientToken string `protobuf:"bytes,6,opt,name=client_token,json=clientToken,proto3" json:"client_token,omitempty"`
 	SeenBefore  uint32 `protobuf:"varint,7,opt,name=seen_before,json=seenBefore,proto3" json:"seen_before,omitempty"`
-	// The last checkpoint returned no token, because of a pause.
-	Revoked       bool `protobuf:"varint,8,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// The last checkpoint returned no token.
+	Revoked bool `protobuf:"varint,8,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// It should end once no step is running.
+	Yield bool `protobuf:"varint,9,opt,name=yield,proto3" json:"yield,omitempty"`
+	// It is the first invocation after a repair.
+	Trial         bool `protobuf:"varint,10,opt,name=trial,proto3" json:"trial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Invocation) Reset() {
 	*x = Invocation{}
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[2]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -409,7 +526,7 @@ func (x *Invocation) String() string {
 func (*Invocation) ProtoMessage() {}
 
 func (x *Invocation) ProtoReflect() protoreflect.Message {
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[2]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -422,7 +539,7 @@ func (x *Invocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invocation.ProtoReflect.Descriptor instead.
 func (*Invocation) Descriptor() ([]byte, []int) {
-	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{2}
+	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Invocation) GetRequestId() string {
@@ -481,6 +598,20 @@ func (x *Invocation) GetRevoked() bool {
 	return false
 }
 
+func (x *Invocation) GetYield() bool {
+	if x != nil {
+		return x.Yield
+	}
+	return false
+}
+
+func (x *Invocation) GetTrial() bool {
+	if x != nil {
+		return x.Trial
+	}
+	return false
+}
+
 // Pause describes the request that paused an execution.
 type Pause struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -494,7 +625,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[3]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +637,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[3]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +650,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{3}
+	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Pause) GetRequestMs() int64 {
@@ -558,7 +689,7 @@ type Payload struct {
 
 func (x *Payload) Reset() {
 	*x = Payload{}
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[4]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +701,7 @@ func (x *Payload) String() string {
 func (*Payload) ProtoMessage() {}
 
 func (x *Payload) ProtoReflect() protoreflect.Message {
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[4]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,7 +714,7 @@ func (x *Payload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payload.ProtoReflect.Descriptor instead.
 func (*Payload) Descriptor() ([]byte, []int) {
-	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{4}
+	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Payload) GetData() []byte {
@@ -643,14 +774,16 @@ type Operation struct {
 	// The status that a chained call gets once the current invocation has ended.
 	Held string `protobuf:"bytes,19,opt,name=held,proto3" json:"held,omitempty"`
 	// The number of the entry that holds this state, from 1.
-	Entry         uint32 `protobuf:"varint,20,opt,name=entry,proto3" json:"entry,omitempty"`
+	Entry uint32 `protobuf:"varint,20,opt,name=entry,proto3" json:"entry,omitempty"`
+	// The number of the entry that began the operation.
+	FirstEntry    uint32 `protobuf:"varint,21,opt,name=first_entry,json=firstEntry,proto3" json:"first_entry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[5]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +795,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[5]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +808,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{5}
+	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Operation) GetId() string {
@@ -818,6 +951,13 @@ func (x *Operation) GetEntry() uint32 {
 	return 0
 }
 
+func (x *Operation) GetFirstEntry() uint32 {
+	if x != nil {
+		return x.FirstEntry
+	}
+	return 0
+}
+
 // Target is the function of a chained call.
 type Target struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -829,14 +969,16 @@ type Target struct {
 	// 0 if the call was refused.
 	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	// The ID and name of the execution that the call starts, if the version is durable.
-	Execution     string `protobuf:"bytes,6,opt,name=execution,proto3" json:"execution,omitempty"`
+	Execution string `protobuf:"bytes,6,opt,name=execution,proto3" json:"execution,omitempty"`
+	// An earlier attempt of the call has started that execution.
+	Repeated      bool `protobuf:"varint,7,opt,name=repeated,proto3" json:"repeated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[6]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +990,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[6]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +1003,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{6}
+	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Target) GetName() string {
@@ -906,6 +1048,13 @@ func (x *Target) GetExecution() string {
 	return ""
 }
 
+func (x *Target) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
 // Entry is one line of a history.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -927,7 +1076,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[7]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1088,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[7]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1101,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{7}
+	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Entry) GetEvent() string {
@@ -1021,7 +1170,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[8]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1033,7 +1182,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_events_durable_durablepb_durable_proto_msgTypes[8]
+	mi := &file_events_durable_durablepb_durable_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1046,7 +1195,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{8}
+	return file_events_durable_durablepb_durable_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Record) GetEntries() []*Entry {
@@ -1060,7 +1209,7 @@ var File_events_durable_durablepb_durable_proto protoreflect.FileDescriptor
 
 const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\n" +
-	"&events/durable/durablepb/durable.proto\x12\x10covey.durable.v1\"\xd3\x06\n" +
+	"&events/durable/durablepb/durable.proto\x12\x10covey.durable.v1\"\x95\b\n" +
 	"\tExecution\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -1096,12 +1245,24 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\x05pause\x18\x1b \x01(\v2\x17.covey.durable.v1.PauseR\x05pause\x12\x18\n" +
 	"\achanges\x18\x1c \x03(\aR\achanges\x12\x1f\n" +
 	"\vprogress_ms\x18\x1d \x01(\x03R\n" +
-	"progressMs\"d\n" +
+	"progressMs\x12\x1c\n" +
+	"\tqualifier\x18\x1e \x01(\tR\tqualifier\x12\x14\n" +
+	"\x05queue\x18\x1f \x01(\tR\x05queue\x12#\n" +
+	"\rfirst_version\x18  \x01(\x04R\ffirstVersion\x12\x1e\n" +
+	"\n" +
+	"generation\x18! \x01(\rR\n" +
+	"generation\x12-\n" +
+	"\x05trial\x18\" \x01(\v2\x17.covey.durable.v1.TrialR\x05trial\x12\x18\n" +
+	"\arefusal\x18# \x01(\tR\arefusal\"h\n" +
+	"\x05Trial\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06status\x18\x02 \x01(\tR\x06status\x12-\n" +
+	"\x05pause\x18\x03 \x01(\v2\x17.covey.durable.v1.PauseR\x05pause\"d\n" +
 	"\x06Parent\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12\x1c\n" +
-	"\toperation\x18\x04 \x01(\tR\toperation\"\xf2\x01\n" +
+	"\toperation\x18\x04 \x01(\tR\toperation\"\x9e\x02\n" +
 	"\n" +
 	"Invocation\x12\x1d\n" +
 	"\n" +
@@ -1113,7 +1274,10 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\fclient_token\x18\x06 \x01(\tR\vclientToken\x12\x1f\n" +
 	"\vseen_before\x18\a \x01(\rR\n" +
 	"seenBefore\x12\x18\n" +
-	"\arevoked\x18\b \x01(\bR\arevoked\"e\n" +
+	"\arevoked\x18\b \x01(\bR\arevoked\x12\x14\n" +
+	"\x05yield\x18\t \x01(\bR\x05yield\x12\x14\n" +
+	"\x05trial\x18\n" +
+	" \x01(\bR\x05trial\"e\n" +
 	"\x05Pause\x12\x1d\n" +
 	"\n" +
 	"request_ms\x18\x01 \x01(\x03R\trequestMs\x12\x16\n" +
@@ -1123,7 +1287,7 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
 	"\x04blob\x18\x02 \x01(\tR\x04blob\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x03R\x04size\"\x81\x05\n" +
+	"\x04size\x18\x04 \x01(\x03R\x04size\"\xa2\x05\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\tparent_id\x18\x02 \x01(\tR\bparentId\x12\x12\n" +
@@ -1146,14 +1310,17 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x11 \x01(\x03R\vheartbeatMs\x120\n" +
 	"\x06target\x18\x12 \x01(\v2\x18.covey.durable.v1.TargetR\x06target\x12\x12\n" +
 	"\x04held\x18\x13 \x01(\tR\x04held\x12\x14\n" +
-	"\x05entry\x18\x14 \x01(\rR\x05entry\"\x9f\x01\n" +
+	"\x05entry\x18\x14 \x01(\rR\x05entry\x12\x1f\n" +
+	"\vfirst_entry\x18\x15 \x01(\rR\n" +
+	"firstEntry\"\xbb\x01\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\tR\btenantId\x12\x10\n" +
 	"\x03app\x18\x03 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x04 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x1c\n" +
-	"\texecution\x18\x06 \x01(\tR\texecution\"\xa6\x02\n" +
+	"\texecution\x18\x06 \x01(\tR\texecution\x12\x1a\n" +
+	"\brepeated\x18\a \x01(\bR\brepeated\"\xa6\x02\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05event\x18\x01 \x01(\tR\x05event\x12\x19\n" +
 	"\bevent_id\x18\x02 \x01(\rR\aeventId\x12\x17\n" +
@@ -1179,35 +1346,38 @@ func file_events_durable_durablepb_durable_proto_rawDescGZIP() []byte {
 	return file_events_durable_durablepb_durable_proto_rawDescData
 }
 
-var file_events_durable_durablepb_durable_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_events_durable_durablepb_durable_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_events_durable_durablepb_durable_proto_goTypes = []any{
 	(*Execution)(nil),  // 0: covey.durable.v1.Execution
-	(*Parent)(nil),     // 1: covey.durable.v1.Parent
-	(*Invocation)(nil), // 2: covey.durable.v1.Invocation
-	(*Pause)(nil),      // 3: covey.durable.v1.Pause
-	(*Payload)(nil),    // 4: covey.durable.v1.Payload
-	(*Operation)(nil),  // 5: covey.durable.v1.Operation
-	(*Target)(nil),     // 6: covey.durable.v1.Target
-	(*Entry)(nil),      // 7: covey.durable.v1.Entry
-	(*Record)(nil),     // 8: covey.durable.v1.Record
+	(*Trial)(nil),      // 1: covey.durable.v1.Trial
+	(*Parent)(nil),     // 2: covey.durable.v1.Parent
+	(*Invocation)(nil), // 3: covey.durable.v1.Invocation
+	(*Pause)(nil),      // 4: covey.durable.v1.Pause
+	(*Payload)(nil),    // 5: covey.durable.v1.Payload
+	(*Operation)(nil),  // 6: covey.durable.v1.Operation
+	(*Target)(nil),     // 7: covey.durable.v1.Target
+	(*Entry)(nil),      // 8: covey.durable.v1.Entry
+	(*Record)(nil),     // 9: covey.durable.v1.Record
 }
 var file_events_durable_durablepb_durable_proto_depIdxs = []int32{
-	1,  // 0: covey.durable.v1.Execution.parent:type_name -> covey.durable.v1.Parent
-	2,  // 1: covey.durable.v1.Execution.invocation:type_name -> covey.durable.v1.Invocation
-	3,  // 2: covey.durable.v1.Execution.pause:type_name -> covey.durable.v1.Pause
-	4,  // 3: covey.durable.v1.Operation.input:type_name -> covey.durable.v1.Payload
-	4,  // 4: covey.durable.v1.Operation.result:type_name -> covey.durable.v1.Payload
-	4,  // 5: covey.durable.v1.Operation.error:type_name -> covey.durable.v1.Payload
-	6,  // 6: covey.durable.v1.Operation.target:type_name -> covey.durable.v1.Target
-	5,  // 7: covey.durable.v1.Entry.operation:type_name -> covey.durable.v1.Operation
-	4,  // 8: covey.durable.v1.Entry.error:type_name -> covey.durable.v1.Payload
-	3,  // 9: covey.durable.v1.Entry.pause:type_name -> covey.durable.v1.Pause
-	7,  // 10: covey.durable.v1.Record.entries:type_name -> covey.durable.v1.Entry
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	2,  // 0: covey.durable.v1.Execution.parent:type_name -> covey.durable.v1.Parent
+	3,  // 1: covey.durable.v1.Execution.invocation:type_name -> covey.durable.v1.Invocation
+	4,  // 2: covey.durable.v1.Execution.pause:type_name -> covey.durable.v1.Pause
+	1,  // 3: covey.durable.v1.Execution.trial:type_name -> covey.durable.v1.Trial
+	4,  // 4: covey.durable.v1.Trial.pause:type_name -> covey.durable.v1.Pause
+	5,  // 5: covey.durable.v1.Operation.input:type_name -> covey.durable.v1.Payload
+	5,  // 6: covey.durable.v1.Operation.result:type_name -> covey.durable.v1.Payload
+	5,  // 7: covey.durable.v1.Operation.error:type_name -> covey.durable.v1.Payload
+	7,  // 8: covey.durable.v1.Operation.target:type_name -> covey.durable.v1.Target
+	6,  // 9: covey.durable.v1.Entry.operation:type_name -> covey.durable.v1.Operation
+	5,  // 10: covey.durable.v1.Entry.error:type_name -> covey.durable.v1.Payload
+	4,  // 11: covey.durable.v1.Entry.pause:type_name -> covey.durable.v1.Pause
+	8,  // 12: covey.durable.v1.Record.entries:type_name -> covey.durable.v1.Entry
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_events_durable_durablepb_durable_proto_init() }
@@ -1221,7 +1391,7 @@ func file_events_durable_durablepb_durable_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_durable_durablepb_durable_proto_rawDesc), len(file_events_durable_durablepb_durable_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -21,7 +21,7 @@ import (
 
 // queueKinds returns the kinds of queues in display order.
 func queueKinds() []events.Kind {
-	return []events.Kind{events.KindQueue, events.KindTrigger, events.KindAsync, events.KindSend}
+	return []events.Kind{events.KindQueue, events.KindTrigger, events.KindAsync, events.KindSend, events.KindRun}
 }
 
 // receive serves POST …/receive on a queue.
@@ -190,7 +190,7 @@ func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 	}
 	kind, name := events.Kind(c.R.PathValue("waiting")), c.R.PathValue("queue")
 	if !slices.Contains(queueKinds(), kind) {
-		return "", rest.NotFound("the kind of queue must be queue, trigger, async or send")
+		return "", rest.NotFound("the kind of queue must be queue, trigger, async, send or run")
 	}
 	queue := events.Name(kind, string(rest.AppOf(c.R)), name)
 	if s.hasOwner(rest.AppOf(c.R), kind, name) {
@@ -286,6 +286,9 @@ func (s *Messages) move(c *rest.Request, dead bool, txn func(queue string, in *w
 	queue, err := s.backlogOf(c)
 	if err != nil {
 		return err
+	}
+	if kind, _, _, _ := events.Split(queue); kind.Durable() && !dead && !in.Dead {
+		return rest.BadRequest("open executions need these messages; use `covey execution stop`")
 	}
 	var out wire.Moved
 	for {

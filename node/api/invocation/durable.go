@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	jsonv2 "github.com/go-json-experiment/json"
@@ -177,7 +178,7 @@ func (q *durableRequest) paging() (durable.Paging, error) {
 }
 
 func (q *durableRequest) checkpoint() (_ any, err error) {
-	var in durable.Checkpoint
+	in := durable.Checkpoint{IgnoresRevocation: strings.Contains(q.r.UserAgent(), "aws-sdk-js")}
 	var out struct {
 		CheckpointToken   string `json:",omitempty"`
 		NewExecutionState durable.Page

@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -39,7 +40,7 @@ func (s Executions) Routes() []rest.Route {
 	const execution = "/v1/apps/{app}/executions/{name}/{execution}"
 	routes := []rest.Route{
 		// Executions lists an app's durable executions, newest first.
-		{Method: "GET", Path: "/v1/apps/{app}/executions", Action: auth.Read, Handle: s.list, Out: wire.Executions{}, Params: "function execution-status open marker max"},
+		{Method: "GET", Path: "/v1/apps/{app}/executions", Action: auth.Read, Handle: s.list, Out: wire.Executions{}, Params: "function execution-status execution-version open marker max"},
 		// Execution describes an execution, with a timeline of its latest events. Inputs, results and callback IDs
 		// also need the invoke scope.
 		{Method: "GET", Path: execution, Action: auth.Read, Handle: s.show, Out: wire.ExecutionDetail{}, Params: "marker max"},
@@ -47,7 +48,8 @@ func (s Executions) Routes() []rest.Route {
 		{Method: "POST", Path: execution + "/stop", Action: auth.Deploy, Handle: s.change(durable.Stopped), In: wire.ExecutionChange{}, Out: wire.Execution{}},
 		// PauseExecution stops invoking the function for an open execution. Its timers and callbacks go on.
 		{Method: "POST", Path: execution + "/pause", Action: auth.Deploy, Handle: s.change(durable.Paused), In: wire.ExecutionChange{}, Out: wire.Execution{}},
-		// ResumeExecution continues a paused execution.
+		// ResumeExecution continues a paused or failed execution, or moves an open one to another version. Finished steps do
+		// not run again. It fails with 409, and keeps the execution as it was, if the version cannot replay the history.
 		{Method: "POST", Path: execution + "/resume", Action: auth.Deploy, Handle: s.change(durable.Running), In: wire.ExecutionChange{}, Out: wire.Execution{}},
 		// DeleteExecution deletes an execution that has ended, which frees its name.
 		{Method: "DELETE", Path: execution, Action: auth.Deploy, Handle: s.remove},
@@ -73,6 +75,9 @@ func pagingOf(c *rest.Request) (durable.Paging, error) {
 func (s Executions) list(c *rest.Request) (err error) {
 	in := c.R.URL.Query()
 	q := durable.Query{Function: in.Get("function"), Status: strings.ToUpper(in.Get("status")), Open: in.Get("open") == "true"}
+	if q.Version, err = strconv.ParseUint(cmp.Or(in.Get("version"), "0"), 10, 64); err != nil {
+		return rest.BadRequest("the version must be a number")
+	}
 	if q.Paging, err = pagingOf(c); err != nil {
 		return err
 	} else if q.Status != "" && !slices.Contains(durable.Statuses(), q.Status) {
@@ -120,12 +125,12 @@ func (s Executions) change(status string) func(*rest.Request) error {
 		case status == durable.Paused:
 			x, err = s.Engine.Pause(ctx, ref, in.Reason, in.PauseTimeout)
 		default:
-			x, err = s.Engine.Resume(ctx, ref, in.Reason)
+			x, err = s.Engine.Repair(ctx, ref, in.Version, in.Reason)
 		}
 		if err != nil {
 			return err
 		}
-		c.AuditDetail("status=" + strings.ToLower(x.Status))
+		c.AuditDetail(fmt.Sprintf("status=%s version=%d", strings.ToLower(x.Status), x.Version))
 		return c.Reply(http.StatusOK, executionView(x))
 	}
 }
@@ -182,6 +187,36 @@ func (s Executions) open(c *rest.Request, view *state.View, q durable.Query) (st
 	return page.OpenNames(), nil
 }
 
+// inUse returns the versions of the request's app that open executions need.
+func (s Executions) inUse(c *rest.Request, view *state.View) (versions []*state.Version, _ error) {
+	if !s.possible(c, view, "") {
+		return nil, nil
+	}
+	keys, err := s.Engine.VersionsInUse(c.R.Context(), string(rest.AppOf(c.R)))
+	if err != nil {
+		return nil, fmt.Errorf("look for open executions: %w", err)
+	}
+	for _, key := range keys {
+		if v := view.Version(key); v != nil {
+			versions = append(versions, v)
+		}
+	}
+	return versions, nil
+}
+
+// callers names the versions of other functions whose open executions may call a function, or returns "".
+func (s Executions) callers(c *rest.Request, view *state.View, key state.FunctionKey) (string, error) {
+	versions, err := s.inUse(c, view)
+	call := permission.Request{Kind: "function", App: string(key.App), Name: string(key.Name), Action: permission.Invoke}
+	var names []string
+	for _, v := range versions {
+		if v.Key.Function != key.Name && view.Permits(key.App, state.PermissionsOf(v.Config), call) == nil {
+			names = append(names, v.Key.String())
+		}
+	}
+	return strings.Join(names[:min(len(names), 5)], ", "), err
+}
+
 // checkDeletion refuses to delete a function, or with "" an app, that has open executions, unless the request confirms it.
 func (s Executions) checkDeletion(c *rest.Request, view *state.View, function string) error {
 	if c.R.URL.Query().Get("executions") == "true" {
@@ -221,20 +256,14 @@ func (s Executions) ifUnused(c *rest.Request, view *state.View, key state.Versio
 	}
 	names, _ := s.open(c, view, durable.Query{Function: string(key.Function), Version: uint64(key.Number)}) // it is refused either way
 	return rest.Error(http.StatusConflict, wire.CodeConflict,
-		fmt.Sprintf("%s is needed by %s; wait, or use `covey execution stop`", key, cmp.Or(names, "open executions")))
+		fmt.Sprintf("%s is needed by %s; wait, or use `covey execution resume --version` or `covey execution stop`", key, cmp.Or(names, "open executions")))
 }
 
 // durableWarnings describes the settings of a trigger that do less than they seem to for a durable function.
 func durableWarnings(view *state.View, t *clusterpb.Trigger) (all []string) {
 	some, _ := view.Durable(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier())
-	if some && (t.GetOnSuccess() != nil || t.GetOnFailure() != nil) {
-		all = append(all, "onSuccess and onFailure only report whether an execution has started; send its outcome from a step")
-	}
 	if some && strings.Contains(t.GetRoute().GetPath(), "{") && trigger.Format(view, t) != "lambda" {
 		all = append(all, "an execution gets only the request's body; for its path, query and headers, add format: lambda")
-	}
-	if some && t.GetSchedule().GetNoOverlap() {
-		all = append(all, "noOverlap does not keep executions apart, because a run counts as finished once its execution has started")
 	}
 	return all
 }

@@ -211,11 +211,12 @@ func (p *planner) removeFunction(f *state.Function, deletes string) {
 func (p *planner) unfinished(f *state.Function) string {
 	open, err := p.Executions.open(p.c, p.view, durable.Query{Function: string(f.Name)})
 	p.fail(err)
-	backlog := p.backlog(events.KindAsync, string(f.Name))
-	if open != "" && backlog != "" {
-		return open + ", and " + backlog
+	callers, err := p.Executions.callers(p.c, p.view, f.Key())
+	if p.fail(err); callers != "" {
+		callers = fmt.Sprintf("function %s, which the open executions of %s may call", f.Name, callers)
 	}
-	return open + backlog
+	parts := []string{open, callers, p.backlog(events.KindAsync, string(f.Name))}
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", and ")
 }
 
 // unprocessed describes what is lost with a trigger. One with a subscription can get an event at any
@@ -600,10 +601,14 @@ func (p *planner) verify() error {
 		return err
 	}
 	for _, t := range p.after.Triggers(p.app) { // a function may become durable while its triggers stay the same
+		if only := p.op.GetFunction(); only != "" && only != t.GetFunction() {
+			continue
+		}
+		if err := trigger.CheckDurable(p.after, t); err != nil {
+			p.bad("trigger %s: %v", t.GetName(), err)
+		}
 		for _, warning := range durableWarnings(p.after, t) {
-			if only := p.op.GetFunction(); only == "" || only == t.GetFunction() {
-				p.out.Warnings = append(p.out.Warnings, "trigger "+t.GetName()+": "+warning)
-			}
+			p.out.Warnings = append(p.out.Warnings, "trigger "+t.GetName()+": "+warning)
 		}
 	}
 	for _, put := range p.op.GetPuts() {

@@ -63,7 +63,7 @@ func (s Executions) show(c *rest.Request) error {
 		Redacted: t.redacted, Timeline: []wire.TimelineEntry{}, Earlier: earlier,
 	}
 	if head.EndMs == 0 {
-		out.Waiting = t.waiting(operations)
+		out.Waiting = t.waiting(operations, out.Deadline)
 	}
 	for _, event := range slices.Backward(history) {
 		t.add(ctx, event)
@@ -144,7 +144,7 @@ func (t *timeline) entryOf(op *durablepb.Operation) wire.TimelineEntry {
 	return e
 }
 
-func (t *timeline) waiting(operations []*durablepb.Operation) (all []wire.TimelineEntry) {
+func (t *timeline) waiting(operations []*durablepb.Operation, deadline time.Time) (all []wire.TimelineEntry) {
 	count := map[string]int{}
 	for _, op := range operations {
 		if !durable.Waits(op) || count[op.Type] == maxWaiting {
@@ -158,6 +158,9 @@ func (t *timeline) waiting(operations []*durablepb.Operation) (all []wire.Timeli
 		}
 		if beat := max(op.StartMs, op.HeartbeatMs) + 1000*int64(op.HeartbeatSeconds); op.HeartbeatSeconds > 0 && (op.DueMs == 0 || beat < op.DueMs) {
 			e.Until = dateOf(beat)
+		}
+		if op.Type == durable.TypeWait && !deadline.IsZero() && !e.Until.Before(deadline) {
+			e.Note = "but the execution times out first (raise durable.timeout, and resume it on that version)"
 		}
 		all = append(all, e)
 	}

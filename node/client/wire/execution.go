@@ -28,6 +28,7 @@ type Execution struct {
 // ExecutionQuery selects the executions of an app. A zero field selects all.
 type ExecutionQuery struct {
 	Function, Status string
+	Version          uint64
 	Open             bool
 	// Marker is the previous page's Next. Limit is 100 by default, and at most 1,000.
 	Marker string
@@ -118,6 +119,9 @@ func (e TimelineEntry) Label() string {
 type ExecutionChange struct {
 	// Reason is kept in the history.
 	Reason string `json:"reason,omitempty"`
+	// Version is the number or alias on which to resume. By default an open execution keeps its version,
+	// and a failed one gets that which its call would get now.
+	Version string `json:"version,omitempty"`
 	// PauseTimeout makes a pause postpone the execution's deadline.
 	PauseTimeout bool `json:"pause_timeout,omitempty"`
 }

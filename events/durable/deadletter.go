@@ -1,0 +1,92 @@
+package durable
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/durable/durablepb"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
+)
+
+// letterPrefix begins the ID of a failed execution's dead letter in its run queue.
+const letterPrefix = "failed/"
+
+// letterID differs for each failure of an execution.
+func letterID(h *durablepb.Execution) string {
+	return fmt.Sprintf("%s%s/%d", letterPrefix, h.Id, h.Generation)
+}
+
+// deadLetter returns the append that reports a failed execution.
+func (c *change) deadLetter() *eventspb.Append {
+	h := c.head
+	m := &eventspb.Message{
+		Id: letterID(h), TimeUnixMs: c.now, ContentType: "application/json",
+		Body: fmt.Appendf(nil, `{"execution":%q,"version":%d}`, h.Name, h.Version),
+	}
+	reason := clip(cmp.Or(c.failure.String(), "the execution has failed"), maxReason)
+	return &eventspb.Append{Queue: RefOf(h).name(events.KindRun), Message: events.Encode(m), DeadReason: reason}
+}
+
+// withdraw returns the purge of an execution's dead letter, if it has one.
+func (e *Engine) withdraw(ctx context.Context, h *durablepb.Execution) (purges []*eventspb.Purge, _ error) {
+	if !hasFailed(h.Status) {
+		return nil, nil
+	}
+	found, err := e.cfg.Broker.Browse(ctx, &eventspb.BrowseRequest{Prefix: RefOf(h).name(events.KindRun), Id: letterID(h)})
+	for _, m := range found.GetMessages() {
+		purges = append(purges, &eventspb.Purge{Queue: m.GetQueue(), Seqs: []uint64{m.GetSeq()}, Dead: true})
+	}
+	return purges, err
+}
+
+// redrive repairs the execution of a dead letter that has returned to its queue.
+func (w *worker) redrive(ctx context.Context) error {
+	view, err := w.cfg.Control.Consistent(ctx)
+	if err != nil {
+		return err
+	}
+	lease := w.task.GetLease()
+	_, err = w.update(ctx, w.ref, func(c *change) error {
+		if c.settle = done(lease); w.task.GetMessage().GetId() != letterID(c.head) {
+			return nil // it has been resumed meanwhile
+		}
+		v, err := successor(view, c.head, "")
+		if err != nil {
+			return err
+		}
+		return c.repair(v, "its dead letter was redriven")
+	})
+	if errors.Is(err, ErrNotFound) {
+		err = conflict("the execution cannot be resumed, because its retention has passed")
+	}
+	if errors.Is(err, errdefs.ErrConflict) {
+		return w.settle(ctx, settlement(lease, eventspb.Verdict_VERDICT_DEAD, 0, err.Error()))
+	}
+	return err
+}
+
+// destinationRecord returns what the trigger of an execution that has just ended sends to its onSuccess or onFailure.
+func (e *Engine) destinationRecord(ctx context.Context, c *change) ([]*eventspb.Append, error) {
+	h, root := c.head, c.operations[0]
+	if !c.ended() || h.Status == Stopped || h.Queue == "" {
+		return nil, nil
+	}
+	end := dispatch.Ending{Queue: h.Queue, Execution: h.Name, Version: h.Version, Trace: h.Trace, Depth: uint8(h.Depth)}
+	if hasFailed(h.Status) {
+		end.Failure = functionError(h, c.failure)
+	}
+	end.Payloads = func() (input, result []byte, err error) {
+		if input, err = e.Payload(ctx, root.Input); err != nil && !errors.Is(err, blob.ErrLost) {
+			return nil, nil, err
+		}
+		result, err = e.Payload(ctx, root.Result)
+		return input, result, err
+	}
+	return e.cfg.Report(ctx, end)
+}

@@ -1,0 +1,172 @@
+package durable
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/durable/durablepb"
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
+)
+
+// This file moves executions to other versions, and reopens failed ones. See docs/adr/0073-repairing-executions.md.
+
+// trialWait is how long Repair waits for the end of a trial.
+const trialWait = 45 * time.Second
+
+// Repair resumes an open or failed execution on the version that a qualifier names, and returns it. Without
+// a qualifier, an open execution keeps its version, and a failed one gets that which its call would get now.
+//
+// Repair blocks until the version has replayed the history. If it cannot, the execution returns to its
+// version and status, and the error is a conflict. Repeating the call is safe.
+func (e *Engine) Repair(ctx context.Context, ref Ref, qualifier, reason string) (*durablepb.Execution, error) {
+	if err := checkReason(reason); err != nil {
+		return nil, err
+	}
+	view, err := e.cfg.Control.Consistent(ctx)
+	if err != nil {
+		return nil, err
+	}
+	x, err := headOf(e.update(ctx, ref, func(c *change) error {
+		if qualifier == "" && !hasFailed(c.head.Status) {
+			return c.resume(reason)
+		}
+		v, err := successor(view, c.head, qualifier)
+		if err != nil {
+			return err
+		}
+		return c.repair(v, reason)
+	}))
+	if x.GetTrial() == nil {
+		return x, err
+	}
+	return e.awaitTrial(ctx, x)
+}
+
+// successor returns the version for a repair.
+func successor(view *state.View, h *durablepb.Execution, qualifier string) (*state.Version, error) {
+	qualifier = cmp.Or(qualifier, h.Qualifier, string(state.Live))
+	v, err := view.Resolve(state.AppName(h.App), state.FunctionName(h.Function), qualifier, rand.Float64())
+	if err != nil {
+		return nil, conflict("execution %s cannot go on with %s:%.64s: %v", h.Name, h.Function, qualifier, err)
+	}
+	if !v.Config.GetDurable() {
+		return nil, conflict("execution %s cannot go on with %s, which is not durable", h.Name, v.Key)
+	}
+	return v, nil
+}
+
+func (e *Engine) awaitTrial(ctx context.Context, x *durablepb.Execution) (_ *durablepb.Execution, err error) {
+	waiting, cancel := context.WithTimeout(ctx, trialWait)
+	defer cancel()
+	defer context.AfterFunc(e.stopping, cancel)()
+	for polls := backoff.New(20*time.Millisecond, 500*time.Millisecond); x.Trial != nil; {
+		if !polls.Wait(waiting) {
+			return nil, errdefs.New(errdefs.ErrOutcomeUnknown, fmt.Sprintf(
+				"execution %s still waits for its running step or for an instance of version %d; see `covey execution show %s %[1]s`", x.Name, x.Version, x.Function))
+		}
+		if x, _, err = e.head(ctx, RefOf(x)); err != nil {
+			return nil, err
+		}
+	}
+	if x.Refusal != "" {
+		return nil, conflict("execution %s stays on version %d, because %s", x.Name, x.Version, x.Refusal)
+	}
+	return x, nil
+}
+
+func hasFailed(status string) bool { return status == Failed || status == TimedOut }
+
+// repair puts a version on trial.
+func (c *change) repair(v *state.Version, reason string) error {
+	h, number := c.head, uint64(v.Key.Number)
+	trial := cmp.Or(h.Trial, &durablepb.Trial{Version: h.Version, Status: h.Status, Pause: h.Pause})
+	switch {
+	case hasFailed(h.Status):
+		c.reopen()
+	case c.ended(), number == h.Version:
+		return c.resume(reason)
+	case h.GetInvocation().GetTrial():
+		return conflict("execution %s is being resumed on version %d; try again", h.Name, h.Version)
+	}
+	c.unpause()
+	c.recordResumption(strings.TrimSuffix(fmt.Sprintf("on version %d: %s", number, reason), ": "))
+	h.FirstVersion, h.Version, h.Trial, h.Refusal = cmp.Or(h.FirstVersion, h.Version), number, trial, ""
+	if more := int64(v.Config.GetDurableTimeoutMs()) - h.TimeoutMs; more > 0 {
+		h.TimeoutMs, h.DeadlineMs = h.TimeoutMs+more, h.DeadlineMs+more
+	}
+	h.Runnable, h.Failures = true, 0
+	if h.Invocation != nil {
+		h.Invocation.Yield = true
+	} else { // its message, if any, may be waiting out a backoff
+		h.Generation++
+		h.Queued = false
+	}
+	return nil
+}
+
+// reopen undoes an execution's end, and the failures that led to it. Those are the ones after which their
+// context began nothing more. The code has handled any other, so a replay must see it again.
+func (c *change) reopen() {
+	newest := map[string]uint32{} // by context, the first entry of its last operation
+	for _, op := range c.operations {
+		newest[op.ParentId] = op.FirstEntry
+	}
+	c.head.EndMs, c.head.DeadlineMs = 0, c.now+c.head.TimeoutMs
+	reopened := map[string]bool{"": true}
+	for i, op := range c.operations {
+		fatal := hasFailed(op.Status) && reopened[op.ParentId] && op.Entry >= newest[op.ParentId]
+		unanswered := op.Type == TypeInvoke && op.Status == Started && op.Held == "" // an ended execution drops outcomes
+		if op.Type == TypeCallback || !fatal && !unanswered {
+			continue
+		}
+		op = c.edit(i)
+		op.Status, op.EndMs, op.Attempt, op.Result, op.Error = Ready, 0, 0, nil, nil
+		if op.Type == TypeExecution || op.Type == TypeContext {
+			op.Status, reopened[op.Id] = Started, true
+		}
+		c.record(&durablepb.Entry{Operation: op})
+	}
+}
+
+// refuse ends a trial that has failed, and restores the execution's version and status.
+func (c *change) refuse(why *Failure) {
+	h, trial := c.head, c.head.Trial
+	h.Refusal = clip(fmt.Sprintf("version %d cannot replay its history: %s", h.Version, why), maxReason)
+	h.Version, h.Trial = trial.Version, nil
+	if hasFailed(trial.Status) {
+		c.end(trial.Status, c.now, nil, why)
+		return
+	}
+	if trial.Pause != nil {
+		h.Status, h.Pause, trial.Pause.RequestMs = Pausing, trial.Pause, c.now
+	}
+	c.release()
+}
+
+// forTrial returns the operations as a version on trial sees them. The unfinished ones and the last of
+// each open context seem to wait, so that the replay ends there. The JavaScript SDK reports code that
+// does not fit, but lets it run on, and would repeat a step that the new code has in a later place.
+func (s snapshot) forTrial() []*durablepb.Operation {
+	last, open := map[string]int{}, map[string]bool{"": true}
+	for i, op := range s.operations {
+		last[op.ParentId], open[op.Id] = i, op.EndMs == 0 && open[op.ParentId]
+	}
+	shown := slices.Clone(s.operations)
+	for i, op := range shown {
+		barrier := op.EndMs == 0 || last[op.ParentId] == i && op.Type != TypeContext
+		if i > 0 && barrier && open[op.ParentId] {
+			shown[i] = &durablepb.Operation{
+				Id: op.Id, ParentId: op.ParentId, Name: op.Name, Type: op.Type, SubType: op.SubType, CallbackId: op.CallbackId, Entry: op.Entry,
+				Status: Pending, StartMs: op.StartMs, DueMs: s.head.Invocation.StartMs + (24 * time.Hour).Milliseconds(),
+			}
+		}
+	}
+	return shown
+}

@@ -1,0 +1,206 @@
+package durable
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/plugins"
+)
+
+const bug, misfit = `{"Status":"FAILED","Error":{"ErrorType":"Bug"}}`, `{"Status":"FAILED","Error":{"ErrorType":"NonDeterministic"}}`
+
+// repair begins a Repair, and returns the function that waits for its error.
+func (f *fixture) repair(ref Ref, qualifier string) (wait func() error) {
+	result := make(chan error, 1)
+	go func() {
+		_, err := f.Repair(f.Context(), ref, qualifier, "")
+		result <- err
+	}()
+	synctest.Wait()
+	return func() error { return <-result }
+}
+
+// letters returns the reasons of the dead letters.
+func (f *fixture) letters() (reasons []string) {
+	page, err := f.broker.Browse(f.Context(), &eventspb.BrowseRequest{Queue: "run/shop/order", Dead: true, Max: 10})
+	f.ok(err)
+	for _, m := range page.GetMessages() {
+		reasons = append(reasons, m.GetReason())
+	}
+	return reasons
+}
+
+func (f *fixture) redrive() {
+	_, err := f.broker.SingleNode.Commit(f.Context(), &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: "run/shop/order"}}})
+	f.ok(err)
+}
+
+func (f *fixture) versionsInUse() any {
+	keys, err := f.VersionsInUse(f.Context(), "shop")
+	f.ok(err)
+	return keys
+}
+
+func TestRepairRepeatsOnlyTheFailuresThatTheCodeDidNotHandle(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint("card STEP FAIL", "invoice STEP SUCCEED", "pack CONTEXT START", `box STEP SUCCEED "ParentId":"pack"`,
+			`label STEP FAIL "ParentId":"pack"`, "pack CONTEXT FAIL")
+		in.reply(bug)
+		end, _ := f.endings.Load("a")
+		f.equal([]any{f.letters(), end.(dispatch.Ending).Failure.Type}, "[[Bug] Bug]")
+		found, err := f.Problems(f.Context())
+		f.has([]any{found, err}, `"Failed":1`)
+
+		f.deploy("order")
+		repaired := f.repair(in.ref, "")
+		trial := f.next(0)
+		f.equal(statuses(trial.InitialExecutionState), "card:FAILED invoice:SUCCEEDED pack:PENDING box:SUCCEEDED label:PENDING")
+		trial.reply(pending)
+		f.ok(repaired())
+		again := f.next(0)
+		f.equal([]any{again.call.Qualifier, again.DurableExecutionArn, f.letters()}, []any{2, in.DurableExecutionArn, "[]"})
+		f.equal(statuses(again.InitialExecutionState), "card:FAILED invoice:SUCCEEDED pack:STARTED box:SUCCEEDED label:READY")
+		again.checkpoint("label STEP SUCCEED", "pack CONTEXT SUCCEED", wait("w", 200))
+		again.reply(pending)
+		f.next(200 * time.Second).reply(succeeded) // past the retention of its failure
+		x, err := f.Find(f.Context(), "shop", "order", "a")
+		f.equal([]any{x.GetStatus(), err, f.versionsInUse()}, []any{Succeeded, nil, "[]"})
+		f.is(f.repair(in.ref, "2")(), errdefs.ErrConflict)
+	})
+}
+
+func TestCodeThatDoesNotFitLeavesAnExecutionAsItWas(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint(wait("w", 60))
+		in.reply(pending)
+		_, err := f.Pause(f.Context(), in.ref, "", false)
+		f.ok(err)
+		f.deploy("order")
+		repaired := f.repair(in.ref, "live")
+		trial := f.next(0)
+		f.is(f.IfUnused(f.Context(), versionKey("shop", "order", 1), func(context.Context) error { return nil }), ErrInUse)
+		open, _, err := f.List(f.Context(), "shop", Query{Open: true})
+		f.equal([]any{len(open), err}, []any{1, nil})
+		trial.reply(misfit)
+		f.has(repaired().Error(), "stays on version 1", "NonDeterministic")
+		f.has(f.describe(in.ref), `"Status":"PAUSED"`, `"Version":"1"`)
+		f.equal(f.versionsInUse(), "[shop/order:1]")
+
+		f.ok(f.repair(in.ref, "")())
+		f.next(0).reply(bug)
+		repaired = f.repair(in.ref, "")
+		f.next(0).reply(&plugins.FunctionError{Type: "Crash"})
+		f.is(repaired(), errdefs.ErrConflict)
+		f.has(f.describe(in.ref), `"Status":"FAILED"`, `"Version":"1"`)
+		f.equal(len(f.letters()), 1)
+		f.ok(f.Delete(f.Context(), in.ref))
+		f.equal(f.letters(), "[]")
+	})
+}
+
+func TestRepairWaitsForARunningStepAndKeepsItsCaller(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		result := make(chan *plugins.Result, 1)
+		go func() {
+			res, _ := f.invoke("a", "1", false)
+			result <- res
+		}()
+		in.checkpoint("s STEP START")
+		f.deploy("order")
+		repaired := f.repair(in.ref, "2")
+		f.quiet(5 * time.Second)
+		in.checkpoint("s STEP SUCCEED")
+		f.equal(in.CheckpointToken, "")
+		in.reply(pending)
+		f.next(0).reply(pending)
+		f.ok(repaired())
+		f.equal(f.versionsInUse(), "[shop/order:2]")
+		f.next(0).reply(succeeded)
+		f.equal(string((<-result).Body), "42")
+	})
+}
+
+func TestRedriveResumesAnExecutionOnce(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		late := f.begin("a")
+		f.quiet(301 * time.Second) // it times out during its invocation
+		f.has(f.letters(), "timed out")
+		f.broker.mute.Store(true)
+		f.redrive()
+		trial := f.next(0)
+		late.reply(bug)
+		trial.reply(pending)
+		in := f.next(0)
+		f.broker.mute.Store(false)
+		f.quiet(10 * time.Second)
+		in.reply(bug)
+
+		f.quiet(110 * time.Second)
+		f.redrive()
+		f.quiet(time.Second)
+		f.has(f.letters(), "retention has passed")
+	})
+}
+
+func TestRepairReachesTheExecutionOfAChainedCall(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint(chained("i", "child"))
+		child := f.next(0)
+		in.reply(pending)
+		child.checkpoint("charge STEP SUCCEED", "ship STEP FAIL")
+		child.reply(bug)
+		f.next(0).reply(bug)
+
+		f.deploy("child")
+		f.redrive()
+		f.next(0).reply(pending)
+		in = f.next(0)
+		f.equal(statuses(in.InitialExecutionState), "")
+		in.checkpoint(chained("i", "child"))
+		f.next(0).reply(pending)
+		again := f.next(0)
+		in.reply(pending)
+		f.equal([]any{again.ref, again.call.Qualifier, statuses(again.InitialExecutionState)}, []any{child.ref, 2, "charge:SUCCEEDED ship:READY"})
+		again.reply(succeeded)
+		f.equal(statuses(f.next(0).InitialExecutionState), "i:SUCCEEDED")
+	})
+}
+
+func TestStoppingNodeEndsAnInvocationOnlyBetweenSteps(t *testing.T) {
+	for _, role := range []string{"holds the lease", "runs the instance"} {
+		t.Run(role, func(t *testing.T) {
+			simulate(t, func(f *fixture) {
+				in := f.begin("a")
+				map[string]*Engine{"holds the lease": f.worker, "runs the instance": f.Engine}[role].Yield()
+				synctest.Wait()
+				in.checkpoint("x STEP START", "y STEP START")
+				in.checkpoint("x STEP SUCCEED")
+				in.checkpoint()
+				last := batch(in.CheckpointToken, "y STEP SUCCEED")
+				last.IgnoresRevocation = true
+				_, _, err := f.Checkpoint(f.Context(), in.ref, last)
+				f.is(err, ErrToken)
+				in.reply(bug)
+				f.equal([]any{statuses(f.next(0).InitialExecutionState), f.renewals.Load()}, "[x:SUCCEEDED y:SUCCEEDED 2]")
+			})
+		})
+	}
+}
+
+func TestFractionOfASecondIsRoundedUp(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint(`w WAIT START "WaitOptions":{"WaitSeconds":1.5}`)
+		in.reply(pending)
+		f.next(2 * time.Second)
+	})
+}
