@@ -204,7 +204,7 @@ func (p *pool) advise(now time.Time) {
 	case unshared && queues && waits:
 		p.e.shortages.note("sharing "+name(), errdefs.WithRemedy(
 			fmt.Errorf("calls of %s queue for instances that mostly wait, because each runs one call at a time", name()),
-			"if its calls keep no state in globals or files, add the line `concurrency: 64` to its covey.yaml"))
+			"if neither it nor its libraries keep a call's state in globals, files or a single database connection, add the line `concurrency: 64` to its covey.yaml"))
 	case overloaded:
 		p.e.shortages.note("overload "+name(), errdefs.WithRemedy(
 			fmt.Errorf("%s got more calls than the node could serve, and the rest were passed on or refused", name()), moreCapacity(spec)))
