@@ -213,7 +213,7 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	if b.rule.Filter != nil {
 		if selected, err := b.rule.Filter(m); err != nil {
 			return outcome{kind: permanent, reason: err.Error()}, false
-		} else if !selected {
+		} else if !selected && !matched(t.Delivery) {
 			return outcome{kind: succeeded, filtered: true}, false
 		}
 	}
@@ -228,6 +228,12 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 		}
 	}
 	return outcome{}, true
+}
+
+// matched reports whether an event has passed its trigger's filter before. The filter may have changed
+// since. A subscription applies it too, but cannot see a payload in the blob store.
+func matched(d *eventspb.Delivery) bool {
+	return d.GetPosition() != 0 && d.GetMessage().GetBlob() == "" || d.GetFailedOn() != ""
 }
 
 // age returns the time since an asynchronous call was accepted, or since an event's first delivery.

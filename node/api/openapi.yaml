@@ -2196,7 +2196,7 @@ paths:
       tags: [triggers]
   /v1/apps/{app}/triggers/{trigger}/switch:
     post:
-      description: A disabled trigger loses no events. They are queued until it is enabled again.
+      description: A disabled trigger loses no events. They are queued until it is enabled again, which no deploy or rollback does.
       operationId: switchTrigger
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -3661,7 +3661,7 @@ components:
           type: integer
       type: object
     AppSpec:
-      description: AppSpec is what an app should consist of. A release removes the functions, triggers and sources that it leaves out, unless `only` is set.
+      description: AppSpec is what an app should consist of. A release removes the functions and triggers that it leaves out, unless `only` is set. It never removes a source.
       properties:
         connections:
           additionalProperties: {$ref: '#/components/schemas/ConnectionSpec'}

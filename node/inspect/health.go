@@ -118,9 +118,23 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	}
 	f.reported.include("functions", failing...)
 	f.reported.include("connections", connections...)
+	f.reported.include("triggers", pausedTriggers(f.view)...)
 	f.reported.include("executions", stalled...)
 	f.reported.include("domains", alerts(wire.Warning, "see `covey domain list`", in.cfg.Certificates.Warnings(in.cfg.ACME)...)...)
 	return f
+}
+
+func pausedTriggers(view *state.View) []wire.Alert {
+	var names []string
+	for _, t := range view.Triggers("") {
+		if t.GetPaused() {
+			names = append(names, t.GetApp()+"/"+t.GetName())
+		}
+	}
+	if names == nil {
+		return nil
+	}
+	return alerts(wire.Warning, "run `covey trigger enable NAME`", fmt.Errorf("triggers are paused: %.500s", strings.Join(names, ", ")))
 }
 
 // quorums asks both leaders about their voters, and records in s what may fail.

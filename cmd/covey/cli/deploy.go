@@ -55,7 +55,8 @@ new version. Then it changes the versions, triggers and sources all at once. If 
 fails before that, nothing live has changed. An identical deploy changes nothing.
 
 A covey.yaml with the key "functions" describes a whole app, which its key "app" or --app
-must name. The deploy removes what that file lacks, and asks before it deletes any data.
+must name. The deploy removes the functions and triggers that the file lacks, and asks
+before it deletes any data. It never deletes a queue, a table or another source.
 For one function, it only lists the function's other triggers; --prune deletes them.
 
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts

@@ -157,7 +157,7 @@ func (p *planner) deploy(spec *AppSpec) error {
 			p.bad("trigger %s/%s already belongs to function %s; choose another name", p.app, t.GetName(), trigger.Target(old))
 		}
 		p.fail(checkSchedule(old, t, p.Triggers.Clock.Now()))
-		p.trigger(t)
+		p.trigger(t, triggers)
 	}
 	for _, t := range p.view.Triggers(p.app) {
 		_, kept := spec.Triggers[t.GetName()]
@@ -176,7 +176,8 @@ func (p *planner) deploy(spec *AppSpec) error {
 	return p.verify()
 }
 
-// removeRest removes the functions, sources and connections that have left an app's description.
+// removeRest removes the functions and connections that have left an app's description. Sources only
+// get a warning, because no rollback could bring their data back.
 func (p *planner) removeRest(spec *AppSpec, used map[string]bool) {
 	for _, f := range p.view.Functions(p.app) {
 		if _, kept := spec.Functions[string(f.Name)]; kept {
@@ -190,13 +191,20 @@ func (p *planner) removeRest(spec *AppSpec, used map[string]bool) {
 		}
 		p.removeFunction(f, deletes)
 	}
+	needed := map[string]bool{} // the connections of those sources
 	for _, s := range p.view.Sources(p.app, "") {
 		if name := s.GetKind() + "/" + s.GetName(); !used[name] && !s.GetCreatedByFunction() {
-			p.remove(&clusterpb.Source{Kind: s.GetKind(), App: s.GetApp(), Name: s.GetName()}, s.GetKind(), name+" with all that it holds")
+			needed[s.GetConnection()] = true
+			p.out.Warnings = append(p.out.Warnings, fmt.Sprintf(
+				"%s stays, although covey.yaml does not declare it; add it under sources, or run `covey %s delete %s/%s`", name, s.GetKind(), p.app, s.GetName()))
 		}
 	}
 	for _, c := range p.view.CurrentRelease(p.app).GetConnections() {
-		if _, kept := spec.Connections[c.GetName()]; !kept && p.view.Connection(p.app, c.GetName()) != nil {
+		switch _, kept := spec.Connections[c.GetName()]; {
+		case kept, p.view.Connection(p.app, c.GetName()) == nil:
+		case needed[c.GetName()]:
+			p.op.Release.Connections = append(p.op.Release.Connections, c) // a later deploy removes it
+		default:
 			p.remove(state.Named[*clusterpb.Connection](p.app, c.GetName()), "connection", "")
 		}
 	}
@@ -450,8 +458,11 @@ func codeOf(cfg *clusterpb.VersionConfig) string {
 	return strings.Join(all, "+")
 }
 
-// trigger plans that a trigger is as given, with the domains that it needs.
-func (p *planner) trigger(t *clusterpb.Trigger) {
+// trigger plans that a trigger is as given, with the domains that it needs. all are the triggers of its release.
+func (p *planner) trigger(t *clusterpb.Trigger, all []*clusterpb.Trigger) {
+	if keepPause(p.predecessor(t, all), t); t.GetPaused() {
+		p.out.Warnings = append(p.out.Warnings, fmt.Sprintf("trigger %s stays paused until `covey trigger enable %s/%[1]s`", t.GetName(), p.app))
+	}
 	old, now := p.view.Trigger(p.app, t.GetName()), time.Time{}
 	step := PlanStep{Action: actionOf(old != nil), Kind: "trigger", Name: t.GetName()}
 	if old != nil {
@@ -482,6 +493,21 @@ func (p *planner) trigger(t *clusterpb.Trigger) {
 	p.put(t, old.GetRevision())
 	from := trigger.Values(t)[0]
 	p.step(step, strings.TrimSuffix(fmt.Sprint(from.Name, " ", from.Get(), " -> ", trigger.Target(t)), " -> "))
+}
+
+// predecessor returns the trigger that has t's name, or else the one that t replaces under another name, or nil.
+func (p *planner) predecessor(t *clusterpb.Trigger, all []*clusterpb.Trigger) *clusterpb.Trigger {
+	if old := p.view.Trigger(p.app, t.GetName()); old != nil {
+		return old
+	}
+	for _, old := range p.view.Triggers(p.app) {
+		sameWork := trigger.Target(old) == trigger.Target(t) && proto.Equal(&clusterpb.Trigger{From: old.GetFrom()}, &clusterpb.Trigger{From: t.GetFrom()})
+		keepsName := func(other *clusterpb.Trigger) bool { return other.GetName() == old.GetName() }
+		if (sameWork || rivals(old, t)) && !slices.ContainsFunc(all, keepsName) {
+			return old
+		}
+	}
+	return nil
 }
 
 // rollback plans the return to a release, or with 0 to the state before the last change.
@@ -520,7 +546,7 @@ func (p *planner) rollback(number uint64) error {
 				p.bad("release %s needs %s, which has been deleted; run `covey %s create %s/%s`", to.GetName(), name, kind, p.app, short)
 			}
 		}
-		p.trigger(unstamped(t))
+		p.trigger(unstamped(t), to.GetTriggers())
 	}
 	for _, t := range p.view.Triggers(p.app) {
 		switch {

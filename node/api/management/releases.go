@@ -39,8 +39,8 @@ type Releases struct {
 	Executions Executions
 }
 
-// AppSpec is what an app should consist of. A release removes the functions, triggers and sources
-// that it leaves out, unless Only is set.
+// AppSpec is what an app should consist of. A release removes the functions and triggers
+// that it leaves out, unless Only is set. It never removes a source.
 type AppSpec struct {
 	// Only limits the release to one function, its triggers and the sources that they use.
 	Only string `json:"only,omitempty"`
@@ -308,13 +308,10 @@ func (s *Releases) commit(p *planner) error {
 	// The leader releases what servers keep, but it cannot once the connection has gone too.
 	unlinks := slices.ContainsFunc(p.op.GetDeletes(), func(del *clusterpb.Delete) bool { return del.GetResource().GetConnection() != nil })
 	for _, del := range p.op.GetDeletes() {
-		key, inner := state.SourceKeyOf(del.GetResource().GetSource()), propose
-		if t := del.GetResource().GetTrigger(); t != nil && unlinks {
+		if t, inner := del.GetResource().GetTrigger(), propose; t != nil && unlinks {
 			propose = func() error {
 				return deleteAndRelease(c, engines, p.view, events.Name(events.KindTrigger, t.GetApp(), t.GetName()), inner)
 			}
-		} else if p.view.Source(key).GetConnection() != "" {
-			propose = func() error { return deleteAndRelease(c, engines, p.view, key.String(), inner) }
 		}
 	}
 	if err := propose(); err != nil {
@@ -351,11 +348,8 @@ func (s *Releases) follow(p *planner, index uint64) {
 		}
 	}
 	for _, del := range p.op.GetDeletes() {
-		if t, source := del.GetResource().GetTrigger(), del.GetResource().GetSource(); t != nil {
+		if t := del.GetResource().GetTrigger(); t != nil {
 			txns = append(txns, trigger.DeleteTxn(p.view.Trigger(p.app, t.GetName())))
-		} else if source != nil {
-			txns = append(txns, trigger.DeleteSourceTxn(state.SourceKeyOf(source)))
-			s.Triggers.dropUploads(ctx, state.SourceKeyOf(source))
 		}
 	}
 	for _, txn := range txns {

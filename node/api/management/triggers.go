@@ -80,7 +80,7 @@ func (s *Triggers) Routes() []rest.Route {
 		// Replay replays a source's retained events to a trigger.
 		{Method: "POST", Path: trigger + "/replay", Action: auth.Deploy, Handle: s.replay, In: wire.ReplayRequest{}},
 		// SwitchTrigger turns a trigger on or off. A disabled trigger loses no events. They are queued until it is enabled
-		// again.
+		// again, which no deploy or rollback does.
 		{Method: "POST", Path: trigger + "/switch", Action: auth.Deploy, Handle: s.switchTrigger, In: wire.Switch{}, Out: wire.Trigger{}},
 	}
 }
@@ -164,7 +164,16 @@ func (s *Triggers) putTrigger(c *rest.Request) error {
 	} else if err := s.checkFeed(c, view, t, nil); err != nil {
 		return err
 	}
+	keepPause(view.Trigger(rest.AppOf(c.R), t.GetName()), t)
 	return s.saveTrigger(c, t, expected)
+}
+
+// keepPause gives t the pause of the trigger that it replaces, which may be nil. A pause that t has
+// from an earlier release does not return.
+func keepPause(old, t *clusterpb.Trigger) {
+	configured := t.GetDisabled() && !t.GetPaused()
+	t.Paused = old.GetPaused()
+	t.Disabled = configured || t.Paused
 }
 
 // checkSchedule refuses a new schedule that would never run. A one-time schedule that has run may
@@ -229,7 +238,7 @@ func (s *Triggers) switchTrigger(c *rest.Request) error {
 		return err
 	}
 	t := unstamped(old)
-	t.Disabled = !in.On
+	t.Disabled, t.Paused = !in.On, !in.On
 	return s.saveTrigger(c, t, old.GetRevision())
 }
 

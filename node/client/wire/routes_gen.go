@@ -121,8 +121,8 @@ type CertificateRequest struct {
 	Key string `json:"key"`
 }
 
-// AppSpec is what an app should consist of. A release removes the functions, triggers and sources
-// that it leaves out, unless Only is set.
+// AppSpec is what an app should consist of. A release removes the functions and triggers
+// that it leaves out, unless Only is set. It never removes a source.
 type AppSpec struct {
 	// Only limits the release to one function, its triggers and the sources that they use.
 	Only string `json:"only,omitempty"`
