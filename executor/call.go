@@ -342,7 +342,8 @@ func (s *slot) timeoutError() error {
 	in.p.mu.Lock()
 	defer in.p.mu.Unlock()
 	if in.busy > 1 && in.sharing != nil && in.sharing.blocked(time.Now()) {
-		return fmt.Errorf("%w after %v in an instance that had stopped responding (%d calls shared it, and any of them may have blocked it; a lower --concurrency keeps them apart)",
+		return fmt.Errorf("%w after %v in an instance that had stopped responding (%d calls shared it, and any of them may have blocked it; a lower --concurrency keeps them apart); "+
+			"if the node was only busy, raise --timeout",
 			plugins.ErrTimeout, s.limit.Round(time.Millisecond), in.busy)
 	}
 	return timeoutError(in.spec, s.limit)
