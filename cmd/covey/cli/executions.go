@@ -97,7 +97,7 @@ func (g executionCommands) listCommand() *cobra.Command {
 
 func filterFlags(cmd *cobra.Command, q *wire.ExecutionQuery) {
 	statuses := strings.ToLower(strings.Join(durable.Statuses(), ", "))
-	cmd.Flags().StringVar(&q.Status, "status", "", "select the executions with this status ("+statuses+")")
+	cmd.Flags().StringVar(&q.Status, "status", "", "select only those with this status ("+statuses+")")
 	cmd.Flags().BoolVar(&q.Open, "open", false, "select the executions that have not ended")
 	cmd.Flags().Uint64Var(&q.Version, "on-version", 0, "select the executions on this version")
 	completeFlag(cmd, "status", strings.Split(statuses, ", ")...)

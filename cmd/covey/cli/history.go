@@ -79,7 +79,7 @@ last 4,096 calls. For the failures of a whole day, see covey invocation list --f
 	}
 	sinceFlag(cmd, &query.Since)
 	limitFlag(cmd, &query.Limit, 100)
-	cmd.Flags().StringVar(&query.Status, "status", "", "list only those with this status (such as 404, or a class such as 5xx)")
+	cmd.Flags().StringVar(&query.Status, "status", "", "select only those with this status (such as 404, or a class such as 5xx)")
 	cmd.Flags().StringVar(&query.Path, "path", "", "the start of the path, as the function sees it")
 	return cmd
 }
