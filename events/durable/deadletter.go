@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
@@ -21,6 +22,8 @@ const letterPrefix = "failed/"
 func letterID(h *durablepb.Execution) string {
 	return fmt.Sprintf("%s%s/%d", letterPrefix, h.Id, h.Generation)
 }
+
+func isLetter(m *eventspb.Message) bool { return strings.HasPrefix(m.GetId(), letterPrefix) }
 
 // deadLetter returns the append that reports a failed execution.
 func (c *change) deadLetter() *eventspb.Append {

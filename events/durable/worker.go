@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -50,7 +49,7 @@ func (e *Engine) Work(ctx context.Context, task *events.Task, pace dispatch.Pace
 	w.calling = calling
 
 	work := map[events.Kind]func(context.Context) error{events.KindRun: w.invoke, events.KindTimer: w.tick, events.KindChain: w.chain}[kind]
-	if strings.HasPrefix(task.GetMessage().GetId(), letterPrefix) {
+	if isLetter(task.GetMessage()) {
 		work = w.redrive
 	}
 	err := pace(calling, func() error {
