@@ -110,7 +110,8 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 	if q.behind++; q.served == 0 || keepingUp || scalingOut {
 		q.behind = 0
 	}
-	q.unbounded = q.unbounded || q.rises >= 3 || crowded && q.behind >= 3
+	lastingCrowd := crowded && q.behind >= 3
+	q.unbounded = q.unbounded || q.rises >= 3 || lastingCrowd
 	if q.unbounded && q.behind >= 2 && waited >= period {
 		q.filled = now
 	}
