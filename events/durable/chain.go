@@ -65,8 +65,9 @@ func (e *Engine) resolver(ctx context.Context, q *Checkpoint) (resolver, error) 
 
 // repeat makes a call that a repair has reopened return to the execution that it started before.
 func repeat(earlier, t *durablepb.Target) *durablepb.Target {
-	refused, same := t.Version == 0, t.App == earlier.GetApp() && t.Function == earlier.GetFunction()
-	if earlier.GetExecution() != "" && (refused || same && t.Execution != "") {
+	refused := t.Version == 0 // the next repair still needs the execution
+	sameCallee := t.App == earlier.GetApp() && t.Function == earlier.GetFunction() && t.Execution != ""
+	if earlier.GetExecution() != "" && (refused || sameCallee) {
 		t.App, t.Function, t.Execution, t.Repeated = earlier.App, earlier.Function, earlier.Execution, true
 	}
 	return t

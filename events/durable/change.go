@@ -76,6 +76,15 @@ func (s snapshot) find(id string) int {
 	return -1
 }
 
+// unfinished tells by ID whether an operation and all its contexts are still open. "" is the top level.
+func (s snapshot) unfinished() map[string]bool {
+	open := map[string]bool{"": true}
+	for _, op := range s.operations {
+		open[op.Id] = op.EndMs == 0 && open[op.ParentId]
+	}
+	return open
+}
+
 // edit replaces an operation with a copy that the caller may change, and must then record.
 func (c *change) edit(i int) *durablepb.Operation {
 	op := proto.CloneOf(c.operations[i])
@@ -182,7 +191,7 @@ func (c *change) expire(op *durablepb.Operation) {
 // end ends the execution, after which only a repair changes it.
 func (c *change) end(status string, at int64, result *durablepb.Payload, why *Failure) {
 	if trial := c.head.Trial; trial != nil {
-		c.head.Version, c.head.Trial, c.head.Refusal = trial.Version, nil, "it has ended as "+status
+		c.head.Version, c.head.Trial, c.head.Refusal = trial.Version, nil, clip("it has ended: "+cmp.Or(why.String(), status), maxReason)
 	}
 	op := c.edit(0)
 	op.Result, op.Error, c.failure = result, why.payload(), why

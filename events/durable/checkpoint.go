@@ -180,11 +180,11 @@ func (s snapshot) betweenSteps(batch []Update) bool {
 	if last.Type != TypeStep || last.Action == actionStart {
 		return false
 	}
-	parent := s.operations[s.find(last.ID)].ParentId
+	parent, open := s.operations[s.find(last.ID)].ParentId, s.unfinished()
 	for _, op := range slices.Backward(s.operations[1:]) {
 		if op.Id == parent {
 			parent = op.ParentId
-		} else if op.Status == Started && !external(op) {
+		} else if open[op.Id] && op.Status == Started && !external(op) {
 			return false // another branch is at work
 		}
 	}

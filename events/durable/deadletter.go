@@ -80,6 +80,10 @@ func (e *Engine) destinationRecord(ctx context.Context, c *change) ([]*eventspb.
 	if !c.ended() || h.Status == Stopped || h.Queue == "" {
 		return nil, nil
 	}
+	reported := hasFailed(c.before.Status) || hasFailed(c.before.GetTrial().GetStatus())
+	if reported && h.Refusal != "" { // a refused repair is no new failure
+		return nil, nil
+	}
 	end := dispatch.Ending{Queue: h.Queue, Execution: h.Name, Version: h.Version, Trace: h.Trace, Depth: uint8(h.Depth)}
 	if hasFailed(h.Status) {
 		end.Failure = functionError(h, c.failure)

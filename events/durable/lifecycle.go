@@ -71,8 +71,7 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 		return errSuperseded
 	}
 	if inv.Trial && c.head.Trial != nil {
-		if failure != nil || out.Status != Pending && out.Status != Succeeded {
-			why := cmp.Or(failure, out.Error, &Failure{Message: "its response does not come from the durable execution SDK"})
+		if why := cmp.Or(failure, c.misfit(out)); why != nil {
 			c.recordInvocation(inv, why)
 			c.refuse(why)
 			return nil

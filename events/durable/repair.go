@@ -43,7 +43,7 @@ func (e *Engine) Repair(ctx context.Context, ref Ref, qualifier, reason string) 
 		}
 		return c.repair(v, reason)
 	}))
-	if x.GetTrial() == nil {
+	if x.GetTrial() == nil && x.GetEndMs() == 0 { // a limit may end it again at once
 		return x, err
 	}
 	return e.awaitTrial(ctx, x)
@@ -135,6 +135,18 @@ func (c *change) reopen() {
 	}
 }
 
+// misfit returns why the response of a trial shows that its code does not fit the history, or nil.
+func (s snapshot) misfit(out output) *Failure {
+	waiting := !hasFailed(s.head.Trial.Status) && slices.ContainsFunc(s.operations, Waits)
+	switch {
+	case out.Status == Succeeded && waiting:
+		return &Failure{Message: "it returns without the operations that the execution waits for"}
+	case out.Status == Succeeded, out.Status == Pending:
+		return nil
+	}
+	return cmp.Or(out.Error, &Failure{Message: "its response does not come from the durable execution SDK"})
+}
+
 // refuse ends a trial that has failed, and restores the execution's version and status.
 func (c *change) refuse(why *Failure) {
 	h, trial := c.head, c.head.Trial
@@ -154,9 +166,9 @@ func (c *change) refuse(why *Failure) {
 // each open context seem to wait, so that the replay ends there. The JavaScript SDK reports code that
 // does not fit, but lets it run on, and would repeat a step that the new code has in a later place.
 func (s snapshot) forTrial() []*durablepb.Operation {
-	last, open := map[string]int{}, map[string]bool{"": true}
+	last, open := map[string]int{}, s.unfinished()
 	for i, op := range s.operations {
-		last[op.ParentId], open[op.Id] = i, op.EndMs == 0 && open[op.ParentId]
+		last[op.ParentId] = i
 	}
 	shown := slices.Clone(s.operations)
 	for i, op := range shown {

@@ -2,10 +2,12 @@ package durable
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -95,9 +97,12 @@ func TestCodeThatDoesNotFitLeavesAnExecutionAsItWas(t *testing.T) {
 
 		f.ok(f.repair(in.ref, "")())
 		f.next(0).reply(bug)
+		f.endings.Clear()
 		repaired = f.repair(in.ref, "")
 		f.next(0).reply(&plugins.FunctionError{Type: "Crash"})
 		f.is(repaired(), errdefs.ErrConflict)
+		_, reportedAgain := f.endings.Load("a")
+		f.equal(reportedAgain, false)
 		f.has(f.describe(in.ref), `"Status":"FAILED"`, `"Version":"1"`)
 		f.equal(len(f.letters()), 1)
 		f.ok(f.Delete(f.Context(), in.ref))
@@ -202,5 +207,44 @@ func TestFractionOfASecondIsRoundedUp(t *testing.T) {
 		in.checkpoint(`w WAIT START "WaitOptions":{"WaitSeconds":1.5}`)
 		in.reply(pending)
 		f.next(2 * time.Second)
+	})
+}
+
+func TestCodeThatSkipsWhatAnExecutionWaitsForIsRefused(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint("approval CALLBACK START")
+		in.reply(pending)
+		f.deploy("order")
+		repaired := f.repair(in.ref, "2")
+		f.next(0).reply(succeeded)
+		f.is(repaired(), errdefs.ErrConflict)
+		f.has(f.describe(in.ref), `"Status":"RUNNING"`, `"Version":"1"`)
+	})
+}
+
+func TestRepairAtTheLimitOfAHistoryFails(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		f.limit(&clusterpb.Limits{HistoryBytes: 2000})
+		in := f.begin("a")
+		in.checkpoint(`s STEP SUCCEED "Payload":"` + strings.Repeat("x", 3000) + `"`)
+		in.reply(bug)
+		f.endings.Clear()
+		err := f.repair(in.ref, "")()
+		f.is(err, errdefs.ErrConflict)
+		f.has(err.Error(), "--max-history")
+		_, reportedAgain := f.endings.Load("a")
+		f.equal([]any{reportedAgain, len(f.letters())}, []any{false, 1})
+	})
+}
+
+func TestAbandonedBranchDoesNotHoldUpAPause(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint("race CONTEXT START", `loser STEP START "ParentId":"race"`, "race CONTEXT SUCCEED")
+		_, err := f.Pause(f.Context(), in.ref, "", false)
+		f.ok(err)
+		in.checkpoint("next STEP SUCCEED")
+		f.equal(in.CheckpointToken, "")
 	})
 }
