@@ -106,7 +106,8 @@ func actions() map[string]action {
 	}
 }
 
-const repairEffect = "Finished steps do not run again. If the code does not fit an execution's steps so far, that execution stays as it is."
+const repairEffect = "If the code begins with an execution's finished steps, they do not run again. " +
+	"Other code is refused, but in JavaScript it may first repeat the steps of a child context."
 
 func repair(ctx context.Context, c *client.Client, p url.Values, execution string) error {
 	_, err := c.ResumeExecution(ctx, p.Get("app"), p.Get("name"), execution, wire.ExecutionChange{Version: "live"})
