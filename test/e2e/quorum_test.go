@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -38,10 +39,22 @@ func TestLastNodeOfThreeServesAndRefusesChanges(t *testing.T) {
 		n.kill()
 	}
 	lost := time.Now()
-	for range 20 {
-		mustCall(t, c.client(last), "noted", ledger.Order{Op: ledger.OpNote}, nil)
+	// A call that the survivor forwards before it has seen a link close has an unknown outcome.
+	// That closes the link, so it happens at most once for each dead node.
+	links := len(c.others(last))
+	for calls := append(slices.Repeat([]string{"noted"}, 20), "never-called"); len(calls) > 0; {
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		_, err := call(ctx, c.client(last), calls[0], ledger.Order{Op: ledger.OpNote}, nil)
+		cancel()
+		switch _, unknown := errors.AsType[*client.UnknownOutcomeError](err); {
+		case err == nil:
+			calls = calls[1:]
+		case unknown && links > 0:
+			links--
+		default:
+			t.Fatalf("invoke %s: %v", calls[0], err)
+		}
 	}
-	mustCall(t, c.client(last), "never-called", ledger.Order{Op: ledger.OpNote}, nil)
 	t.Logf("21 calls within %v of the loss", time.Since(lost))
 	refusesChanges(t, c, last)
 	if _, err := covey("status", "--addr", last.api, "--token-file", c.nodes[0].dir+"/admin.token"); err == nil || !strings.Contains(err.Error(), "no quorum") {
