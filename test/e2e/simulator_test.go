@@ -173,6 +173,7 @@ func TestIntegrationSimulatorAgreesWithRealNodes(t *testing.T) {
 func deploySleepers(t *testing.T, c *cluster, policies []replayed) {
 	t.Helper()
 	spec := wire.FunctionSpec{MemoryBytes: 16 << 20, TimeoutMS: 60_000, IdleTTLMS: uint64(sleeperTTL.Milliseconds()), Idempotent: true}
+	spec.Concurrency = 1 // as in the simulator; a Go function would share its instance
 	spec.Artifacts = c.deploy("code", spec).Spec.Artifacts
 	cl := c.client()
 	for _, p := range policies {
