@@ -18,9 +18,11 @@ const (
 // sentRequests tracks which of its open requests a web server has read. A server cannot be pinged,
 // but the kernel knows what lies in its sockets.
 type sentRequests struct {
-	mu     sync.Mutex
-	open   int       // guarded by mu
-	unread list.List // guarded by mu; a sentRequest for each that was not yet seen to be read, oldest first
+	mu   sync.Mutex
+	open int // guarded by mu
+	// These hold a sentRequest for each that was not yet seen to be read, oldest first. A server reads
+	// each list in about that order, but may serve its connections long before it accepts new ones.
+	onNew, onReused list.List // guarded by mu
 }
 
 type sentRequest struct {
@@ -35,21 +37,34 @@ func (s *sentRequests) add(conn *serverConn, size int) *list.Element {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open++
-	return s.unread.PushBack(sentRequest{at: time.Now(), conn: conn, size: size})
+	unread := &s.onNew
+	if conn.uses > 0 {
+		unread = &s.onReused
+	}
+	return unread.PushBack(sentRequest{at: time.Now(), conn: conn, size: size})
 }
 
 func (s *sentRequests) end(e *list.Element) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open--
-	s.unread.Remove(e)
+	s.onNew.Remove(e) // a list ignores the elements of another
+	s.onReused.Remove(e)
 }
 
 // progress implements [Client.Progress].
 func (s *sentRequests) progress(server Process) (read int, lag time.Duration) {
+	lag = max(s.dropRead(server, &s.onNew), s.dropRead(server, &s.onReused))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open - s.onNew.Len() - s.onReused.Len(), lag
+}
+
+// dropRead removes the requests that the server has read, and returns the age of the oldest other one.
+func (s *sentRequests) dropRead(server Process, unread *list.List) (lag time.Duration) {
 	var seen []*list.Element
 	now := time.Now()
-	for i, e := range s.before(now.Add(-readAllowance)) {
+	for i, e := range s.before(unread, now.Add(-readAllowance)) {
 		if i-len(seen) == maxLookups {
 			break
 		}
@@ -63,16 +78,16 @@ func (s *sentRequests) progress(server Process) (read int, lag time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range seen {
-		s.unread.Remove(e)
+		unread.Remove(e)
 	}
-	return s.open - s.unread.Len(), lag
+	return lag
 }
 
 // before returns the unread requests that were sent before t.
-func (s *sentRequests) before(t time.Time) (old []*list.Element) {
+func (s *sentRequests) before(unread *list.List, t time.Time) (old []*list.Element) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for e := s.unread.Front(); e != nil && e.Value.(sentRequest).at.Before(t); e = e.Next() {
+	for e := unread.Front(); e != nil && e.Value.(sentRequest).at.Before(t); e = e.Next() {
 		old = append(old, e)
 	}
 	return old
