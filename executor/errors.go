@@ -39,7 +39,7 @@ func moreCapacity(spec *Spec) string {
 	if spec.Max > 0 {
 		return fmt.Sprintf("raise --max (this node's share is %d)", spec.Max)
 	}
-	return "add nodes"
+	return "add nodes, or set --min if the load rises faster than instances start"
 }
 
 func tooManyCalls(spec *Spec) error {

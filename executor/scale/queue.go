@@ -107,7 +107,8 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 	}
 	scalingOut := s.Starting > 0 && s.Queued < awaitingStarts
 	keepingUp := change <= 1 && !crowded
-	if q.behind++; q.served == 0 || keepingUp || scalingOut {
+	finishing := q.served > 0 && s.Call > 0 // otherwise nothing shows what the version can do
+	if q.behind++; !finishing || keepingUp || scalingOut {
 		q.behind = 0
 	}
 	lastingCrowd := crowded && q.behind >= 3

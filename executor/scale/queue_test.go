@@ -29,10 +29,25 @@ func TestQueueThatDoesNotGrowIsOverloadOnlyWithACrowd(t *testing.T) {
 				q.Served()
 			}
 			now, c.queued = now.Add(period), c.queued+c.arrived-c.served
-			q.Observe(now, Sample{Ready: 1, Running: 10, Queued: c.queued, Oldest: 2 * time.Second})
+			q.Observe(now, Sample{Ready: 1, Running: 10, Queued: c.queued, Call: 5 * ms, Oldest: 2 * time.Second})
 		}
 		if q.Overloaded() != c.want {
 			t.Errorf("%s: overloaded is %v", c.name, q.Overloaded())
 		}
+	}
+}
+
+func TestLongCallsThatArriveFasterThanWindowsGrowAreNoOverload(t *testing.T) {
+	t.Parallel()
+	var q Queue
+	now := time.Unix(0, 0)
+	q.Admit(now, 0)
+	for i := 1; i <= 5; i++ {
+		q.Served()
+		now = now.Add(period)
+		q.Observe(now, Sample{Ready: 1, Running: 500 * i, Queued: 500 * i, Oldest: period})
+	}
+	if q.Overloaded() {
+		t.Error("overloaded before any call has finished")
 	}
 }
