@@ -26,7 +26,9 @@ func (p *pool) admitLocked(spec *Spec, now time.Time, payload int64) error {
 	if p.queue.n > 0 && p.queue.bytes+payload > maxQueueBytes {
 		return overloaded(spec, "waiting calls hold %d MiB, and the limit is %d MiB", p.queue.bytes>>20, maxQueueBytes>>20)
 	}
-	slots := max(p.inFlight+p.starting*p.concurrency(), 1)
+	// Calls that compute begin in bursts, so at any moment fewer may run than the CPUs can serve.
+	running := max(p.inFlight, min(p.ready*p.concurrency(), int(p.cpu.Share)+1))
+	slots := max(running+p.starting*p.concurrency(), 1)
 	wait := p.meanRun * time.Duration(p.queue.n) / time.Duration(slots)
 	if wait > spec.queueWait() && p.longestWaitLocked(now) >= standingQueue {
 		return overloaded(spec, "%d waiting calls need about %v, and the limit is %v", p.queue.n, wait.Round(time.Millisecond), spec.queueWait())
