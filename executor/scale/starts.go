@@ -1,6 +1,7 @@
 package scale
 
 import (
+	"cmp"
 	"math"
 	"time"
 )
@@ -104,8 +105,8 @@ func (s Sample) Offer() (slots int, ignored float64) {
 	switch {
 	case s.Ready == 0:
 		standing = s.Oldest >= period
-	case warming:
-		standing = s.Oldest >= period && s.Warm >= patience
+	case warming: // a few calls that were passed over make Oldest overstate its shortfall
+		standing = min(s.Warm, cmp.Or(s.drain(), s.Oldest)) >= patience
 	}
 	switch {
 	case standing, computing && s.drain() >= MaxLag:

@@ -40,6 +40,8 @@ func TestOfferKeepsCallsOnlyWhileTheInstanceCanCatchUp(t *testing.T) {
 		{"is starting", Sample{Queued: 500, Oldest: 500 * ms}, 1000, 0},
 		{"is slow to start", Sample{Queued: 500, Oldest: time.Second}, 1, 0},
 		{"is warming up", Sample{Ready: 1, Warm: time.Second, Running: 100, Queued: 500, Oldest: 500 * ms}, 1000, 3},
+		{"nearly keeps up as it warms up", Sample{Ready: 1, Warm: 4 * time.Second, Running: 1800, Queued: 900, Call: 2 * time.Second, Oldest: 3 * time.Second}, 1000, 3},
+		{"is far behind as it warms up", Sample{Ready: 1, Warm: 3 * time.Second, Running: 30, Queued: 900, Call: 100 * ms, Oldest: time.Second}, 30, 0},
 		{"has fallen behind", Sample{Ready: 1, Warm: time.Minute, Running: 100, Queued: 500, Oldest: 500 * ms}, 100, 0},
 		{"computes", Sample{Ready: 1, Warm: time.Minute, Running: 3}, 1000, 0},
 		{"computes while a burst arrives", Sample{Ready: 1, Warm: time.Minute, Running: 3, Queued: 60, Call: 50 * ms}, 3, 0},
