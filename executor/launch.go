@@ -44,6 +44,7 @@ type processLauncher struct {
 	health  health
 	log     zerolog.Logger
 	buffers frame.Pool
+	nodejs  string // the major version on this machine, or ""
 }
 
 var (
@@ -237,6 +238,9 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	case spec.Memory <= smallestNodeHeap && spec.Runtime == plugins.RuntimeHTTP:
 		env = withHeapFlags(env, map[string]string{"NODE_OPTIONS": stdio.NodeHeapFlag(spec.Memory)})
 	}
+	if spec.Runtime == plugins.RuntimeHTTP && !spec.Image {
+		env = withHeapFlags(env, youngGeneration(l.nodejs, spec.Memory))
+	}
 	for _, pair := range env {
 		name, value, _ := strings.Cut(pair, "=")
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
@@ -259,6 +263,15 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 
 // smallestNodeHeap is the heap that Node.js plans even if it sees a lower limit.
 const smallestNodeHeap = 256 << 20
+
+// youngGeneration returns the flag that lets a web server's requests die young. From version 20, Node.js gives
+// them only 1 MiB under a limit of 512 MiB (nodejs/node#55487). Older versions may refuse the flag.
+func youngGeneration(nodejs string, memory int64) map[string]string {
+	if major, _ := strconv.Atoi(nodejs); major < 20 || memory > 2<<30 {
+		return nil
+	}
+	return map[string]string{"NODE_OPTIONS": fmt.Sprint("--max-semi-space-size=", min(max(memory>>20/32, 1), 16))}
+}
 
 // withHeapFlags adds the variables that tell programs their memory limit. The function's own
 // options come last, so they win.

@@ -192,3 +192,11 @@ func TestHeapFlagsYieldToTheFunctionsOwn(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestOnlyNodeVersionsThatNeedItGetALargerYoungGeneration(t *testing.T) {
+	for version, want := range map[string]string{"": "", "18": "", "20": "--max-semi-space-size=8"} {
+		if got := youngGeneration(version, 256<<20)["NODE_OPTIONS"]; got != want {
+			t.Errorf("version %q gets %q, want %q", version, got, want)
+		}
+	}
+}
