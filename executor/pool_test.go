@@ -322,7 +322,7 @@ func TestAccountsBalance(t *testing.T) {
 func TestWarmStartsInstancesAheadOfCallsAndKeepsThemAWhile(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) { l.initTime = time.Second }, func(t *testing.T, r *rig) {
 		spec := testSpec(func(s *Spec) { s.Max, s.IdleTTL = 3, 5*time.Second })
-		if err := r.Warm(spec, 2); err != nil {
+		if _, err := r.WarmSpare(spec, 2); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -330,7 +330,7 @@ func TestWarmStartsInstancesAheadOfCallsAndKeepsThemAWhile(t *testing.T) {
 			t.Fatalf("load is %+v, want 2 starting", l)
 		}
 		time.Sleep(2 * time.Second)
-		if err := r.Warm(spec, 5); err != nil { // no more than the share
+		if _, err := r.WarmSpare(spec, 5); err != nil { // no more than the share
 			t.Fatal(err)
 		}
 		time.Sleep(20 * time.Second)
@@ -344,6 +344,21 @@ func TestWarmStartsInstancesAheadOfCallsAndKeepsThemAWhile(t *testing.T) {
 		time.Sleep(warmTTL)
 		if l := r.Load(spec.Key); l.Instances != 0 {
 			t.Errorf("load is %+v long after", l)
+		}
+	})
+}
+
+func TestPrestartedInstanceObeysTheIdleTTL(t *testing.T) {
+	onFakes(t, func(_ *Config, l *fakeLauncher) { l.initTime = time.Second }, func(t *testing.T, r *rig) {
+		spec := testSpec(func(s *Spec) { s.IdleTTL = 5 * time.Second })
+		if err := errors.Join(r.Warm(spec, 1), r.Warm(spec, 1)); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []int{1, 0} {
+			time.Sleep(spec.IdleTTL)
+			if l := r.Load(spec.Key); l.Instances != want {
+				t.Errorf("load is %+v, want %d instances", l, want)
+			}
 		}
 	})
 }

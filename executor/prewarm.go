@@ -2,8 +2,8 @@ package executor
 
 import "time"
 
-// warmTTL is how long Warm raises a version's minimum. It covers the interval between
-// repeated Warm requests, and from the last request to the first calls.
+// warmTTL is how long WarmSpare raises a version's minimum. It covers the interval between
+// repeated requests, and from the last request to the first calls.
 const warmTTL = 30 * time.Second
 
 // warmRequest is a temporary minimum number of instances.
@@ -14,19 +14,25 @@ type warmRequest struct {
 
 func (r warmRequest) active(now time.Time) bool { return now.Before(r.until) }
 
-// Warm ensures that the version has at least n instances, up to its Max, and keeps them
-// for 30 seconds even if idle, or until the version goes live. It does not wait.
+// Warm starts an instance ahead of its calls if the version has fewer than n, within its limits.
+// The instance then stops when idle, like any other. Warm does not wait.
 func (e *Executor) Warm(spec *Spec, n int) error {
 	p, err := e.pool(spec)
 	if err != nil {
 		return err
 	}
-	p.requestWarm(n)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now := time.Now(); p.ready+p.starting < n && p.mayStartLocked(spec, now) {
+		p.retired = false
+		p.startLocked(spec, now)
+	}
 	return nil
 }
 
-// WarmSpare is like Warm, but uses only memory that is free, and gives up after a failed
-// start. Repeat it until it reports that no further instance will become ready.
+// WarmSpare keeps n instances for 30 seconds even if idle, or until the version goes live. It uses only
+// memory that is free, and gives up after a failed start.
+// Repeat it until it reports that no further instance will become ready.
 func (e *Executor) WarmSpare(spec *Spec, n int) (done bool, err error) {
 	p, err := e.pool(spec)
 	if err != nil {
