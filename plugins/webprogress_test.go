@@ -4,8 +4,9 @@ import (
 	"net"
 	"net/netip"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // backlogged is a server that has left one byte from one client unread.
@@ -37,7 +38,7 @@ func TestUnacceptedConnectionsDoNotHideTheRequestsThatWereRead(t *testing.T) {
 		return &serverConn{TCPConn: conn, uses: uses}
 	}
 	unaccepted, reused := dial(0), dial(1)
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var sent sentRequests
 		for range 2 * maxLookups {
 			sent.add(unaccepted, 1)
