@@ -1443,7 +1443,7 @@ func (x *Deploy) GetNonce() uint64 {
 // revision is the number of the release.
 type CommitRelease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Has the app, and what the state cannot know: commit, changes, restores, and what its file declares.
+	// Has the app, and what the state cannot know: commit, changes, restores, origins, and what its file declares.
 	Release *Release `protobuf:"bytes,1,opt,name=release,proto3" json:"release,omitempty"`
 	// View.Fingerprint of the app, or only of that function, when the release was planned.
 	Function    string `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
@@ -1648,7 +1648,7 @@ type PutAlias struct {
 	ExpectedRevision uint64 `protobuf:"varint,4,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
 	// The alias must not exist yet.
 	CreateOnly bool `protobuf:"varint,5,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
-	// Take the version from the alias's history instead.
+	// Withdraw the versions that came after this one. Version 0 then means the previous one.
 	Rollback      bool `protobuf:"varint,6,opt,name=rollback,proto3" json:"rollback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -296,7 +296,13 @@ type Trigger struct {
 	CreatedUnixMs int64  `protobuf:"varint,41,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
 	UpdatedUnixMs int64  `protobuf:"varint,42,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
 	// When the trigger was bound to its current source.
-	BoundUnixMs   int64 `protobuf:"varint,43,opt,name=bound_unix_ms,json=boundUnixMs,proto3" json:"bound_unix_ms,omitempty"`
+	BoundUnixMs int64 `protobuf:"varint,43,opt,name=bound_unix_ms,json=boundUnixMs,proto3" json:"bound_unix_ms,omitempty"`
+	// Names its queue and its position, if its own name does not. A renamed trigger thus keeps both.
+	Backlog string `protobuf:"bytes,44,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	// Overrides start_unix_ms in a trigger that has come back. It is the time of its removal.
+	ResumeUnixMs int64 `protobuf:"varint,45,opt,name=resume_unix_ms,json=resumeUnixMs,proto3" json:"resume_unix_ms,omitempty"`
+	// A command has created or changed it, and not a deploy.
+	ByHand        bool `protobuf:"varint,46,opt,name=by_hand,json=byHand,proto3" json:"by_hand,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -572,6 +578,27 @@ func (x *Trigger) GetBoundUnixMs() int64 {
 		return x.BoundUnixMs
 	}
 	return 0
+}
+
+func (x *Trigger) GetBacklog() string {
+	if x != nil {
+		return x.Backlog
+	}
+	return ""
+}
+
+func (x *Trigger) GetResumeUnixMs() int64 {
+	if x != nil {
+		return x.ResumeUnixMs
+	}
+	return 0
+}
+
+func (x *Trigger) GetByHand() bool {
+	if x != nil {
+		return x.ByHand
+	}
+	return false
 }
 
 type isTrigger_From interface {
@@ -1811,7 +1838,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
 	"\x12SqsAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xad\t\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x86\n" +
+	"\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -1847,7 +1875,10 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\brevision\x18( \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18) \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18* \x01(\x03R\rupdatedUnixMs\x12\"\n" +
-	"\rbound_unix_ms\x18+ \x01(\x03R\vboundUnixMsB\x06\n" +
+	"\rbound_unix_ms\x18+ \x01(\x03R\vboundUnixMs\x12\x18\n" +
+	"\abacklog\x18, \x01(\tR\abacklog\x12$\n" +
+	"\x0eresume_unix_ms\x18- \x01(\x03R\fresumeUnixMs\x12\x17\n" +
+	"\aby_hand\x18. \x01(\bR\x06byHandB\x06\n" +
 	"\x04from\"3\n" +
 	"\tSourceRef\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +

@@ -804,7 +804,9 @@ type VersionConfig struct {
 	// Replaces an image's ENTRYPOINT and CMD.
 	Entrypoint string `protobuf:"bytes,301,opt,name=entrypoint,proto3" json:"entrypoint,omitempty"`
 	// Size of each instance's disk for temporary files; 0 keeps them in memory.
-	ScratchBytes  uint64 `protobuf:"varint,302,opt,name=scratch_bytes,json=scratchBytes,proto3" json:"scratch_bytes,omitempty"`
+	ScratchBytes uint64 `protobuf:"varint,302,opt,name=scratch_bytes,json=scratchBytes,proto3" json:"scratch_bytes,omitempty"`
+	// The settings that updates have changed since the last deploy.
+	ByHand        []string `protobuf:"bytes,303,rep,name=by_hand,json=byHand,proto3" json:"by_hand,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1110,6 +1112,13 @@ func (x *VersionConfig) GetScratchBytes() uint64 {
 		return x.ScratchBytes
 	}
 	return 0
+}
+
+func (x *VersionConfig) GetByHand() []string {
+	if x != nil {
+		return x.ByHand
+	}
+	return nil
 }
 
 // Permissions holds rules in the notation of internal/permission.
@@ -3033,7 +3042,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
 	"\x05Layer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\xf0\f\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\x8a\r\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -3082,7 +3091,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
 	"entrypoint\x18\xad\x02 \x01(\tR\n" +
 	"entrypoint\x12$\n" +
-	"\rscratch_bytes\x18\xae\x02 \x01(\x04R\fscratchBytes\x1a9\n" +
+	"\rscratch_bytes\x18\xae\x02 \x01(\x04R\fscratchBytes\x12\x18\n" +
+	"\aby_hand\x18\xaf\x02 \x03(\tR\x06byHand\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +

@@ -286,7 +286,7 @@ type Release struct {
 	Changes []string `protobuf:"bytes,6,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The release that it returned to, if it is a rollback.
 	Restores uint64 `protobuf:"varint,7,opt,name=restores,proto3" json:"restores,omitempty"`
-	// The release that a rollback returns to next.
+	// No longer set. Snapshots may have it.
 	Previous uint64 `protobuf:"varint,8,opt,name=previous,proto3" json:"previous,omitempty"`
 	// The live version of each function, sorted by name.
 	Versions []*LiveVersion `protobuf:"bytes,9,rep,name=versions,proto3" json:"versions,omitempty"`
@@ -297,7 +297,14 @@ type Release struct {
 	Declared    []string      `protobuf:"bytes,13,rep,name=declared,proto3" json:"declared,omitempty"`
 	Connections []*Connection `protobuf:"bytes,14,rep,name=connections,proto3" json:"connections,omitempty"`
 	// For a rollback's warnings. It does not restore them.
-	Sources       []*Source `protobuf:"bytes,15,rep,name=sources,proto3" json:"sources,omitempty"`
+	Sources []*Source `protobuf:"bytes,15,rep,name=sources,proto3" json:"sources,omitempty"`
+	// A command made it, and not a plan.
+	ByHand bool `protobuf:"varint,16,opt,name=by_hand,json=byHand,proto3" json:"by_hand,omitempty"`
+	// The versions that it took back, if it is the rollback of one function.
+	Withdrawn []*LiveVersion  `protobuf:"bytes,17,rep,name=withdrawn,proto3" json:"withdrawn,omitempty"`
+	Ended     []*EndedTrigger `protobuf:"bytes,18,rep,name=ended,proto3" json:"ended,omitempty"`
+	// Where the app's file was last deployed from, under the key "", and each function that was deployed on its own since.
+	Origins       map[string]*Origin `protobuf:"bytes,19,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -430,20 +437,175 @@ func (x *Release) GetSources() []*Source {
 	return nil
 }
 
+func (x *Release) GetByHand() bool {
+	if x != nil {
+		return x.ByHand
+	}
+	return false
+}
+
+func (x *Release) GetWithdrawn() []*LiveVersion {
+	if x != nil {
+		return x.Withdrawn
+	}
+	return nil
+}
+
+func (x *Release) GetEnded() []*EndedTrigger {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
+}
+
+func (x *Release) GetOrigins() map[string]*Origin {
+	if x != nil {
+		return x.Origins
+	}
+	return nil
+}
+
+// EndedTrigger is a trigger that a release removed, or moved to another source.
+type EndedTrigger struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The results of state.InputOf and state.OutputOf.
+	Input         string `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`
+	Output        string `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
+	Paused        bool   `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndedTrigger) Reset() {
+	*x = EndedTrigger{}
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndedTrigger) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndedTrigger) ProtoMessage() {}
+
+func (x *EndedTrigger) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndedTrigger.ProtoReflect.Descriptor instead.
+func (*EndedTrigger) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *EndedTrigger) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *EndedTrigger) GetInput() string {
+	if x != nil {
+		return x.Input
+	}
+	return ""
+}
+
+func (x *EndedTrigger) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
+}
+
+func (x *EndedTrigger) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+// Origin is where a deploy came from.
+type Origin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if it is unknown.
+	Project       string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
+	Environment   string `protobuf:"bytes,2,opt,name=environment,proto3" json:"environment,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Origin) Reset() {
+	*x = Origin{}
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Origin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Origin) ProtoMessage() {}
+
+func (x *Origin) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Origin.ProtoReflect.Descriptor instead.
+func (*Origin) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Origin) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
+func (x *Origin) GetEnvironment() string {
+	if x != nil {
+		return x.Environment
+	}
+	return ""
+}
+
 // LiveVersion names a version of a function in a release's app.
 type LiveVersion struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Function string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
 	Version  uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Its other aliases, with only their names and versions. They return if the function does.
-	Aliases       []*Alias `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	Aliases []*Alias `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	// The split of live, as in Alias.
+	Other         uint64  `protobuf:"varint,4,opt,name=other,proto3" json:"other,omitempty"`
+	OtherWeight   float64 `protobuf:"fixed64,5,opt,name=other_weight,json=otherWeight,proto3" json:"other_weight,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LiveVersion) Reset() {
 	*x = LiveVersion{}
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -455,7 +617,7 @@ func (x *LiveVersion) String() string {
 func (*LiveVersion) ProtoMessage() {}
 
 func (x *LiveVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -468,7 +630,7 @@ func (x *LiveVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveVersion.ProtoReflect.Descriptor instead.
 func (*LiveVersion) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{3}
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LiveVersion) GetFunction() string {
@@ -492,6 +654,20 @@ func (x *LiveVersion) GetAliases() []*Alias {
 	return nil
 }
 
+func (x *LiveVersion) GetOther() uint64 {
+	if x != nil {
+		return x.Other
+	}
+	return 0
+}
+
+func (x *LiveVersion) GetOtherWeight() float64 {
+	if x != nil {
+		return x.OtherWeight
+	}
+	return 0
+}
+
 var File_cluster_clusterpb_resource_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_resource_proto_rawDesc = "" +
@@ -512,7 +688,7 @@ const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\x04kind\"2\n" +
 	"\x06Sealed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\x92\x04\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xb6\x06\n" +
 	"\aRelease\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12&\n" +
@@ -530,11 +706,28 @@ const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"incomplete\x12\x1a\n" +
 	"\bdeclared\x18\r \x03(\tR\bdeclared\x12>\n" +
 	"\vconnections\x18\x0e \x03(\v2\x1c.covey.cluster.v1.ConnectionR\vconnections\x122\n" +
-	"\asources\x18\x0f \x03(\v2\x18.covey.cluster.v1.SourceR\asources\"v\n" +
+	"\asources\x18\x0f \x03(\v2\x18.covey.cluster.v1.SourceR\asources\x12\x17\n" +
+	"\aby_hand\x18\x10 \x01(\bR\x06byHand\x12;\n" +
+	"\twithdrawn\x18\x11 \x03(\v2\x1d.covey.cluster.v1.LiveVersionR\twithdrawn\x124\n" +
+	"\x05ended\x18\x12 \x03(\v2\x1e.covey.cluster.v1.EndedTriggerR\x05ended\x12@\n" +
+	"\aorigins\x18\x13 \x03(\v2&.covey.cluster.v1.Release.OriginsEntryR\aorigins\x1aT\n" +
+	"\fOriginsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.covey.cluster.v1.OriginR\x05value:\x028\x01\"h\n" +
+	"\fEndedTrigger\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05input\x18\x02 \x01(\tR\x05input\x12\x16\n" +
+	"\x06output\x18\x03 \x01(\tR\x06output\x12\x16\n" +
+	"\x06paused\x18\x04 \x01(\bR\x06paused\"D\n" +
+	"\x06Origin\x12\x18\n" +
+	"\aproject\x18\x01 \x01(\tR\aproject\x12 \n" +
+	"\venvironment\x18\x02 \x01(\tR\venvironment\"\xaf\x01\n" +
 	"\vLiveVersion\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x121\n" +
-	"\aaliases\x18\x03 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliasesB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
+	"\aaliases\x18\x03 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliases\x12\x14\n" +
+	"\x05other\x18\x04 \x01(\x04R\x05other\x12!\n" +
+	"\fother_weight\x18\x05 \x01(\x01R\votherWeightB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
 var (
 	file_cluster_clusterpb_resource_proto_rawDescOnce sync.Once
@@ -548,43 +741,50 @@ func file_cluster_clusterpb_resource_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_resource_proto_rawDescData
 }
 
-var file_cluster_clusterpb_resource_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_cluster_clusterpb_resource_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_cluster_clusterpb_resource_proto_goTypes = []any{
-	(*Resource)(nil),    // 0: covey.cluster.v1.Resource
-	(*Sealed)(nil),      // 1: covey.cluster.v1.Sealed
-	(*Release)(nil),     // 2: covey.cluster.v1.Release
-	(*LiveVersion)(nil), // 3: covey.cluster.v1.LiveVersion
-	(*Trigger)(nil),     // 4: covey.cluster.v1.Trigger
-	(*Source)(nil),      // 5: covey.cluster.v1.Source
-	(*Connection)(nil),  // 6: covey.cluster.v1.Connection
-	(*Domain)(nil),      // 7: covey.cluster.v1.Domain
-	(*Secret)(nil),      // 8: covey.cluster.v1.Secret
-	(*Grant)(nil),       // 9: covey.cluster.v1.Grant
-	(*Backups)(nil),     // 10: covey.cluster.v1.Backups
-	(*Actor)(nil),       // 11: covey.cluster.v1.Actor
-	(*Alias)(nil),       // 12: covey.cluster.v1.Alias
+	(*Resource)(nil),     // 0: covey.cluster.v1.Resource
+	(*Sealed)(nil),       // 1: covey.cluster.v1.Sealed
+	(*Release)(nil),      // 2: covey.cluster.v1.Release
+	(*EndedTrigger)(nil), // 3: covey.cluster.v1.EndedTrigger
+	(*Origin)(nil),       // 4: covey.cluster.v1.Origin
+	(*LiveVersion)(nil),  // 5: covey.cluster.v1.LiveVersion
+	nil,                  // 6: covey.cluster.v1.Release.OriginsEntry
+	(*Trigger)(nil),      // 7: covey.cluster.v1.Trigger
+	(*Source)(nil),       // 8: covey.cluster.v1.Source
+	(*Connection)(nil),   // 9: covey.cluster.v1.Connection
+	(*Domain)(nil),       // 10: covey.cluster.v1.Domain
+	(*Secret)(nil),       // 11: covey.cluster.v1.Secret
+	(*Grant)(nil),        // 12: covey.cluster.v1.Grant
+	(*Backups)(nil),      // 13: covey.cluster.v1.Backups
+	(*Actor)(nil),        // 14: covey.cluster.v1.Actor
+	(*Alias)(nil),        // 15: covey.cluster.v1.Alias
 }
 var file_cluster_clusterpb_resource_proto_depIdxs = []int32{
-	4,  // 0: covey.cluster.v1.Resource.trigger:type_name -> covey.cluster.v1.Trigger
-	5,  // 1: covey.cluster.v1.Resource.source:type_name -> covey.cluster.v1.Source
-	6,  // 2: covey.cluster.v1.Resource.connection:type_name -> covey.cluster.v1.Connection
-	7,  // 3: covey.cluster.v1.Resource.domain:type_name -> covey.cluster.v1.Domain
-	8,  // 4: covey.cluster.v1.Resource.secret:type_name -> covey.cluster.v1.Secret
-	9,  // 5: covey.cluster.v1.Resource.grant:type_name -> covey.cluster.v1.Grant
+	7,  // 0: covey.cluster.v1.Resource.trigger:type_name -> covey.cluster.v1.Trigger
+	8,  // 1: covey.cluster.v1.Resource.source:type_name -> covey.cluster.v1.Source
+	9,  // 2: covey.cluster.v1.Resource.connection:type_name -> covey.cluster.v1.Connection
+	10, // 3: covey.cluster.v1.Resource.domain:type_name -> covey.cluster.v1.Domain
+	11, // 4: covey.cluster.v1.Resource.secret:type_name -> covey.cluster.v1.Secret
+	12, // 5: covey.cluster.v1.Resource.grant:type_name -> covey.cluster.v1.Grant
 	1,  // 6: covey.cluster.v1.Resource.sealed:type_name -> covey.cluster.v1.Sealed
-	10, // 7: covey.cluster.v1.Resource.backups:type_name -> covey.cluster.v1.Backups
+	13, // 7: covey.cluster.v1.Resource.backups:type_name -> covey.cluster.v1.Backups
 	2,  // 8: covey.cluster.v1.Resource.release:type_name -> covey.cluster.v1.Release
-	11, // 9: covey.cluster.v1.Release.actor:type_name -> covey.cluster.v1.Actor
-	3,  // 10: covey.cluster.v1.Release.versions:type_name -> covey.cluster.v1.LiveVersion
-	4,  // 11: covey.cluster.v1.Release.triggers:type_name -> covey.cluster.v1.Trigger
-	6,  // 12: covey.cluster.v1.Release.connections:type_name -> covey.cluster.v1.Connection
-	5,  // 13: covey.cluster.v1.Release.sources:type_name -> covey.cluster.v1.Source
-	12, // 14: covey.cluster.v1.LiveVersion.aliases:type_name -> covey.cluster.v1.Alias
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	14, // 9: covey.cluster.v1.Release.actor:type_name -> covey.cluster.v1.Actor
+	5,  // 10: covey.cluster.v1.Release.versions:type_name -> covey.cluster.v1.LiveVersion
+	7,  // 11: covey.cluster.v1.Release.triggers:type_name -> covey.cluster.v1.Trigger
+	9,  // 12: covey.cluster.v1.Release.connections:type_name -> covey.cluster.v1.Connection
+	8,  // 13: covey.cluster.v1.Release.sources:type_name -> covey.cluster.v1.Source
+	5,  // 14: covey.cluster.v1.Release.withdrawn:type_name -> covey.cluster.v1.LiveVersion
+	3,  // 15: covey.cluster.v1.Release.ended:type_name -> covey.cluster.v1.EndedTrigger
+	6,  // 16: covey.cluster.v1.Release.origins:type_name -> covey.cluster.v1.Release.OriginsEntry
+	15, // 17: covey.cluster.v1.LiveVersion.aliases:type_name -> covey.cluster.v1.Alias
+	4,  // 18: covey.cluster.v1.Release.OriginsEntry.value:type_name -> covey.cluster.v1.Origin
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_resource_proto_init() }
@@ -613,7 +813,7 @@ func file_cluster_clusterpb_resource_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_resource_proto_rawDesc), len(file_cluster_clusterpb_resource_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

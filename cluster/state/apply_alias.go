@@ -16,9 +16,8 @@ func (tx txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb
 		return noFunction(key)
 	}
 	current := old.Alias(a.Name)
-	var earlier []uint64
-	if op.GetRollback() {
-		if a.Version, earlier = old.Previous(current); a.Version == 0 {
+	if op.GetRollback() && a.Version == 0 {
+		if a.Version = old.Previous(current); a.Version == 0 {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE,
 				"alias %q of %s has no earlier version to return to; choose one with --to", clip(string(a.Name)), key)
 		}
@@ -47,7 +46,7 @@ func (tx txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb
 	f := old.clone()
 	res.Revision = tx.moveAlias(f, a)
 	if op.GetRollback() {
-		a.History = earlier // another rollback goes further back
+		a.rewind(current)
 	}
 	res.Version = uint64(a.Version)
 	f.Updated = tx.Time()
@@ -57,17 +56,42 @@ func (tx txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb
 }
 
 // Previous returns the last version that had all of an alias's traffic before its current
-// target and still exists, or 0. It also returns the history before that version.
-func (f *Function) Previous(a *Alias) (VersionNumber, []uint64) {
+// target and still exists, or 0.
+func (f *Function) Previous(a *Alias) VersionNumber {
 	if a == nil {
-		return 0, nil
+		return 0
 	}
-	for i, number := range slices.Backward(a.History) {
+	for _, number := range slices.Backward(a.History) {
 		if n := VersionNumber(number); f.Version(n) != nil && (n != a.Version || a.Other != 0) {
-			return n, a.History[:i]
+			return n
 		}
 	}
-	return 0, nil
+	return 0
+}
+
+// past returns the versions that an alias has or can return to, oldest first.
+func (a *Alias) past() []uint64 {
+	if a == nil {
+		return nil
+	} else if a.Other != 0 {
+		return slices.Concat(a.History, []uint64{uint64(a.Version), uint64(a.Other)})
+	}
+	return slices.Concat(a.History, []uint64{uint64(a.Version)})
+}
+
+// rewind makes an alias that a rollback has moved forget the versions that are newer than its own, or came after it.
+func (a *Alias) rewind(old *Alias) {
+	past, own := old.past(), uint64(a.Version)
+	var later []uint64
+	for i, n := range past {
+		if n == own {
+			later = past[i:]
+		}
+	}
+	a.History = slices.DeleteFunc(slices.Clone(a.History), func(n uint64) bool { return n > own || slices.Contains(later, n) })
+	if a.Other != 0 {
+		a.History = append(a.History, own)
+	}
 }
 
 // checkAlias validates an alias against its function. A zero version is replaced with

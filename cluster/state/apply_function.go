@@ -179,8 +179,7 @@ func (tx txn) pruneVersions(f *Function) {
 
 // Surplus returns the oldest versions without an alias or a release, so that KeepVersions remain.
 func (v *View) Surplus(f *Function) (surplus []*Version) {
-	rollback, _ := f.Previous(f.Alias(Live))
-	kept := append(v.Pinned(f.Key()), rollback, f.LastVersion)
+	kept := append(v.Pinned(f.Key()), f.Previous(f.Alias(Live)), f.LastVersion)
 	for _, ver := range f.Versions {
 		if len(f.Versions)-len(surplus) > KeepVersions && !slices.Contains(kept, ver.Key.Number) && !f.Aliased(ver.Key.Number) {
 			surplus = append(surplus, ver)

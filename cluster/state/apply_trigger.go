@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
@@ -31,6 +29,9 @@ func triggerTable() table[*clusterpb.Trigger] {
 // releases without making replicas diverge.
 func (p *problems) trigger(t *clusterpb.Trigger) {
 	p.text("description", t.GetDescription())
+	if t.GetBacklog() != "" {
+		p.add(CheckSourceName(t.GetBacklog()))
+	}
 	static := t.GetRoute().GetResponse() != nil
 	if t.GetFunction() != "" {
 		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
@@ -53,11 +54,23 @@ func (p *problems) trigger(t *clusterpb.Trigger) {
 // that two functions can refer to each other.
 func (tx txn) admitTrigger(old, t *clusterpb.Trigger) *clusterpb.Refusal {
 	_, from := RemoteOf(t)
-	t.BoundUnixMs = tx.timeMs
-	if _, was := RemoteOf(old); old != nil && proto.Equal(old.GetSource(), t.GetSource()) && proto.Equal(was, from) {
+	if old != nil && InputOf(old) == InputOf(t) && BacklogOf(old) == BacklogOf(t) {
 		t.BoundUnixMs = old.GetBoundUnixMs()
 	}
-	return cmp.Or(tx.checkBinding(t), tx.checkDomains(t), tx.checkReceiver(t), tx.checkEngine(AppName(t.GetApp()), from.GetConnection(), "trigger/"+t.GetName()))
+	t.BoundUnixMs = cmp.Or(t.GetBoundUnixMs(), tx.timeMs) // a renamed trigger brings its own
+	return cmp.Or(tx.checkBacklog(old, t), tx.checkBinding(t), tx.checkDomains(t), tx.checkReceiver(t),
+		tx.checkEngine(AppName(t.GetApp()), from.GetConnection(), "trigger/"+t.GetName()))
+}
+
+// checkBacklog refuses to share or abandon a backlog. A release first frees those of the triggers that it writes.
+func (tx txn) checkBacklog(old, t *clusterpb.Trigger) *clusterpb.Refusal {
+	app := AppName(t.GetApp())
+	owner := tx.BacklogTrigger(app, BacklogOf(t))
+	ownsAnother := old != nil && tx.BacklogTrigger(app, BacklogOf(old)) == old
+	if owner != old && (owner != nil || ownsAnother) {
+		return raced(app)
+	}
+	return nil
 }
 
 // checkBinding checks that a trigger's function, source and target exist, and that an exclusive

@@ -84,7 +84,7 @@ func (v *View) Simulate(cmd *clusterpb.Command) (*View, *clusterpb.Result, error
 }
 
 // commitRelease adds before it removes, because each step must find what it refers to.
-func (tx txn) commitRelease(op *clusterpb.CommitRelease, actor *clusterpb.Actor, res *clusterpb.Result) *clusterpb.Refusal {
+func (tx txn) commitRelease(op *clusterpb.CommitRelease) *clusterpb.Refusal {
 	app := AppName(op.GetRelease().GetApp())
 	if err := CheckAppName(app); err != nil {
 		return invalid("%v", err)
@@ -116,7 +116,7 @@ func (tx txn) commitRelease(op *clusterpb.CommitRelease, actor *clusterpb.Actor,
 	versions := func(removed bool) {
 		for _, v := range op.GetVersions() {
 			if refusal == nil && removed == (v.GetVersion() == 0) {
-				refusal = tx.setLive(VersionKey{App: app, Function: FunctionName(v.GetFunction()), Number: VersionNumber(v.GetVersion())}, v.GetAliases())
+				refusal = tx.setLive(app, v, op.GetRelease().GetRestores() != 0)
 			}
 		}
 	}
@@ -131,14 +131,12 @@ func (tx txn) commitRelease(op *clusterpb.CommitRelease, actor *clusterpb.Actor,
 	} else if refusal == nil && tx.apps.Len() > maxApps {
 		refusal = tooManyApps()
 	}
-	if refusal != nil {
-		return refusal
-	}
-	return tx.recordRelease(op.GetRelease(), actor, res)
+	return refusal
 }
 
 // setLive points Live at a version. That wakes a dormant function, with the other aliases. Number 0 makes it dormant.
-func (tx txn) setLive(key VersionKey, others []*clusterpb.Alias) *clusterpb.Refusal {
+func (tx txn) setLive(app AppName, to *clusterpb.LiveVersion, rollback bool) *clusterpb.Refusal {
+	key := VersionKey{App: app, Function: FunctionName(to.GetFunction()), Number: VersionNumber(to.GetVersion())}
 	old := tx.StoredFunction(key.FunctionKey())
 	if old == nil {
 		return noFunction(key.FunctionKey())
@@ -152,14 +150,20 @@ func (tx txn) setLive(key VersionKey, others []*clusterpb.Alias) *clusterpb.Refu
 		f.Aliases = nil
 		tx.dropReservation(f.Key())
 	} else {
-		v := f.Version(key.Number)
-		if v == nil {
-			return noVersion(key)
-		} else if refusal := cmp.Or(tx.checkSecrets(f.App, v.Config), tx.checkNetwork(f.App, v.Config), tx.checkPermissions(f.App, v.Config)); refusal != nil {
+		live := &Alias{Name: Live, Version: key.Number, Other: VersionNumber(to.GetOther()), OtherWeight: to.GetOtherWeight()}
+		if refusal := checkAlias(f, live); refusal != nil {
 			return refusal
 		}
-		tx.moveAlias(f, &Alias{Name: Live, Version: key.Number})
-		for _, a := range others {
+		for _, n := range live.past() {
+			cfg := f.Version(VersionNumber(n)).Config
+			if refusal := cmp.Or(tx.checkSecrets(app, cfg), tx.checkNetwork(app, cfg), tx.checkPermissions(app, cfg)); refusal != nil {
+				return refusal
+			}
+		}
+		if tx.moveAlias(f, live); rollback {
+			live.rewind(old.Alias(Live))
+		}
+		for _, a := range to.GetAliases() {
 			if n := VersionNumber(a.GetVersion()); old.Dormant() && f.Version(n) != nil && isWord(a.GetName(), maxAlias) {
 				tx.moveAlias(f, &Alias{Name: AliasName(a.GetName()), Version: n})
 			}
@@ -177,58 +181,15 @@ func (tx txn) setLive(key VersionKey, others []*clusterpb.Alias) *clusterpb.Refu
 	return nil
 }
 
-// recordRelease completes r from the state, stores it, and forgets what only older releases needed.
-func (tx txn) recordRelease(r *clusterpb.Release, actor *clusterpb.Actor, res *clusterpb.Result) *clusterpb.Refusal {
-	app := AppName(r.GetApp())
-	older := tx.Releases(app)
-	r.Previous = ReleaseNumber(tx.CurrentRelease(app))
-	res.Revision = r.GetPrevious() + 1
-	if r.GetRestores() != 0 {
-		r.Previous = tx.Release(app, r.GetRestores()).GetPrevious() // another rollback goes further back
-	}
-	r.Name, r.Versions, r.Triggers, r.Sources = strconv.FormatUint(res.GetRevision(), 10), nil, tx.Triggers(app), tx.Sources(app, "")
-	r.Actor = &clusterpb.Actor{Id: actor.GetId(), Description: actor.GetDescription()}
-	if token := tx.Token(TokenID(actor.GetId())); token != nil {
-		r.Actor.Description = printable(token.Description, 80)
-	}
-	for _, f := range tx.Functions(app) {
-		v := &clusterpb.LiveVersion{Function: string(f.Name), Version: uint64(f.Alias(Live).Version)}
-		for _, a := range f.Aliases {
-			if a.Name != Live {
-				v.Aliases = append(v.Aliases, &clusterpb.Alias{Name: string(a.Name), Version: uint64(a.Version)})
-			}
-		}
-		r.Versions = append(r.Versions, v)
-	}
-	if proto.Size(r) > maxReleaseBytes/2 {
-		r.Sources = nil
-	}
-	if r.Incomplete = proto.Size(r) > maxReleaseBytes-64; r.Incomplete {
-		r.Versions, r.Triggers = nil, nil
-	}
-	for _, old := range older[min(len(older), KeepReleases-1):] {
-		releaseTable().drop(tx, old)
-	}
-	if refusal := releaseTable().put(tx, r, nil); refusal != nil {
-		return refusal
-	}
-	for _, f := range tx.StoredFunctions(app) {
-		if f.Dormant() {
-			tx.pruneDormant(f)
-		}
-	}
-	return nil
-}
-
 // Pinned returns the versions of a function that its app's releases name.
 func (v *View) Pinned(key FunctionKey) (numbers []VersionNumber) {
 	for r := range rows[*clusterpb.Release](v, string(key.App)+"/") {
-		byName := func(l *clusterpb.LiveVersion, name FunctionName) int {
-			return cmp.Compare(l.GetFunction(), string(name))
-		}
-		if i, ok := slices.BinarySearchFunc(r.GetVersions(), key.Name, byName); ok {
-			numbers = append(numbers, VersionNumber(r.GetVersions()[i].GetVersion()))
-			for _, a := range r.GetVersions()[i].GetAliases() {
+		if live := LiveIn(r, string(key.Name)); live != nil {
+			numbers = append(numbers, VersionNumber(live.GetVersion()))
+			if live.GetOther() != 0 {
+				numbers = append(numbers, VersionNumber(live.GetOther()))
+			}
+			for _, a := range live.GetAliases() {
 				numbers = append(numbers, VersionNumber(a.GetVersion()))
 			}
 		}

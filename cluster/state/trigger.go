@@ -1,7 +1,11 @@
 package state
 
 import (
+	"cmp"
+	"fmt"
 	"iter"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
@@ -13,6 +17,58 @@ func (v *View) Trigger(app AppName, name string) *clusterpb.Trigger {
 
 // Triggers returns an app's triggers, sorted by name. An empty app matches all apps.
 func (v *View) Triggers(app AppName) []*clusterpb.Trigger { return List[*clusterpb.Trigger](v, app) }
+
+// BacklogOf returns the name of a trigger's queue and position. It outlasts a rename.
+func BacklogOf(t *clusterpb.Trigger) string { return cmp.Or(t.GetBacklog(), t.GetName()) }
+
+// BacklogTrigger returns the trigger that has a backlog, or nil. It does not allocate.
+func (v *View) BacklogTrigger(app AppName, backlog string) *clusterpb.Trigger {
+	return v.boundTo(boundBacklog, app, backlog)
+}
+
+// StartOf returns the Unix milliseconds at which a trigger's position begins. 0 means now, and 1 all records.
+func StartOf(t *clusterpb.Trigger) int64 { return cmp.Or(t.GetResumeUnixMs(), t.GetStartUnixMs()) }
+
+// InputOf identifies the source, or the topic on a server, that a trigger reads. It is "" for other triggers and nil.
+func InputOf(t *clusterpb.Trigger) string {
+	if kind, from := RemoteOf(t); from != nil {
+		return fmt.Sprintf("%s/%s/%s %s", kind, from.GetConnection(), from.GetName(), from.GetGroup())
+	} else if s := t.GetSource(); s != nil {
+		return s.GetKind() + "/" + s.GetName()
+	}
+	return ""
+}
+
+// OutputOf identifies the function, connection or source that gets a trigger's events.
+func OutputOf(t *clusterpb.Trigger) string {
+	if s := t.GetTarget(); s != nil {
+		return s.GetKind() + "/" + s.GetName()
+	} else if t.GetReceiver() != "" {
+		return "connection/" + t.GetReceiver()
+	}
+	return t.GetFunction()
+}
+
+// DefinitionOf returns a copy of what a trigger's author wrote, without its pause, position and timestamps.
+func DefinitionOf(t *clusterpb.Trigger) *clusterpb.Trigger {
+	t = proto.CloneOf(t)
+	t.Disabled, t.Paused = t.GetDisabled() && !t.GetPaused(), false
+	t.Revision, t.CreatedUnixMs, t.UpdatedUnixMs = 0, 0, 0
+	t.Backlog, t.BoundUnixMs, t.ResumeUnixMs, t.ByHand = "", 0, 0, false
+	return t
+}
+
+// SameDefinition reports whether two triggers differ at most in what [DefinitionOf] leaves out.
+func SameDefinition(a, b *clusterpb.Trigger) bool {
+	if a == b || a == nil || b == nil {
+		return a == b
+	}
+	x, y := DefinitionOf(a), DefinitionOf(b)
+	if b.GetPaused() { // that hides whether its author has disabled it too
+		x.Disabled = false
+	}
+	return proto.Equal(x, y)
+}
 
 // QueueTrigger returns the trigger that consumes a queue, or nil. It does not allocate.
 func (v *View) QueueTrigger(app AppName, queue string) *clusterpb.Trigger {
@@ -64,6 +120,7 @@ func (v *View) SameTriggers(other *View) bool {
 // Key prefixes in View.bound, in addition to the source kinds.
 const (
 	boundFunction = "function"
+	boundBacklog  = "backlog"
 	boundAsync    = "async"
 	boundSchedule = "schedule"
 	boundRoute    = "route"
@@ -81,7 +138,7 @@ func (v *View) boundTo(kind string, app AppName, name string) *clusterpb.Trigger
 	return t
 }
 
-// bindings returns a trigger's index keys, for its source and its function. Queues and
+// bindings returns a trigger's index keys, for its source, backlog and function. Queues and
 // asynchronous calls have only one trigger, so their keys omit its name.
 func bindings(t *clusterpb.Trigger) [][]byte {
 	if t == nil {
@@ -104,7 +161,7 @@ func bindings(t *clusterpb.Trigger) [][]byte {
 			from = string(field.Name()) + "/" + app + "/" + name
 		}
 	}
-	keys := [][]byte{[]byte(from)}
+	keys := [][]byte{[]byte(from), []byte(boundBacklog + "/" + app + "/" + BacklogOf(t))}
 	if t.GetFunction() != "" {
 		keys = append(keys, []byte(boundFunction+"/"+app+"/"+t.GetFunction()+"/"+name))
 	}

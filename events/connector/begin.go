@@ -22,6 +22,9 @@ func (f *Feed) ServerGroup() string {
 	return cmp.Or(from.GetGroup(), f.Group)
 }
 
+// Start returns the Unix milliseconds at which the feed's trigger starts, which is 1 for all records.
+func (f *Feed) Start() int64 { return cmp.Or(state.StartOf(f.Trigger), f.Trigger.GetBoundUnixMs()) }
+
 // Begins reports whether the feed's trigger has just been stored for the first time. [Client.Check]
 // must then fix its start on the server.
 func (f *Feed) Begins() bool {
@@ -62,8 +65,7 @@ func proposed(now, view *state.View, t *clusterpb.Trigger, s *clusterpb.Source) 
 	}
 	t = proto.CloneOf(t)
 	_, from := state.RemoteOf(t)
-	old := now.Trigger(state.AppName(t.GetApp()), t.GetName())
-	if _, was := state.RemoteOf(old); proto.Equal(was, from) && proto.Equal(old.GetSource(), t.GetSource()) {
+	if old := now.BacklogTrigger(state.AppName(t.GetApp()), state.BacklogOf(t)); state.InputOf(old) == state.InputOf(t) {
 		t.BoundUnixMs = old.GetBoundUnixMs()
 	}
 	for _, other := range view.Triggers(state.AppName(t.GetApp())) {

@@ -154,7 +154,7 @@ func FeedOf(t *clusterpb.Trigger, s *clusterpb.Source) *Feed {
 	} else {
 		return nil
 	}
-	kind, name, since := events.KindTrigger, t.GetName(), t.GetBoundUnixMs()
+	kind, name, since := events.KindTrigger, state.BacklogOf(t), t.GetBoundUnixMs()
 	if t == nil || s.GetKind() == string(state.QueueSource) { // a queue's consumers share one position
 		kind, name, since = events.Kind(s.GetKind()), s.GetName(), s.GetCreatedUnixMs()
 	}

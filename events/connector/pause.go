@@ -3,8 +3,6 @@ package connector
 import (
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -17,10 +15,7 @@ func paused(view *state.View, f *Feed) error {
 // feed may be stored again while its connection is paused, although nothing can be checked.
 func (f *Feed) unchanged(view *state.View) bool {
 	if t := f.Trigger; t != nil {
-		old := view.Trigger(state.AppName(f.App), t.GetName())
-		oldKind, oldFrom := state.RemoteOf(old)
-		kind, from := state.RemoteOf(t)
-		return old != nil && oldKind == kind && proto.Equal(oldFrom, from) && proto.Equal(old.GetSource(), t.GetSource())
+		return state.InputOf(view.BacklogTrigger(state.AppName(f.App), state.BacklogOf(t))) == state.InputOf(t)
 	}
 	old := view.Source(state.SourceKeyOf(f.Source))
 	return old.GetConnection() == f.Connection && old.GetRemote() == f.Remote && slices.Equal(old.GetTables(), f.Source.GetTables())

@@ -86,7 +86,7 @@ func (b *Bindings) trigger(view *state.View, queue string) (t *clusterpb.Trigger
 	case events.KindQueue:
 		return view.QueueTrigger(state.AppName(app), name), kind
 	case events.KindTrigger:
-		return view.Trigger(state.AppName(app), name), kind
+		return view.BacklogTrigger(state.AppName(app), name), kind
 	case events.KindAsync:
 		fn := state.FunctionKey{App: state.AppName(app), Name: state.FunctionName(name)}
 		if t := view.AsyncTrigger(fn); t != nil {

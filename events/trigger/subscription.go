@@ -16,7 +16,7 @@ import (
 
 // queueOf returns the name of a trigger's own queue.
 func queueOf(t *clusterpb.Trigger) string {
-	return events.Name(events.KindTrigger, t.GetApp(), t.GetName())
+	return events.Name(events.KindTrigger, t.GetApp(), state.BacklogOf(t))
 }
 
 // streamOf returns the stream that a trigger subscribes to, or "" if its kind does not
@@ -34,8 +34,8 @@ func streamOf(t *clusterpb.Trigger) string {
 func subscribe(t *clusterpb.Trigger, now bool) *eventspb.Subscribe {
 	s := &eventspb.Subscribe{Stream: streamOf(t), Queue: queueOf(t)}
 	switch {
-	case t.GetStartUnixMs() > 0:
-		s.From = &eventspb.Subscribe_TimeUnixMs{TimeUnixMs: t.GetStartUnixMs()}
+	case state.StartOf(t) > 0:
+		s.From = &eventspb.Subscribe_TimeUnixMs{TimeUnixMs: state.StartOf(t)}
 	case now:
 		s.From = &eventspb.Subscribe_Now{Now: true}
 	default:
@@ -61,6 +61,22 @@ func ChangeTxn(old, t *clusterpb.Trigger) *eventspb.Txn {
 		return nil
 	}
 	return txn
+}
+
+// Follow returns the transactions that take an app's subscriptions from one view to the next. They
+// subscribe before they drop anything.
+func Follow(before, after *state.View, app state.AppName) (txns []*eventspb.Txn) {
+	for _, t := range after.Triggers(app) {
+		if txn := ChangeTxn(before.BacklogTrigger(app, state.BacklogOf(t)), t); txn != nil {
+			txns = append(txns, txn)
+		}
+	}
+	for _, old := range before.Triggers(app) {
+		if after.BacklogTrigger(app, state.BacklogOf(old)) == nil {
+			txns = append(txns, DeleteTxn(old))
+		}
+	}
+	return txns
 }
 
 // ReplayTxn returns the transaction that rewinds a trigger to a time in Unix
@@ -115,14 +131,14 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 				continue
 			}
 			has[[2]string{st.GetStream(), cursor.GetQueue()}] = true
-			if streamOf(view.Trigger(state.AppName(app), name)) != st.GetStream() {
+			if streamOf(view.BacklogTrigger(state.AppName(app), name)) != st.GetStream() {
 				txns = append(txns, &eventspb.Txn{Unsubscribes: []*eventspb.Unsubscribe{{Stream: st.GetStream(), Queue: cursor.GetQueue()}}})
 			}
 		}
 	}
 	for _, q := range found.GetQueues() {
 		kind, app, name, err := events.Split(q.GetQueue())
-		gone := err == nil && kind == events.KindTrigger && view.Trigger(state.AppName(app), name) == nil
+		gone := err == nil && kind == events.KindTrigger && view.BacklogTrigger(state.AppName(app), name) == nil
 		// A deleted function's queues stay while they hold messages, so that its dead letters can be read.
 		if (kind == events.KindAsync || kind == events.KindSend) && q.GetReady()+q.GetDelayed()+q.GetLeased()+q.GetDead() == 0 {
 			gone = view.Function(state.AppName(app), state.FunctionName(name)) == nil && (kind == events.KindAsync || view.Connection(state.AppName(app), name) == nil)

@@ -3618,7 +3618,7 @@ components:
         dry_run: {description: '`dry_run` only returns the plan.', type: boolean}
         no_check: {description: '`no_check` skips the start of the release''s versions.', type: boolean}
         to:
-          description: '`to` is the release. The default is the one before the current one.'
+          description: '`to` is the release. The default is the newest earlier one that has not been rolled back.'
           minimum: 0
           type: integer
       type: object
@@ -3667,13 +3667,22 @@ components:
           additionalProperties: {$ref: '#/components/schemas/ConnectionSpec'}
           description: '`connections` defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.'
           type: object
+        environment:
+          description: '`project` and `environment` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          type: string
         fail_on:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, for the functions that get no new version.'
           type: string
         force: {description: '`force` plans a new version of every function.', type: boolean}
         functions: {additionalProperties: {$ref: '#/components/schemas/AppFunction'}, type: object}
+        migration:
+          description: '`migration` names a job. If the plan has a step for it, the client runs it before it stages the other functions.'
+          type: string
         only:
           description: '`only` limits the release to one function, its triggers and the sources that they use.'
+          type: string
+        project:
+          description: '`project` and `environment` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
           type: string
         prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
         secrets:
@@ -4894,13 +4903,18 @@ components:
     PlanStep:
       description: PlanStep changes one part of an app.
       properties:
-        action: {enum: [new, changed, removed, paused], type: string}
+        action: {enum: [new, changed, removed, paused, run], type: string}
         changes: {items: {$ref: '#/components/schemas/Change'}, type: array}
         deletes:
           description: '`deletes` describes the data that the step deletes, which needs a confirmation.'
           type: string
-        kind: {description: '`kind` is function, trigger, connection, domain or a kind of source.', type: string}
+        kind:
+          description: '`kind` is function, trigger, connection, domain, app, migration or a kind of source.'
+          type: string
         name: {type: string}
+        overwrites:
+          description: '`overwrites` describes the canary, the change made by hand or the other project''s deploy that the step replaces, which needs a confirmation too.'
+          type: string
         text: {description: '`text` describes the step in one line.', type: string}
       required: [action, kind, name, text]
       type: object
@@ -5113,10 +5127,14 @@ components:
         - usage
       type: object
     Release:
-      description: Release is what was live in an app after a deploy or a rollback.
+      description: Release is what was live in an app after a change to its live versions or its triggers.
       properties:
         app: {type: string}
         by: {description: '`by` describes the token that made it.', type: string}
+        canaries:
+          additionalProperties: {type: string}
+          description: '`canaries` describes the functions whose calls were split, as in "3 (10% to 4)".'
+          type: object
         changes: {items: {type: string}, type: array}
         commit: {type: string}
         created: {format: date-time, type: string}
@@ -5137,23 +5155,32 @@ components:
           type: string
         commit: {description: '`commit` is the Git commit, for display.', type: string}
         confirmed:
-          description: '`confirmed` lists, as KIND/NAME, the steps that may delete data.'
+          description: '`confirmed` lists, as KIND/NAME, the steps that may delete data or overwrite something.'
           items: {type: string}
           type: array
         connections:
           additionalProperties: {$ref: '#/components/schemas/ConnectionSpec'}
           description: '`connections` defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.'
           type: object
+        environment:
+          description: '`project` and `environment` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          type: string
         fail_on:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, for the functions that get no new version.'
           type: string
         force: {description: '`force` plans a new version of every function.', type: boolean}
         functions: {additionalProperties: {$ref: '#/components/schemas/AppFunction'}, type: object}
+        migration:
+          description: '`migration` names a job. If the plan has a step for it, the client runs it before it stages the other functions.'
+          type: string
         no_check:
           description: '`no_check` moves the traffic at once, without starting instances for it first.'
           type: boolean
         only:
           description: '`only` limits the release to one function, its triggers and the sources that they use.'
+          type: string
+        project:
+          description: '`project` and `environment` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
           type: string
         prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
         secrets:

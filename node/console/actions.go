@@ -54,7 +54,7 @@ func actions() map[string]action {
 				if err != nil || to == 0 {
 					return fmt.Errorf("%w: that is not a release", client.ErrInvalid)
 				}
-				_, err = c.RollbackApp(ctx, p.Get("app"), wire.AppRollback{To: to})
+				_, err = c.RollbackApp(ctx, p.Get("app"), wire.AppRollback{To: to, Base: p.Get("base")})
 				return err
 			},
 		},
@@ -163,6 +163,20 @@ func confirm(r *request) (*page, error) {
 		}
 		out.status = statusOf(err)
 	}
-	out.Data = part[action]{a, err}
+	d := dialog{action: a}
+	if name == "restore" {
+		to, _ := strconv.ParseUint(p.Get("to"), 10, 64) // run refuses 0
+		if d.Plan.V, d.Plan.Err = r.api.RollbackApp(r.Context(), p.Get("app"), wire.AppRollback{To: to, DryRun: true}); d.Plan.Err == nil {
+			d.Target = actionLink(name, "app", p.Get("app"), "to", p.Get("to"), "base", d.Plan.V.Base)
+		}
+	}
+	out.Data = part[dialog]{d, err}
 	return out, nil
+}
+
+// dialog asks about an action. The rollback of an app has a plan, and a target that commits only that plan.
+type dialog struct {
+	action
+	Plan   part[*wire.Plan]
+	Target string
 }

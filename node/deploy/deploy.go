@@ -1,5 +1,6 @@
-// Package deploy takes a new version from a request to running instances. [Deployer] checks
-// and commits it. [Instances] starts it ahead of its calls, and fetches its code.
+// Package deploy takes a new version from a request to running instances. [PlanRelease] and
+// [PlanRollback] say what a release changes. [Deployer] checks and commits a version.
+// [Instances] starts it ahead of its calls, and fetches its code.
 package deploy
 
 import (
@@ -117,7 +118,7 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 		return err
 	})
 	if err != nil {
-		return out, d.Explain(err, cfg)
+		return out, explain(d.View(), err, cfg)
 	}
 	if now := d.View(); !proto.Equal(now.Advisories(), view.Advisories()) { // their rescan may have missed this version
 		out.Scan = d.Scanner.Scan(ctx, now, state.VersionKey{App: key.App, Function: key.Name}, cfg)

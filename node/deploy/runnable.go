@@ -21,14 +21,14 @@ var remedies = map[string]string{
 	"nodejs": "install nodejs (18 or newer) in /usr/local/bin or /usr/bin of a node and restart its daemon",
 }
 
-// Explain extends a "no node can run this" refusal with each node's reason. It returns
+// explain extends a "no node can run this" refusal with each node's reason. It returns
 // other errors unchanged.
-func (d *Deployer) Explain(err error, cfg *clusterpb.VersionConfig) error {
+func explain(view *state.View, err error, cfg *clusterpb.VersionConfig) error {
 	refused, ok := errors.AsType[*state.RefusalError](err)
 	if !ok || refused.Code != clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE {
 		return err
 	}
-	members := d.View().Members()
+	members := view.Members()
 	reasons, _, runtime := groupByReason(members, cfg)
 	if reasons == "" {
 		return err // an eligible node has just joined

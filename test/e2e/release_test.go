@@ -74,15 +74,57 @@ func (c *cluster) sellsInTwoEnvironments(t *testing.T) {
 	o.expect(true, `"seed"`, `invoke shop/report -d {"time":"2026-12-24T02:00:00Z"}`)
 	o.expect(true, "shop: release 1 is live", "deploy %s", shop) // each language builds the same bytes again
 
-	// A failed start creates no source, unless the function has asked for it.
-	app := func(code string) string {
-		return folder(t, "covey.yaml", "app: early\nsources: {table/users: {}, queue/other: {}}\nfunctions: {f: {}}", "main.py", "import covey\nhandler = print\n"+code)
-	}
-	o.expect(false, "ZeroDivisionError", "deploy %s", app("1/0"))
-	o.expect(false, "", "table show early/users")
-	o.expect(false, "ZeroDivisionError", "deploy %s", app("covey.table('users').put('a', 1)\n1/0"))
+	// A function can use a new source as it starts. The data stays if the start then fails.
+	early := folder(t, "covey.yaml", "app: early\nsources: {table/users: {}}\nfunctions: {f: {}}",
+		"main.py", "import covey\nhandler = print\ntry: covey.table('users').put('a', 1)\nexcept Exception: raise SystemExit('no') from None\n1/0")
+	o.expect(false, "ZeroDivisionError", "deploy %s", early)
 	o.expect(true, "1", "item get early/users a")
-	o.expect(false, "", "queue show early/other")
+}
+
+// TestIntegrationMigrationGuardsTheRelease has code that needs its column as it starts.
+func TestIntegrationMigrationGuardsTheRelease(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	db, sql := startPostgres(t)
+	sql("CREATE ROLE ann LOGIN SUPERUSER PASSWORD 'quail'; CREATE TABLE orders (); CREATE TABLE runs (n serial)")
+	o := operator{t, newCluster(t, 1).nodes[0].dir}
+	o.do("app limits books --private-network 127.0.0.1")
+	app := func(column, kind string) string {
+		return folder(t, "covey.yaml", `app: books
+migration: migrate
+defaults: {runtime: python, startTimeout: 1m, network: ["`+db.addr+`"]}
+functions:
+  api: {handler: api.handler}
+  migrate: {handler: db.migrate, job: true}
+`, "db.py", fmt.Sprintf(`import subprocess
+def sql(text):
+    done = subprocess.run(["%s/psql", "postgres://ann:quail@%s/postgres", "-c", text], capture_output=True, text=True)
+    assert not done.returncode, done.stderr
+def migrate(event, context):
+    sql("INSERT INTO runs DEFAULT VALUES")
+    sql("ALTER TABLE orders ADD IF NOT EXISTS %s %s")
+`, testenv.Postgres(t)["debian"], db.addr, column, kind),
+			"api.py", fmt.Sprintf("import db\ndb.sql('SELECT %s FROM orders')\ndef handler(event, context): return %[1]q", column))
+	}
+	for range 2 { // the job is left over from the first attempt
+		o.expect(false, "does not exist", "deploy %s", app("total", "mony"))
+		o.expect(false, "", "function show books/api")
+	}
+	o.do("deploy %s", app("total", "money"))
+	before := o.do("release list --app books -o json")
+	o.expect(false, "the deploy has stopped", "deploy %s", app("tax", "mony"))
+	if o.expect(true, "total", "invoke books/api -d {}"); o.do("release list --app books -o json") != before {
+		t.Error("a failed migration has made a release")
+	}
+	o.do("deploy %s", app("tax", "money"))
+	o.expect(true, "tax", "invoke books/api -d {}")
+	runs := sql("SELECT count(*) FROM runs")
+	o.do("deploy %s", app("tax", "money"))
+	o.do("rollback --app books")
+	if o.expect(true, "total", "invoke books/api -d {}"); sql("SELECT count(*) FROM runs") != runs {
+		t.Error("an identical deploy, a rollback or a retry has run a migration")
+	}
 }
 
 func (c *cluster) previewsStayUnderTheirPrefix(t *testing.T) {

@@ -76,12 +76,12 @@ needs neither.
   covey invoke hello -d '{"name":"you"}'      # call it`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			if err := sess.loadConfig(cmd); err != nil {
 				return &usageError{err}
 			}
 			sess.ran = true
-			return nil
+			return sess.chooseAppHere(cmd, args)
 		},
 	}
 	root.SetIn(sess.env.Stdin)

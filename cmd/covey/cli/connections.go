@@ -161,7 +161,8 @@ stopped for good: otherwise the two take events from each other.`,
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "include all apps")
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if all && len(args) == 0 && (cmd.Flags().Changed("app") || g.appName != "default") {
+		oneApp := cmd.Flags().Changed("app") || g.appName != "default" && !g.appInFile
+		if all && len(args) == 0 && oneApp {
 			args = []string{g.appName}
 		}
 		chosen, err := chooseConnections(cmd.Context(), g.session, c, args, all)

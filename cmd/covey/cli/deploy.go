@@ -50,13 +50,15 @@ func deployCommand(sess *session) *cobra.Command {
 		Short: "Deploy an app or a function",
 		Long: `Deploy the app that a covey.yaml describes, or one function, as one release.
 
-Covey prints its plan, uploads the code that has changed, and starts one instance of each
-new version. Then it changes the versions, triggers and sources all at once. If anything
+Covey prints its plan, runs the app's migration, uploads the code that has changed, and starts
+one instance of each new version. Then it changes the versions, triggers and sources all at once. If anything
 fails before that, nothing live has changed. An identical deploy changes nothing.
 
 A covey.yaml with the key "functions" describes a whole app, which its key "app" or --app
 must name. The deploy removes the functions and triggers that the file lacks, and asks
 before it deletes any data. It never deletes a queue, a table or another source.
+It also asks before it overwrites a canary, a change made by hand, or a deploy from another
+project or environment.
 For one function, it only lists the function's other triggers; --prune deletes them.
 
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
@@ -143,20 +145,24 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 func (r *release) deploy(ctx context.Context) error {
 	if err := r.build(ctx); err != nil {
 		return err
-	} else if err := r.compare(ctx); err != nil {
+	}
+	if r.spec.Environment, r.spec.Migration = *r.environment, r.file.Migration; len(r.sources) > 0 {
+		r.spec.Project = gitProject(ctx, r.sources[0].Dir)
+	}
+	if err := r.compare(ctx); err != nil {
 		return err
 	}
 	if r.file.Whole && len(r.plan.Steps) > 0 {
 		r.say("plan for app %s:", r.app)
 	}
-	deletes := showPlan(r.session, r.plan)
+	risks := showPlan(r.session, r.plan)
 	if len(r.plan.Steps) == 0 {
 		r.say("nothing has changed")
 	}
 	if r.dryRun {
 		return printRelease(r.session, r.plan, "")
-	} else if len(deletes) > 0 {
-		if err := r.confirm("delete %s", strings.Join(deletes, ", and ")); err != nil {
+	} else if len(risks) > 0 {
+		if err := r.confirm("%s", strings.Join(risks, ", and ")); err != nil {
 			return err
 		}
 	}
@@ -245,7 +251,7 @@ func printVersion(sess *session, version *wire.Deployed) error {
 // prefix overrides all other names of the app.
 func nameOf(sess *session, cmd *cobra.Command, args []string, file *manifest.App) (app string, err error) {
 	if len(args) == 1 || !strings.Contains(args[0], "/") {
-		err = sess.chooseApp(cmd, file)
+		err = sess.chooseAppOf(cmd, args[len(args)-1], file)
 	}
 	switch path := args[len(args)-1]; {
 	case err != nil:
@@ -263,35 +269,6 @@ func nameOf(sess *session, cmd *cobra.Command, args []string, file *manifest.App
 	}
 	app, file.Functions[0].Name, err = sess.parseName(file.Functions[0].Name)
 	return app, err
-}
-
-// chooseApp makes the app of a file the session's. It refuses to choose between different apps,
-// because one of them may be production.
-func (s *session) chooseApp(cmd *cobra.Command, file *manifest.App) error {
-	names := map[string]string{manifest.FileName: file.Name}
-	names[variable("app")], _ = s.env.LookupEnv(variable("app"))
-	if cmd.Flags().Changed("app") {
-		names["--app"] = s.appName
-	} else if names[variable("app")] == "" && flagGiven(cmd, "app") {
-		names[s.config] = s.appName
-	}
-	maps.DeleteFunc(names, func(_, app string) bool { return app == "" })
-	if apps := slices.Compact(slices.Sorted(maps.Values(names))); len(apps) > 1 {
-		var parts []string
-		for _, by := range slices.Sorted(maps.Keys(names)) {
-			parts = append(parts, by+" names app "+names[by])
-		}
-		return usagef("%s; keep one of them, or set app under environments in %s and pass --environment", strings.Join(parts, ", but "), manifest.FileName)
-	}
-	if len(names) == 0 && flagGiven(cmd, "environment") {
-		return usagef("this environment names no app; pass --app, or set app in it")
-	}
-	// The environment and the config file do not count, because they apply to every project.
-	if file.Whole && file.Name == "" && !cmd.Flags().Changed("app") {
-		return usagef("%s describes a whole app, but names none; add a line such as `app: shop`, or pass --app", manifest.FileName)
-	}
-	s.appName = cmp.Or(file.Name, s.appName)
-	return nil
 }
 
 // functionFlags override a function's covey.yaml, in `covey deploy` and `covey run`.

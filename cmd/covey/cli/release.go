@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -9,8 +8,6 @@ import (
 	"io"
 	"maps"
 	"os"
-	"os/exec"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -102,7 +99,10 @@ func (r *release) each(ctx context.Context, limit int, names []string, do func(c
 	group.SetLimit(limit)
 	for _, name := range names {
 		group.Go(func() error {
-			err := cmp.Or(ctx.Err(), do(ctx, name))
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			err := do(ctx, name)
 			if err != nil && r.file.Whole {
 				return fmt.Errorf("function %s: %w", name, err)
 			}
@@ -226,6 +226,12 @@ func (r *release) compare(ctx context.Context) (err error) {
 	}
 	if r.steps = r.plan.Steps; r.keepLive {
 		r.plan.Steps, r.plan.Warnings = slices.DeleteFunc(slices.Clone(r.plan.Steps), func(s wire.PlanStep) bool { return !r.needsVersion(s) }), nil
+		if r.spec.Migration != "" {
+			r.plan.Warnings = []string{"--keep-live does not run the migration; to run it, use `covey invoke " + r.app + "/" + r.spec.Migration + ":VERSION --wait`"}
+		}
+		for i := range r.plan.Steps {
+			r.plan.Steps[i].Overwrites = ""
+		}
 	}
 	return nil
 }
@@ -235,11 +241,47 @@ func (r *release) needsVersion(s wire.PlanStep) bool {
 	return s.Kind == "function" && s.Action != "removed" && r.plan.Versions[s.Name] == 0
 }
 
-// stage uploads the code that has changed and creates its versions, each once it has started.
+// stage prepares the release: its new sources, its migration and its versions.
 func (r *release) stage(ctx context.Context) error {
+	migrates := slices.ContainsFunc(r.plan.Steps, func(s wire.PlanStep) bool { return s.Kind == "migration" })
+	if starts := !r.noCheck && slices.ContainsFunc(r.plan.Steps, r.needsVersion); starts || migrates {
+		if err := r.createSources(ctx); err != nil {
+			return err
+		}
+	}
+	if migrates {
+		if err := r.migrate(ctx); err != nil {
+			return err
+		}
+	}
+	return r.createVersions(ctx, r.keepLive, func(name string) bool { return r.staged[name] == nil })
+}
+
+// createSources creates the plan's new sources, because a function may use one as it starts. They stay
+// even if the deploy fails, since they may have data by then.
+func (r *release) createSources(ctx context.Context) error {
+	for _, s := range r.steps {
+		spec := r.spec.Sources[s.Kind+"/"+s.Name].SourceSpec
+		if s.Action != "new" || !trigger.Lookup(s.Kind).HasSource() || spec.Connection != "" { // its connection may be new too
+			continue
+		}
+		_, err := r.c.Source(ctx, r.app, s.Kind, s.Name)
+		if errors.Is(err, client.ErrNotFound) { // or it was created while the user read the plan
+			_, err = r.c.PutSource(ctx, r.app, s.Kind, s.Name, spec, 0)
+		}
+		if err != nil {
+			return fmt.Errorf("create %s/%s: %w", s.Kind, s.Name, err)
+		}
+	}
+	return nil
+}
+
+// createVersions uploads the selected functions that have changed, and creates their versions once
+// they have started. With callable, a new function goes live at once.
+func (r *release) createVersions(ctx context.Context, callable bool, selected func(name string) bool) error {
 	steps := map[string]wire.PlanStep{}
 	for _, s := range r.plan.Steps {
-		if r.needsVersion(s) {
+		if r.needsVersion(s) && selected(s.Name) {
 			steps[s.Name] = s
 		}
 	}
@@ -254,14 +296,10 @@ func (r *release) stage(ctx context.Context) error {
 				return err
 			}
 		}
-		// With --keep-live, a new function must be callable, and has nothing live to keep.
-		in := wire.DeployRequest{FunctionSpec: spec, KeepLive: r.keepLive, Staged: !r.keepLive, NoCheck: r.noCheck, FailOn: r.failOn}
+		in := wire.DeployRequest{FunctionSpec: spec, KeepLive: callable, Staged: !callable, NoCheck: r.noCheck, FailOn: r.failOn}
 		done := sess.sayIfSlow("waiting for the cluster to check the new version")
 		version, err := r.c.Deploy(ctx, r.app, name, in)
 		done()
-		for tried := map[string]bool{}; r.createMissing(ctx, err, tried); {
-			version, err = r.c.Deploy(ctx, r.app, name, in)
-		}
 		if err != nil {
 			return fmt.Errorf("deploy %s/%s: %w", r.app, name, err)
 		}
@@ -312,32 +350,12 @@ func (r *release) sendParts(ctx context.Context, sess *session, file build.Artif
 	return err
 }
 
-// createMissing creates the plan's new sources that a failed start names, because a function may use one as it
-// starts. They stay even if the deploy fails, since they may have data by then. It reports whether to try again.
-func (r *release) createMissing(ctx context.Context, failure error, tried map[string]bool) (again bool) {
-	e, ok := errors.AsType[*client.Error](failure)
-	for _, s := range r.steps {
-		name := s.Kind + "/" + s.Name
-		spec, named := r.spec.Sources[name].SourceSpec, regexp.MustCompile(`\b`+s.Kind+`[ /"]+(`+r.app+`/)?`+regexp.QuoteMeta(s.Name)+`\b`)
-		if !ok || e.Code != wire.CodeCheckFailed || s.Action != "new" || !trigger.Lookup(s.Kind).HasSource() || spec.Connection != "" || tried[name] || !named.MatchString(e.Problem.Detail) {
-			continue
-		}
-		again, tried[name] = true, true
-		if _, err := r.c.Source(ctx, r.app, s.Kind, s.Name); errors.Is(err, client.ErrNotFound) { // or another function was faster
-			if _, err := r.c.PutSource(ctx, r.app, s.Kind, s.Name, spec, 0); err == nil {
-				r.say("created %s already, because a function needs it to start", name)
-			}
-		}
-	}
-	return again
-}
-
-// commit makes the plan live. The steps that delete data must have been confirmed.
+// commit makes the plan live. Its risks must have been confirmed.
 func (r *release) commit(ctx context.Context) error {
 	in := wire.ReleaseRequest{AppSpec: r.spec, Base: r.plan.Base, NoCheck: r.noCheck}
 	in.Force, in.FailOn = false, ""
 	for _, s := range r.plan.Steps {
-		if s.Deletes != "" {
+		if s.Risk() != "" {
 			in.Confirmed = append(in.Confirmed, s.Kind+"/"+s.Name)
 		}
 	}
@@ -367,28 +385,20 @@ func (r *release) commit(ctx context.Context) error {
 	return nil
 }
 
-// gitCommit returns the commit that a directory has checked out, with "-dirty" if it differs from it.
-func gitCommit(ctx context.Context, dir string) string {
-	if dir == "" {
-		return ""
-	}
-	cmd := exec.CommandContext(ctx, "git", "-c", "core.fsmonitor=false", "describe", "--always", "--dirty", "--abbrev=40", "--exclude=*")
-	cmd.Dir = dir
-	out, _ := cmd.Output() // there may be no Git, or no repository
-	return strings.TrimSpace(string(out))
-}
-
-// showPlan prints a plan's steps and warnings, and returns the data that it deletes.
-func showPlan(sess *session, plan *wire.Plan) (deletes []string) {
+// showPlan prints a plan's steps and warnings, and returns what needs a confirmation.
+func showPlan(sess *session, plan *wire.Plan) (risks []string) {
 	for _, s := range plan.Steps {
-		if sess.say("%s", s.Text); s.Deletes != "" {
-			deletes = append(deletes, s.Deletes)
+		if sess.say("%s", s.Text); s.Risk() != "" {
+			risks = append(risks, s.Risk())
+		}
+		if s.Overwrites != "" {
+			sess.say("  this overwrites %s", s.Overwrites)
 		}
 	}
 	for _, warning := range plan.Warnings {
 		sess.say("warning: %s", warning)
 	}
-	return deletes
+	return risks
 }
 
 // firstDomain returns a host name on which a route leads to the function, or "".

@@ -76,12 +76,10 @@ func TestAnyFileConvergesAndDeletesNoDataUnconfirmed(t *testing.T) {
 			}
 			return stderr.String(), ok
 		}
-		// data names what must survive, with its retention: the sources, and the triggers that have a backlog.
-		backlogs := map[string]bool{}
+		// data names what must survive, with its retention: the sources. It also counts the events that wait for triggers.
 		data := func() map[string]uint64 {
 			all := map[string]uint64{}
 			var sources []wire.Source
-			var triggers []wire.Trigger
 			for _, kind := range []string{"topic", "queue", "table", "stream"} {
 				covey(&sources, kind, "list")
 				for _, s := range sources {
@@ -89,13 +87,20 @@ func TestAnyFileConvergesAndDeletesNoDataUnconfirmed(t *testing.T) {
 				}
 				sources = nil
 			}
-			covey(&triggers, "trigger", "list")
-			for _, tr := range triggers {
-				if backlogs[tr.Name] {
-					all["trigger/"+tr.Name] = 0
+			testenv.Until(t, "the topic's events have reached their triggers", func() bool {
+				var b wire.Backlog
+				covey(&b, "events", "backlog")
+				behind := func(s wire.StreamStatus) bool {
+					return slices.ContainsFunc(slices.Collect(maps.Values(s.Triggers)), func(position uint64) bool { return position < s.Last })
 				}
+				return !slices.ContainsFunc(b.Streams, behind)
+			})
+			var b wire.Backlog
+			covey(&b, "events", "backlog")
+			all["triggers"] = 0
+			for _, q := range b.Queues {
+				all["triggers"] += q.Ready + q.Delayed + q.Leased + q.Dead
 			}
-			maps.DeleteFunc(backlogs, func(name string, _ bool) bool { _, kept := all["trigger/"+name]; return !kept })
 			return all
 		}
 		before := data()
@@ -124,9 +129,9 @@ func TestAnyFileConvergesAndDeletesNoDataUnconfirmed(t *testing.T) {
 			if covey(&plan, "deploy", dir, "--dry-run"); len(plan.Steps) > 0 {
 				t.Fatalf("%s has not converged: %+v", text, plan.Steps)
 			}
-			for name, topic := range topics {
+			for _, topic := range topics {
 				if topic == "t" {
-					_, backlogs[name] = covey(nil, "topic", "publish", "t", "-d", "{}")
+					covey(nil, "topic", "publish", "t", "-d", "{}")
 				}
 			}
 			if before = data(); random.IntN(3) == 0 {

@@ -20,9 +20,6 @@ func releaseCommand(sess *session) *cobra.Command {
 	cmd := group("release", "List the deploys and rollbacks of an app", &cobra.Command{
 		Use: "list", Short: "List an app's last ten releases", Example: "  covey release list --app shop", Args: exactly(0, "no arguments"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			if _, err := sess.appHere(cmd, ""); err != nil {
-				return err
-			}
 			all, err := c.Releases(cmd.Context(), sess.appName)
 			if err != nil {
 				return fmt.Errorf("list the releases of %s: %w", sess.appName, err)
@@ -37,9 +34,6 @@ func releaseCommand(sess *session) *cobra.Command {
 	}, &cobra.Command{
 		Use: "show [APP/]RELEASE", Short: "Show who made a release, and what it changed", Example: "  covey release show shop/12", Args: exactly(1, "RELEASE"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			if _, err := sess.appHere(cmd, ""); err != nil && !strings.Contains(args[0], "/") {
-				return err
-			}
 			app, number, err := sess.parseName(args[0])
 			if err != nil {
 				return err
@@ -50,7 +44,7 @@ func releaseCommand(sess *session) *cobra.Command {
 			}
 			var versions []string
 			for _, name := range slices.Sorted(maps.Keys(r.Versions)) {
-				versions = append(versions, fmt.Sprint(name, ":", r.Versions[name]))
+				versions = append(versions, name+":"+cmp.Or(r.Canaries[name], fmt.Sprint(r.Versions[name])))
 			}
 			t := newTable("release", fmt.Sprint(r.App, "/", r.Number))
 			t.row("created", r.Created)
@@ -68,9 +62,8 @@ func releaseCommand(sess *session) *cobra.Command {
 			return sess.printTable(t, r)
 		}),
 	})
-	cmd.Long = `Each covey deploy that changes something makes a release, and so does each rollback of an app.
-A release records the app's live versions and its triggers. The last ten keep their code.
-The app is the one that ./covey.yaml names, if there is such a file.`
+	cmd.Long = `Each change to a live version, a traffic split or a trigger makes a release, whichever command made it.
+A release records the app's live versions and its triggers. The last ten keep their code.`
 	return cmd
 }
 
@@ -97,11 +90,10 @@ func rollbackCommand(sess *session) *cobra.Command {
 		Long: `Without a function, return the app to its previous release: its versions, routes and other triggers.
 Covey first checks that their secrets and sources exist and that the versions start, and then changes
 all at once. It deletes no data: sources keep their settings, and newer triggers are paused.
-The app is the one that ./covey.yaml names, if there is such a file.
 
 With a function, move only its alias. Its triggers stay as they are.
 
-Another rollback goes further back.`,
+Another rollback goes further back. Without --to, none returns to what was rolled back before.`,
 		Example: `  covey rollback --app shop
   covey rollback --environment staging --to 12 --dry-run
   covey rollback hello --to 2`,
@@ -109,10 +101,13 @@ Another rollback goes further back.`,
 	}
 	environment := environmentFlag(cmd)
 	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if err := sess.chooseAppIn(cmd, *environment); err != nil && !namesApp(args) {
+			return err
+		}
 		if len(args) == 0 && alias != "" {
 			return usagef("--alias needs a function")
 		} else if len(args) == 0 {
-			return rollbackApp(sess, cmd, c, *environment, in)
+			return rollbackApp(sess, cmd, c, in)
 		} else if in.DryRun || in.NoCheck || *environment != "" {
 			return usagef("--dry-run, --no-check and --environment apply to an app, so leave out the function")
 		}
@@ -136,26 +131,10 @@ Another rollback goes further back.`,
 	return cmd
 }
 
-// appHere makes the app of ./covey.yaml the session's, if there is such a file. In a hurry, --app works in any directory.
-// named is false if the app is only the default.
-func (s *session) appHere(cmd *cobra.Command, environment string) (named bool, err error) {
-	if environment == "" && cmd.Flags().Changed("app") {
-		return true, nil
-	}
-	file, _, err := new(functionFlags).load(".", environment)
-	if err != nil {
-		return false, err
-	}
-	named = file.Name != "" || flagGiven(cmd, "app")
-	return named, s.chooseApp(cmd, file)
-}
-
-func rollbackApp(sess *session, cmd *cobra.Command, c *client.Client, environment string, in wire.AppRollback) error {
-	named, err := sess.appHere(cmd, environment)
-	if err != nil {
-		return err
-	}
-	if !named {
+func rollbackApp(sess *session, cmd *cobra.Command, c *client.Client, in wire.AppRollback) error {
+	// The environment and the config file apply to every project, so they do not name the app of a file that has none.
+	dir, _, _ := manifest.Nearest(".")
+	if named := sess.appInFile || cmd.Flags().Changed("app"); !named && (dir != "" || !flagGiven(cmd, "app")) {
 		return usagef("there is no %s here that names an app; name a function, or an app with --app", manifest.FileName)
 	}
 	plan, err := c.RollbackApp(cmd.Context(), sess.appName, wire.AppRollback{To: in.To, DryRun: true})

@@ -34,6 +34,7 @@ type session struct {
 	context   string
 	dataDir   string
 	appName   string
+	appInFile bool // a covey.yaml has named it
 	config    string
 }
 
@@ -45,7 +46,7 @@ func (s *session) registerFlags(root *cobra.Command) {
 	f.StringVar(&s.ca, "ca", "", "PEM file of the certificate authority to trust (default the one that the token names, and the system's)")
 	f.StringVar(&s.context, "context", "", "name of a cluster that covey login has stored (default the current context)")
 	f.StringVar(&s.dataDir, "data-dir", node.DefaultConfig().DataDir, "the node's data directory")
-	f.StringVarP(&s.appName, "app", "a", "default", "app to use for names without an APP/ prefix")
+	f.StringVarP(&s.appName, "app", "a", "default", "app for names without an APP/ prefix, instead of the one in the nearest covey.yaml")
 	f.StringVarP(&s.output, "output", "o", "table", "output format: table or json")
 	f.StringVar(&s.config, "config", "", "YAML file of settings, named after their flags")
 	for _, name := range []string{"addr", "token-file", "ca", "context", "data-dir", "app", "output", "config"} {
@@ -250,7 +251,7 @@ const completionTimeout = 2 * time.Second
 // it offers none.
 func (s *session) completer(names func(ctx context.Context, c *client.Client) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if len(args) > 0 || s.loadConfig(cmd) != nil {
+		if len(args) > 0 || s.loadConfig(cmd) != nil || s.chooseAppHere(cmd, nil) != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		c, err := s.connect(cmd)

@@ -21,6 +21,7 @@ const (
 	codeNotClustered     = 10074
 	codeWorkQueueTaken   = 10099
 	codeWorkQueueOverlap = 10100
+	codeWorkQueueStart   = 10101
 	codeMaxBytesRequired = 10113
 	codeNoTier           = 10120
 	codeMaxAckPending    = 10121

@@ -164,7 +164,7 @@ func configOf(f *connector.Feed) jetstream.ConsumerConfig {
 		Durable: f.ServerGroup(), Description: description, AckPolicy: jetstream.AckExplicitPolicy,
 		AckWait: ackWait, MaxAckPending: cmp.Or(int(f.Trigger.GetMaxConcurrency()), maxPending),
 	}
-	if start := cmp.Or(f.Trigger.GetStartUnixMs(), f.Trigger.GetBoundUnixMs(), time.Now().UnixMilli()); f.Source == nil && start > 1 {
+	if start := cmp.Or(f.Start(), time.Now().UnixMilli()); f.Source == nil && start > 1 {
 		config.DeliverPolicy, config.OptStartTime = jetstream.DeliverByStartTimePolicy, new(time.UnixMilli(start).UTC())
 	}
 	if f.Source.GetOrdered() {
@@ -176,6 +176,10 @@ func configOf(f *connector.Feed) jetstream.ConsumerConfig {
 // put creates or updates a consumer, within the limits of the server, the account and the stream.
 func put(ctx context.Context, do func(context.Context, jetstream.ConsumerConfig) (jetstream.Consumer, error), config jetstream.ConsumerConfig) (jetstream.Consumer, error) {
 	consumer, err := do(ctx, config)
+	if codeOf(err) == codeWorkQueueStart && config.OptStartTime != nil { // it holds no processed messages for a restored trigger to skip
+		config.DeliverPolicy, config.OptStartTime = jetstream.DeliverAllPolicy, nil
+		consumer, err = do(ctx, config)
+	}
 	if codeOf(err) == codeMaxAckPending {
 		config.MaxAckPending = 0 // the server then chooses what it allows
 		return do(ctx, config)

@@ -195,7 +195,7 @@ func (c *client) Lag(ctx context.Context, f *connector.Feed) (lag uint64, err er
 	}
 	next := t.committed
 	if len(next) == 0 {
-		next = s.after(ctx, t, startOf(f))
+		next = s.after(ctx, t, f.Start())
 	}
 	for id, end := range t.end {
 		if t.broken[id] == nil {

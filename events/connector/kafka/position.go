@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -123,10 +122,10 @@ func (c *consumer) resume(ctx context.Context, all map[string]map[int32]kgo.Offs
 			assigned[id] = kgo.NewOffset().AtStart()
 		default:
 			if starts == nil {
-				starts = c.session.after(ctx, t, startOf(c.feed))
+				starts = c.session.after(ctx, t, c.feed.Start())
 			}
 			at, known = starts[id]
-			assigned[id] = kgo.NewOffset().AfterMilli(startOf(c.feed)) // the client looks it up once the partition works
+			assigned[id] = kgo.NewOffset().AfterMilli(c.feed.Start()) // the client looks it up once the partition works
 		}
 		if known {
 			assigned[id], changed[id] = kgo.NewOffset().At(at), at
@@ -188,17 +187,12 @@ func (c *consumer) watch(ctx context.Context, restart func(error)) {
 	}
 }
 
-// startOf returns the time at which a trigger starts, which is 1 for all records.
-func startOf(f *connector.Feed) int64 {
-	return cmp.Or(f.Trigger.GetStartUnixMs(), f.Trigger.GetBoundUnixMs())
-}
-
 // begin gives a fresh group its offsets. If the group has members by now, it waits for them to do so.
 func (s *session) begin(ctx context.Context, f *connector.Feed) error {
 	for n := 0; ; n++ {
 		t, err := s.survey(ctx, f)
 		if err == nil {
-			starts := s.after(ctx, t, startOf(f))
+			starts := s.after(ctx, t, f.Start())
 			if maps.DeleteFunc(starts, func(id int32, _ int64) bool { _, has := t.committed[id]; return has }); len(starts) == 0 {
 				return nil
 			} else if err = s.commit(ctx, t, "", -1, starts); err == nil {

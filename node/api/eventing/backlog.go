@@ -150,17 +150,26 @@ func (s *Messages) backlog(c *rest.Request) error {
 			return fmt.Errorf("inspect the backlog: %w", err)
 		}
 		for _, q := range found.GetQueues() {
-			out.Queues = append(out.Queues, queueStatus(q))
+			out.Queues = append(out.Queues, s.queueStatus(q))
 		}
 		for _, st := range found.GetStreams() {
-			out.Streams = append(out.Streams, streamStatus(st))
+			out.Streams = append(out.Streams, s.streamStatus(st))
 		}
 	}
 	return c.Reply(http.StatusOK, out)
 }
 
-func queueStatus(q *eventspb.QueueInfo) wire.QueueStatus {
-	kind, _, name, _ := events.Split(q.GetQueue()) // the broker's names are always valid
+// ownerOf returns the name by which users know a queue. A trigger may have been renamed.
+func (s *Messages) ownerOf(queue string) (events.Kind, string) {
+	kind, app, name, _ := events.Split(queue) // the broker's names are always valid
+	if t := s.Control.View().BacklogTrigger(state.AppName(app), name); kind == events.KindTrigger && t != nil {
+		return kind, t.GetName()
+	}
+	return kind, name
+}
+
+func (s *Messages) queueStatus(q *eventspb.QueueInfo) wire.QueueStatus {
+	kind, name := s.ownerOf(q.GetQueue())
 	out := wire.QueueStatus{
 		Kind: string(kind), Name: name, Ready: q.GetReady(), Delayed: q.GetDelayed(), Leased: q.GetLeased(),
 		Dead: q.GetDead(), Bytes: q.GetBytes(),
@@ -171,13 +180,13 @@ func queueStatus(q *eventspb.QueueInfo) wire.QueueStatus {
 	return out
 }
 
-func streamStatus(st *eventspb.StreamInfo) wire.StreamStatus {
+func (s *Messages) streamStatus(st *eventspb.StreamInfo) wire.StreamStatus {
 	kind, _, name, _ := events.Split(st.GetStream())
 	out := wire.StreamStatus{
 		Kind: string(kind), Name: name, First: st.GetFirst(), Last: st.GetLast(), Bytes: st.GetBytes(), Triggers: map[string]uint64{},
 	}
 	for _, cursor := range st.GetCursors() {
-		_, _, trigger, _ := events.Split(cursor.GetQueue())
+		_, trigger := s.ownerOf(cursor.GetQueue())
 		out.Triggers[trigger] = cursor.GetPosition()
 	}
 	return out
@@ -191,6 +200,9 @@ func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 	kind, name := events.Kind(c.R.PathValue("waiting")), c.R.PathValue("queue")
 	if !slices.Contains(queueKinds(), kind) {
 		return "", rest.NotFound("the kind of queue must be queue, trigger, async, send or run")
+	}
+	if t := s.Control.View().Trigger(rest.AppOf(c.R), name); kind == events.KindTrigger && t != nil {
+		name = state.BacklogOf(t)
 	}
 	queue := events.Name(kind, string(rest.AppOf(c.R)), name)
 	if s.hasOwner(rest.AppOf(c.R), kind, name) {
@@ -214,7 +226,7 @@ func (s *Messages) hasOwner(app state.AppName, kind events.Kind, name string) bo
 	case events.KindQueue:
 		return view.Source(state.SourceKey{Kind: state.QueueSource, App: app, Name: name}) != nil
 	case events.KindTrigger:
-		return view.Trigger(app, name) != nil
+		return view.BacklogTrigger(app, name) != nil
 	default:
 		return view.Function(app, state.FunctionName(name)) != nil
 	}

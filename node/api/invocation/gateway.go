@@ -282,7 +282,7 @@ func (in *exchange) invokeRoute(t *clusterpb.Trigger, req *plugins.Call) (*plugi
 	if hook := t.GetRoute().GetWebhook(); hook != nil { // its sender would not wait for an execution's end
 		req.Detach = true
 		if id := webhook.DeliveryID(webhook.Scheme(hook.GetScheme()), in.r.Header, in.body); id != "" {
-			req.Execution = dispatch.ExecutionName("webhook "+t.GetName()+" "+id, nil)
+			req.Execution = dispatch.ExecutionName("webhook "+state.BacklogOf(t)+" "+id, nil)
 		}
 	}
 	resp, err := in.invoke(req)

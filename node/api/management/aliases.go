@@ -98,8 +98,8 @@ func (s *Functions) prepareTargets(c *rest.Request, name string, in wire.AliasCh
 		return nil // the state refuses it
 	}
 	targets := []state.VersionNumber{state.VersionNumber(in.Version), state.VersionNumber(in.Other)}
-	if rollback {
-		targets[0], _ = f.Previous(f.Alias(state.AliasName(name)))
+	if rollback && in.Version == 0 {
+		targets[0] = f.Previous(f.Alias(state.AliasName(name)))
 	} else if in.Version == 0 {
 		targets[0] = f.Versions[len(f.Versions)-1].Key.Number
 	}
@@ -153,5 +153,5 @@ func (s *Functions) rollback(c *rest.Request) error {
 	if a == nil {
 		return state.ErrNoAlias
 	}
-	return s.moveAlias(c, in.Alias, wire.AliasChange{Version: in.Version, Description: a.Description}, 0, in.Version == 0)
+	return s.moveAlias(c, in.Alias, wire.AliasChange{Version: in.Version, Description: a.Description}, 0, true)
 }

@@ -43,37 +43,11 @@ type Connections struct {
 	Clock     clock.Clock
 }
 
-// ConnectionSpec says how to reach a server. Kafka, NATS and PostgreSQL take the secrets and
-// certificates. HTTP and SMTP take the other settings, whose texts are templates with
-// placeholders such as {{data.total}}.
-type ConnectionSpec struct {
-	// URL is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS], or an http, https, smtp, smtps or
-	// smtp+insecure URL. Those are stored sealed, and responses contain only their scheme and host.
-	URL string `json:"url"`
-	// PasswordSecret names the secret that holds the password, or a NATS token or credentials file.
-	PasswordSecret string `json:"password_secret,omitempty"`
-	// CA replaces the CAs of the machine. It is PEM, like Certificate and the value of KeySecret.
-	CA          string `json:"ca,omitempty"`
-	Certificate string `json:"certificate,omitempty"`
-	KeySecret   string `json:"key_secret,omitempty"`
-
-	// Header is stored sealed, and no response contains it.
-	Header map[string]string `json:"header,omitempty"`
-	// Method is POST if empty.
-	Method      string `json:"method,omitempty" enum:"POST,PUT,PATCH"`
-	ContentType string `json:"content_type,omitempty"`
-	// Body is the payload of the event if empty.
-	Body        string   `json:"body,omitempty"`
-	MailFrom    string   `json:"mail_from,omitempty"`
-	MailTo      []string `json:"mail_to,omitempty"`
-	MailSubject string   `json:"mail_subject,omitempty"`
-}
-
 // Connection is a server outside the cluster, as the answering node has last seen it.
 type Connection struct {
 	App  string `json:"app"`
 	Name string `json:"name"`
-	ConnectionSpec
+	wire.ConnectionSpec
 	HeaderNames []string `json:"header_names,omitempty"`
 	// State is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which
 	// are contacted only to send an event, and "degraded" if the server answers, but a user has a problem.
@@ -135,7 +109,7 @@ func (s Connections) Routes() []rest.Route {
 		// Connection describes a connection, without its credentials.
 		{Method: "GET", Path: one, Action: auth.Read, Handle: s.get, Out: Connection{}, Params: "consistent"},
 		// PutConnection creates or replaces a connection. It first tests Kafka, NATS and PostgreSQL for up to 15 s.
-		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: ConnectionSpec{}},
+		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: wire.ConnectionSpec{}},
 		// DeleteConnection deletes a connection. It fails if a trigger or a source uses it.
 		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: deleteResource[*clusterpb.Connection]},
 		// TestConnection sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer.
@@ -165,7 +139,7 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 		out := Connection{
 			App: p.GetApp(), Name: p.GetName(), HeaderNames: p.GetHeaderNames(), State: "ok",
 			Updated: time.UnixMilli(p.GetUpdatedUnixMs()).UTC(),
-			ConnectionSpec: ConnectionSpec{
+			ConnectionSpec: wire.ConnectionSpec{
 				URL: p.GetUrl(), PasswordSecret: p.GetPasswordSecret(), CA: p.GetCa(), Certificate: p.GetCertificate(), KeySecret: p.GetKeySecret(),
 			},
 		}
@@ -214,7 +188,7 @@ func errorText(err error) string {
 // put stores an engine only if its server accepts it. It always replaces a receiver's URL and headers
 // together. Otherwise a deployer could send the stored credentials to a server of their own.
 func (s Connections) put(c *rest.Request) error {
-	return putResource(c, func(p *clusterpb.Connection, in *ConnectionSpec) error {
+	return putResource(c, func(p *clusterpb.Connection, in *wire.ConnectionSpec) error {
 		p.PasswordSecret, p.Ca, p.Certificate, p.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
 		secret, err := notify.Parse(p, setting.StructOf(in))
 		if view, err := c.View(); err == nil {

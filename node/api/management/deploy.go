@@ -2,19 +2,15 @@ package management
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
-	"strings"
 
 	jsonv2 "github.com/go-json-experiment/json"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -50,24 +46,20 @@ func (s *Functions) update(c *rest.Request) error {
 		return state.ErrNoFunction
 	}
 	live := f.Alias(state.Live)
-	if live.Other != 0 && !in.KeepLive {
-		return rest.Error(http.StatusConflict, wire.CodeConflict,
-			fmt.Sprintf("live is split between versions %d and %d; point it to one of them, or use --keep-live", live.Version, live.Other))
-	}
 	next := wire.DeployRequest{KeepLive: in.KeepLive, NoCheck: in.NoCheck, FailOn: in.FailOn}
 	version := f.Version(live.Version)
 	env, err := s.Secrets.Env(c.R.Context(), version)
 	if err != nil {
 		return err
 	}
-	merged, _ := json.Marshal(mergePatch(settingsOf(version.Config, env), in.Settings)) // both came from JSON
+	merged, _ := json.Marshal(mergePatch(deploy.SettingsOf(version.Config, env), in.Settings)) // both came from JSON
 	if err := jsonv2.Unmarshal(merged, &next.FunctionSpec, jsonv2.RejectUnknownMembers(true)); err != nil {
 		return rest.BadRequest("invalid settings: " + err.Error())
 	}
 	return s.createVersion(c, view, &next, live.Revision)
 }
 
-// createVersion checks a version against view and commits it. Unless liveRevision is 0, it
+// createVersion checks a version against view and commits it. An update passes liveRevision, and
 // fails if "live" has moved in the meantime.
 func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.DeployRequest, liveRevision uint64) error {
 	app, name := rest.AppOf(c.R), c.R.PathValue("name")
@@ -76,6 +68,19 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		return rest.BadRequest(err.Error())
 	}
 	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))
+	var changes []wire.Change
+	if f := view.Function(app, state.FunctionName(name)); f != nil {
+		live := f.Alias(state.Live)
+		if live.Other != 0 && !in.KeepLive && !in.Staged {
+			return rest.Error(http.StatusConflict, wire.CodeConflict,
+				fmt.Sprintf("live is split between versions %d and %d; point it to one of them, or use --keep-live", live.Version, live.Other))
+		}
+		before := f.Version(live.Version)
+		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
+		if changes = deploy.ConfigChanges(before.Config, env, cfg, in.Env); liveRevision != 0 {
+			cfg.ByHand = withSettings(before.Config.GetByHand(), changes)
+		}
+	}
 	out, err := s.Deployer.Deploy(c.R.Context(), view, deploy.Request{
 		Op: &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, Staged: in.Staged, ExpectedLiveRevision: liveRevision},
 		ID: c.ID, Env: in.Env, Caller: c.Caller, FailOn: in.FailOn, NoCheck: in.NoCheck, Propose: c.Propose,
@@ -85,20 +90,20 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	}
 	// Respond from the proposal, because the local state may lag.
 	out.App, out.Function, out.Created, out.Spec = string(app), name, s.Clock.Now().UTC(), appconfig.SpecOf(cfg)
-	if before, err := view.Resolve(app, state.FunctionName(name), "", 1); err == nil {
-		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
-		out.Changes = configChanges(before.Config, env, cfg, in.Env)
-	}
+	out.Changes = changes
 	return c.Reply(http.StatusCreated, out)
 }
 
-// settingsOf returns a configuration as a JSON object, with the values of its variables.
-func settingsOf(cfg *clusterpb.VersionConfig, env map[string]string) (settings map[string]any) {
-	spec := appconfig.SpecOf(cfg)
-	spec.Env = env
-	text, _ := json.Marshal(spec) // it holds only strings and numbers
-	_ = json.Unmarshal(text, &settings)
-	return settings
+// withSettings adds the names of changed settings to a list, and keeps the latest.
+func withSettings(names []string, changes []wire.Change) []string {
+	const kept = 100
+	names = slices.Clone(names)
+	for _, c := range changes {
+		if !slices.Contains(names, c.Setting) {
+			names = append(names, c.Setting)
+		}
+	}
+	return names[max(len(names)-kept, 0):]
 }
 
 // mergePatch applies a JSON merge patch (RFC 7396).
@@ -118,68 +123,4 @@ func mergePatch(target any, patch map[string]any) map[string]any {
 		}
 	}
 	return out
-}
-
-// configChanges lists the settings in which two versions differ, without the values of variables.
-func configChanges(before *clusterpb.VersionConfig, beforeEnv map[string]string, after *clusterpb.VersionConfig, afterEnv map[string]string) []wire.Change {
-	from, to := settingTexts(settingsOf(before, beforeEnv)), settingTexts(settingsOf(after, afterEnv))
-	for texts, cfg := range map[*map[string]string]*clusterpb.VersionConfig{&from: before, &to: after} {
-		for _, a := range cfg.GetArtifacts() {
-			(*texts)["image"] = a.GetImage().GetReference()
-		}
-	}
-	all := diff(from, to)
-	for i, c := range all {
-		if strings.HasPrefix(c.Setting, "env.") {
-			redact := map[bool]string{true: wire.Redacted}
-			all[i].From, all[i].To = redact[c.From != ""], redact[c.To != ""]
-		}
-	}
-	return all
-}
-
-// diff lists the texts that differ, by name.
-func diff(from, to map[string]string) (all []wire.Change) {
-	names := maps.Clone(from)
-	maps.Copy(names, to)
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if from[name] != to[name] {
-			all = append(all, wire.Change{Setting: name, From: from[name], To: to[name]})
-		}
-	}
-	return all
-}
-
-// shortHash stands in for a long text. It is empty if that is.
-func shortHash(text string) string {
-	if text == "" {
-		return ""
-	}
-	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(text)))
-}
-
-// settingTexts returns the settings under the names of their flags. The entries of a map
-// are separate settings, such as env.TOKEN.
-func settingTexts(settings map[string]any) map[string]string {
-	texts := map[string]string{}
-	add := func(name string, value any) {
-		text, _ := jsonv2.Marshal(value, jsonv2.Deterministic(true)) // it came from JSON
-		texts[name] = string(text)
-	}
-	for field, value := range settings {
-		name := strings.ReplaceAll(field, "_", "-")
-		number, _ := value.(float64)
-		if entries, ok := value.(map[string]any); ok {
-			for key, entry := range entries {
-				add(name+"."+key, entry)
-			}
-		} else if name, ok := strings.CutSuffix(name, "-ms"); ok {
-			texts[name] = setting.Millis(number).String()
-		} else if name, ok := strings.CutSuffix(name, "-bytes"); ok {
-			texts[name] = setting.Bytes(number).String()
-		} else if name != "artifacts" {
-			add(name, value)
-		}
-	}
-	return texts
 }

@@ -11,11 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/durable/durablepb"
-	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -257,13 +255,4 @@ func (s Executions) ifUnused(c *rest.Request, view *state.View, key state.Versio
 	names, _ := s.open(c, view, durable.Query{Function: string(key.Function), Version: uint64(key.Number)}) // it is refused either way
 	return rest.Error(http.StatusConflict, wire.CodeConflict,
 		fmt.Sprintf("%s is needed by %s; wait, or use `covey execution resume --version` or `covey execution stop`", key, cmp.Or(names, "open executions")))
-}
-
-// durableWarnings describes the settings of a trigger that do less than they seem to for a durable function.
-func durableWarnings(view *state.View, t *clusterpb.Trigger) (all []string) {
-	some, _ := view.Durable(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier())
-	if some && strings.Contains(t.GetRoute().GetPath(), "{") && trigger.Format(view, t) != "lambda" {
-		all = append(all, "an execution gets only the request's body; for its path, query and headers, add format: lambda")
-	}
-	return all
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -25,8 +23,6 @@ import (
 const (
 	// maxAppSpec bounds the description of an app, in bytes. Its release must fit in one Raft command.
 	maxAppSpec = 3 << 20
-	// These bound the text that a release keeps about its changes.
-	maxChanges, maxChangeBytes = 200, 300
 	// parallelChecks is how many versions a rollback starts at once.
 	parallelChecks = 4
 )
@@ -39,48 +35,12 @@ type Releases struct {
 	Executions Executions
 }
 
-// AppSpec is what an app should consist of. A release removes the functions and triggers
-// that it leaves out, unless Only is set. It never removes a source.
-type AppSpec struct {
-	// Only limits the release to one function, its triggers and the sources that they use.
-	Only string `json:"only,omitempty"`
-	// Prune removes that function's other triggers.
-	Prune     bool                   `json:"prune,omitempty"`
-	Functions map[string]AppFunction `json:"functions,omitempty"`
-	// Triggers may use sources that are not listed. Those keep their settings, or get the defaults.
-	Triggers map[string]wire.TriggerSpec `json:"triggers,omitempty"`
-	// Sources are keyed by KIND/NAME.
-	Sources map[string]AppSource `json:"sources,omitempty"`
-	// Connections defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.
-	Connections map[string]ConnectionSpec `json:"connections,omitempty"`
-	// Secrets names those that must exist, besides the ones that functions and connections name.
-	Secrets []string `json:"secrets,omitempty"`
-	// Force plans a new version of every function.
-	Force bool `json:"force,omitempty"`
-	// FailOn is a threshold as in [AdvisoryPolicy], for the functions that get no new version.
-	FailOn string `json:"fail_on,omitempty"`
-}
-
-// AppFunction is a function of an [AppSpec].
-type AppFunction struct {
-	wire.FunctionSpec
-	// Version is the staged version that the plan has asked for. It is 0 in the request for that plan.
-	Version uint64 `json:"version,omitempty"`
-}
-
-// AppSource is a source of an [AppSpec].
-type AppSource struct {
-	wire.SourceSpec
-	// Given names the settings to apply with [AppSpec.Only], as in covey.yaml. The others keep their values.
-	Given []string `json:"given,omitempty"`
-}
-
 // ReleaseRequest commits a plan.
 type ReleaseRequest struct {
-	AppSpec
+	wire.AppSpec
 	// Base is that of the [Plan]. The request fails with 409 if the app has changed since.
 	Base string `json:"base"`
-	// Confirmed lists, as KIND/NAME, the steps that may delete data.
+	// Confirmed lists, as KIND/NAME, the steps that may delete data or overwrite something.
 	Confirmed []string `json:"confirmed,omitempty"`
 	// Commit is the Git commit, for display.
 	Commit string `json:"commit,omitempty"`
@@ -90,7 +50,7 @@ type ReleaseRequest struct {
 
 // AppRollback returns an app to an earlier release.
 type AppRollback struct {
-	// To is the release. The default is the one before the current one.
+	// To is the release. The default is the newest earlier one that has not been rolled back.
 	To uint64 `json:"to,omitempty"`
 	// DryRun only returns the plan.
 	DryRun bool `json:"dry_run,omitempty"`
@@ -100,35 +60,7 @@ type AppRollback struct {
 	NoCheck bool `json:"no_check,omitempty"`
 }
 
-// Plan lists what a release changes.
-type Plan struct {
-	App   string     `json:"app"`
-	Steps []PlanStep `json:"steps"`
-	// Base identifies the state to which the steps apply.
-	Base     string   `json:"base"`
-	Warnings []string `json:"warnings,omitempty"`
-	// Versions holds the live version of each function afterwards, if it exists yet.
-	Versions map[string]uint64 `json:"versions,omitempty"`
-	// Restores is the release that a rollback returns to.
-	Restores uint64 `json:"restores,omitempty"`
-	// Release is the app's current release once the plan is committed, and 0 before.
-	Release uint64 `json:"release,omitempty"`
-}
-
-// PlanStep changes one part of an app.
-type PlanStep struct {
-	Action string `json:"action" enum:"new,changed,removed,paused"`
-	// Kind is function, trigger, connection, domain or a kind of source.
-	Kind    string        `json:"kind"`
-	Name    string        `json:"name"`
-	Changes []wire.Change `json:"changes,omitempty"`
-	// Deletes describes the data that the step deletes, which needs a confirmation.
-	Deletes string `json:"deletes,omitempty"`
-	// Text describes the step in one line.
-	Text string `json:"text"`
-}
-
-// Release is what was live in an app after a deploy or a rollback.
+// Release is what was live in an app after a change to its live versions or its triggers.
 type Release struct {
 	App     string    `json:"app"`
 	Number  uint64    `json:"release"`
@@ -137,7 +69,9 @@ type Release struct {
 	By     string `json:"by,omitempty"`
 	Commit string `json:"commit,omitempty"`
 	// Restores is the release that it returned to, if it is a rollback.
-	Restores uint64            `json:"restores,omitempty"`
+	Restores uint64 `json:"restores,omitempty"`
+	// Canaries describes the functions whose calls were split, as in "3 (10% to 4)".
+	Canaries map[string]string `json:"canaries,omitempty"`
 	Changes  []string          `json:"changes"`
 	Versions map[string]uint64 `json:"versions,omitempty"`
 	Triggers []string          `json:"triggers,omitempty"`
@@ -149,30 +83,33 @@ func (s *Releases) Routes() []rest.Route {
 	return []rest.Route{
 		// PlanRelease compares an app with a description, and changes nothing. Its error lists every missing secret, domain and
 		// permission. Create a staged version of each function that has a step, and then call CreateRelease.
-		{Method: "POST", Path: app + "/plan", Action: auth.Deploy, Unaudited: true, Handle: s.plan, In: AppSpec{}, Out: Plan{}},
+		{Method: "POST", Path: app + "/plan", Action: auth.Deploy, Unaudited: true, Handle: s.plan, In: wire.AppSpec{}, Out: wire.Plan{}},
 		// CreateRelease makes all changes of a plan at once, and waits until the app's sources capture events. It
 		// creates no release if nothing changes, so repeating it is safe.
-		{Method: "POST", Path: app + "/releases", Action: auth.Deploy, Handle: s.create, In: ReleaseRequest{}, Out: Plan{}},
+		{Method: "POST", Path: app + "/releases", Action: auth.Deploy, Handle: s.create, In: ReleaseRequest{}, Out: wire.Plan{}},
 		// Releases lists an app's last ten releases, newest first.
 		{Method: "GET", Path: app + "/releases", Action: auth.Read, Handle: s.list, Out: wire.List[Release]{}, Params: "consistent"},
 		// Release describes a release.
 		{Method: "GET", Path: app + "/releases/{release}", Action: auth.Read, Handle: s.get, Out: Release{}, Params: "consistent"},
 		// RollbackApp returns an app to the versions and triggers of an earlier release. It keeps the sources, and pauses
 		// newer triggers. Repeating it is safe if the request names the release.
-		{Method: "POST", Path: app + "/rollback", Action: auth.Deploy, Handle: s.rollback, In: AppRollback{}, Out: Plan{}},
+		{Method: "POST", Path: app + "/rollback", Action: auth.Deploy, Handle: s.rollback, In: AppRollback{}, Out: wire.Plan{}},
 	}
 }
 
 func releaseView(r *clusterpb.Release) Release {
 	out := Release{
 		App: r.GetApp(), Number: state.ReleaseNumber(r), Created: time.UnixMilli(r.GetCreatedUnixMs()).UTC(),
-		By: r.GetActor().GetDescription(), Commit: r.GetCommit(), Restores: r.GetRestores(), Changes: r.GetChanges(), Versions: map[string]uint64{},
+		By: r.GetActor().GetDescription(), Commit: r.GetCommit(), Restores: r.GetRestores(), Changes: r.GetChanges(),
+		Versions: map[string]uint64{}, Canaries: map[string]string{},
 	}
 	if out.By == "" {
 		out.By = r.GetActor().GetId()
 	}
 	for _, v := range r.GetVersions() {
-		out.Versions[v.GetFunction()] = v.GetVersion()
+		if out.Versions[v.GetFunction()] = v.GetVersion(); v.GetOther() != 0 {
+			out.Canaries[v.GetFunction()] = state.Traffic(v)
+		}
 	}
 	for _, t := range r.GetTriggers() {
 		out.Triggers = append(out.Triggers, t.GetName())
@@ -197,17 +134,19 @@ func (s *Releases) get(c *rest.Request) error {
 }
 
 func (s *Releases) plan(c *rest.Request) error {
-	var in AppSpec
+	var in wire.AppSpec
 	if err := c.DecodeUpTo(&in, maxAppSpec); err != nil {
 		return err
 	}
-	p, err := s.newPlanner(c, in.Only)
+	now, err := s.situation(c)
 	if err != nil {
 		return err
-	} else if err := p.deploy(&in); err != nil {
+	}
+	p, err := s.planRelease(c, now, &in)
+	if err != nil {
 		return err
 	}
-	return c.Reply(http.StatusOK, p.out)
+	return c.Reply(http.StatusOK, p.Plan)
 }
 
 func (s *Releases) create(c *rest.Request) error {
@@ -215,29 +154,29 @@ func (s *Releases) create(c *rest.Request) error {
 	if err := c.DecodeUpTo(&in, maxAppSpec); err != nil {
 		return err
 	}
-	p, err := s.newPlanner(c, in.Only)
+	now, err := s.situation(c)
 	if err != nil {
 		return err
 	}
-	err = p.deploy(&in.AppSpec)
+	p, err := s.planRelease(c, now, &in.AppSpec)
 	switch {
-	case in.Base != p.out.Base && (err != nil || len(p.out.Steps) > 0):
-		return state.Raced(p.app)
+	case in.Base != now.Base(in.Only) && (err != nil || len(p.Steps) > 0):
+		return state.Raced(now.App)
 	case err != nil:
 		return err
-	case len(p.staged) > 0:
-		return rest.Error(http.StatusConflict, wire.CodeConflict, "function "+p.staged[0].GetName()+" needs a staged version; deploy again")
+	case len(p.Staged) > 0:
+		return rest.Error(http.StatusConflict, wire.CodeConflict, "function "+p.Staged[0].GetName()+" needs a staged version; deploy again")
 	}
-	for _, step := range p.out.Steps {
-		if step.Deletes != "" && !slices.Contains(in.Confirmed, step.Kind+"/"+step.Name) {
-			return rest.Error(http.StatusConflict, wire.CodeConflict, "nothing was changed, because this would now delete "+step.Deletes+"; deploy again, and confirm it")
+	for _, step := range p.Steps {
+		if step.Risk() != "" && !slices.Contains(in.Confirmed, step.Kind+"/"+step.Name) {
+			return rest.Error(http.StatusConflict, wire.CodeConflict, "nothing was changed, because this would now "+step.Risk()+"; deploy again, and confirm it")
 		}
 	}
-	p.op.Release.Commit = fmt.Sprintf("%.80s", in.Commit)
+	p.Commit.Release.Commit = fmt.Sprintf("%.80s", in.Commit)
 	if !in.NoCheck {
-		s.warm(p)
+		s.warm(c, p)
 	}
-	return s.commit(p)
+	return s.commit(c, p)
 }
 
 func (s *Releases) rollback(c *rest.Request) error {
@@ -245,117 +184,109 @@ func (s *Releases) rollback(c *rest.Request) error {
 	if err := c.Decode(&in); err != nil {
 		return err
 	}
-	p, err := s.newPlanner(c, "")
+	now, err := s.situation(c)
 	if err != nil {
 		return err
-	} else if err := p.rollback(in.To); err != nil {
+	}
+	p, err := deploy.PlanRollback(now, in.To)
+	if err != nil {
+		return err
+	} else if err := s.askServers(c, p); err != nil {
 		return err
 	} else if in.DryRun {
-		return c.Reply(http.StatusOK, p.out)
-	} else if in.Base != "" && in.Base != p.out.Base && len(p.out.Steps) > 0 {
-		return state.Raced(p.app)
+		return c.Reply(http.StatusOK, p.Plan)
+	} else if in.Base != "" && in.Base != p.Base && len(p.Steps) > 0 {
+		return state.Raced(now.App)
 	}
 	checks, ctx := errgroup.WithContext(c.R.Context())
 	checks.SetLimit(parallelChecks)
-	for _, v := range p.op.GetVersions() {
-		if version := p.version(v.GetFunction(), v.GetVersion()); version != nil {
-			checks.Go(func() error { return s.Deployer.Recheck(ctx, p.view, version, !in.NoCheck) })
+	for _, v := range p.Commit.GetVersions() {
+		if version := p.Version(v.GetFunction(), v.GetVersion()); version != nil {
+			checks.Go(func() error { return s.Deployer.Recheck(ctx, p.Before, version, !in.NoCheck) })
 		}
 	}
 	if err := checks.Wait(); err != nil {
 		return err
 	}
 	if !in.NoCheck {
-		s.warm(p)
+		s.warm(c, p)
 	}
-	return s.commit(p)
+	return s.commit(c, p)
 }
 
 // warm starts the instances that the traffic of a plan's versions needs.
-func (s *Releases) warm(p *planner) {
+func (s *Releases) warm(c *rest.Request, p *deploy.Plan) {
 	var warming sync.WaitGroup
-	for _, v := range p.op.GetVersions() {
-		if version := p.version(v.GetFunction(), v.GetVersion()); version != nil {
-			warming.Go(func() { s.Deployer.Instances.Warm(p.c.R.Context(), p.view, deploy.ToLive(p.view, version)) })
+	for _, v := range p.Commit.GetVersions() {
+		if version := p.Version(v.GetFunction(), v.GetVersion()); version != nil {
+			warming.Go(func() { s.Deployer.Instances.Warm(c.R.Context(), p.Before, deploy.ToLive(p.Before, version)) })
 		}
 	}
 	warming.Wait()
 }
 
 // commit proposes a plan's release, if it changes anything, and waits for all that follows from it.
-func (s *Releases) commit(p *planner) error {
-	c, engines := p.c, s.Triggers.Connector
-	p.out.Release = state.ReleaseNumber(p.view.CurrentRelease(p.app))
-	for i, step := range p.out.Steps {
-		if i == maxChanges {
-			p.op.Release.Changes = append(p.op.Release.Changes, "and "+strconv.Itoa(len(p.out.Steps)-i)+" more")
-			break
-		}
-		p.op.Release.Changes = append(p.op.Release.Changes, fmt.Sprintf("%.*s", maxChangeBytes, step.Text))
-	}
+func (s *Releases) commit(c *rest.Request, p *deploy.Plan) error {
+	engines := s.Triggers.Connector
+	p.Release = state.ReleaseNumber(p.Before.CurrentRelease(rest.AppOf(c.R)))
 	var index uint64
 	propose := func() error {
-		if len(p.out.Steps) == 0 && !p.record {
+		if !p.Required {
 			return nil
 		}
-		result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_CommitRelease{CommitRelease: p.op}})
+		result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_CommitRelease{CommitRelease: p.Commit}})
 		if err == nil {
-			p.out.Release, index = result.GetRevision(), result.GetIndex()
-			s.follow(p, index)
+			p.Release, index = result.GetRevision(), result.GetIndex()
+			s.follow(c, p, index)
 		}
 		return err
 	}
 	// The leader releases what servers keep, but it cannot once the connection has gone too.
-	unlinks := slices.ContainsFunc(p.op.GetDeletes(), func(del *clusterpb.Delete) bool { return del.GetResource().GetConnection() != nil })
-	for _, del := range p.op.GetDeletes() {
-		if t, inner := del.GetResource().GetTrigger(), propose; t != nil && unlinks {
+	unlinks := slices.ContainsFunc(p.Commit.GetDeletes(), func(del *clusterpb.Delete) bool { return del.GetResource().GetConnection() != nil })
+	for _, del := range p.Commit.GetDeletes() {
+		old := p.Before.Trigger(rest.AppOf(c.R), del.GetResource().GetTrigger().GetName())
+		ends := old != nil && p.After.BacklogTrigger(rest.AppOf(c.R), state.BacklogOf(old)) == nil
+		if inner := propose; ends && unlinks {
 			propose = func() error {
-				return deleteAndRelease(c, engines, p.view, events.Name(events.KindTrigger, t.GetApp(), t.GetName()), inner)
+				return deleteAndRelease(c, engines, p.Before, events.Name(events.KindTrigger, p.App, state.BacklogOf(old)), inner)
 			}
 		}
 	}
 	if err := propose(); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(p.op.GetVersions(), func(v *clusterpb.LiveVersion) bool { return v.GetVersion() == 0 }) {
-		s.Executions.reconcile(c, p.view, "")
+	if slices.ContainsFunc(p.Commit.GetVersions(), func(v *clusterpb.LiveVersion) bool { return v.GetVersion() == 0 }) {
+		s.Executions.reconcile(c, p.Before, "")
 	}
-	for _, key := range p.captures {
-		revision := p.view.Source(key).GetRevision()
-		if p.after.Source(key).GetRevision() != revision {
+	for _, key := range p.Captures {
+		revision := p.Before.Source(key).GetRevision()
+		if p.After.Source(key).GetRevision() != revision {
 			revision = index
 		}
 		if err := warnIfPaused(c, engines.AwaitSource(c.R.Context(), key, revision)); err != nil {
 			return rest.Error(http.StatusConflict, wire.CodeConflict,
-				fmt.Sprintf("release %d is live, but %s/%s does not capture changes yet: %v; deploy again to wait for it", p.out.Release, key.Kind, key.Name, err))
+				fmt.Sprintf("release %d is live, but %s/%s does not capture changes yet: %v; deploy again to wait for it", p.Release, key.Kind, key.Name, err))
 		}
 	}
-	return c.Reply(http.StatusOK, p.out)
+	return c.Reply(http.StatusOK, p.Plan)
 }
 
-// follow applies a committed release to the event system. It subscribes before it drops anything.
+// follow applies a committed release to the event system.
 // After a failure the leader catches up, from the time of the commit.
-func (s *Releases) follow(p *planner, index uint64) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.c.R.Context()), time.Minute)
+func (s *Releases) follow(c *rest.Request, p *deploy.Plan, index uint64) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.R.Context()), time.Minute)
 	defer cancel()
-	var txns []*eventspb.Txn
-	for _, put := range p.op.GetPuts() {
+	for _, put := range p.Commit.GetPuts() {
 		if t := put.GetResource().GetTrigger(); t != nil {
-			txns = append(txns, trigger.ChangeTxn(p.view.Trigger(p.app, t.GetName()), t))
 			for _, warning := range s.Triggers.begin(ctx, t, index) {
-				p.out.Warnings = append(p.out.Warnings, "trigger "+t.GetName()+": "+warning)
+				p.Warnings = append(p.Warnings, "trigger "+t.GetName()+": "+warning)
 			}
 		}
 	}
-	for _, del := range p.op.GetDeletes() {
-		if t := del.GetResource().GetTrigger(); t != nil {
-			txns = append(txns, trigger.DeleteTxn(p.view.Trigger(p.app, t.GetName())))
-		}
-	}
-	for _, txn := range txns {
-		if txn != nil && s.Triggers.Events != nil {
+	for _, txn := range trigger.Follow(p.Before, p.After, rest.AppOf(c.R)) {
+		if s.Triggers.Events != nil {
 			if _, err := s.Triggers.Events.Commit(ctx, txn); err != nil {
-				p.out.Warnings = append(p.out.Warnings, "the subscriptions will follow once the event system answers: "+err.Error())
+				p.Warnings = append(p.Warnings, "the subscriptions will follow once the event system answers: "+err.Error())
 				break
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 )
 
 // withTriggers reports whether a deletion should also delete dependent triggers.
@@ -116,15 +117,10 @@ func (s *Triggers) storeSource(c *rest.Request, source *clusterpb.Source, expect
 			reflect.DeepEqual(sourceView(view, old).SourceSpec, sourceView(view, source).SourceSpec) {
 			return expected, nil
 		}
-		keepAWSSettings(old, source)
+		deploy.KeepAWSSettings(old, source)
 	}
 	result, err := c.Propose(state.PutAt(source, expected))
 	return result.GetRevision(), err
-}
-
-// keepAWSSettings copies from old what only AWS's APIs set.
-func keepAWSSettings(old, s *clusterpb.Source) {
-	s.Tags, s.SqsAttributes, s.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml()
 }
 
 // deleteSource serves DELETE on a source, which also deletes its data. If it has

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 )
 
 // Broker commits the subscriptions that follow from triggers, and knows when schedules ran.
@@ -91,9 +92,7 @@ func triggerView(t *clusterpb.Trigger, now time.Time) wire.Trigger {
 		App: t.GetApp(), Name: t.GetName(), Revision: t.GetRevision(),
 		Created: time.UnixMilli(t.GetCreatedUnixMs()).UTC(), Updated: time.UnixMilli(t.GetUpdatedUnixMs()).UTC(),
 	}
-	out.Function = trigger.Target(t)
-	out.Next = trigger.NextRun(t, now)
-	trigger.Values(t).CopyTo(&out.TriggerSpec)
+	out.TriggerSpec, out.Next = deploy.SpecOfTrigger(t), trigger.NextRun(t, now)
 	return out
 }
 
@@ -158,31 +157,19 @@ func (s *Triggers) putTrigger(c *rest.Request) error {
 	if err != nil {
 		return rest.BadRequest(err.Error())
 	}
-	view := s.Control.View()
-	if err := checkSchedule(view.Trigger(rest.AppOf(c.R), t.GetName()), t, s.Clock.Now()); err != nil {
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	}
+	old := view.Trigger(rest.AppOf(c.R), t.GetName())
+	deploy.Inherit(view, old, t, nil)
+	t.ByHand = true
+	if err := deploy.CheckSchedule(old, t, s.Clock.Now()); err != nil {
 		return err
 	} else if err := s.checkFeed(c, view, t, nil); err != nil {
 		return err
 	}
-	keepPause(view.Trigger(rest.AppOf(c.R), t.GetName()), t)
-	return s.saveTrigger(c, t, expected)
-}
-
-// keepPause gives t the pause of the trigger that it replaces, which may be nil. A pause that t has
-// from an earlier release does not return.
-func keepPause(old, t *clusterpb.Trigger) {
-	configured := t.GetDisabled() && !t.GetPaused()
-	t.Paused = old.GetPaused()
-	t.Disabled = configured || t.Paused
-}
-
-// checkSchedule refuses a new schedule that would never run. A one-time schedule that has run may
-// stay in covey.yaml and be deployed again.
-func checkSchedule(old, t *clusterpb.Trigger, now time.Time) error {
-	if when := t.GetSchedule().GetExpression(); when != "" && when != old.GetSchedule().GetExpression() && !t.GetDisabled() && trigger.NextRun(t, now).IsZero() {
-		return rest.BadRequest("schedule: " + when + " would never run; it is now " + now.UTC().Format(time.RFC3339))
-	}
-	return nil
+	return s.saveTrigger(c, unstamped(t), expected)
 }
 
 // unstamped returns a copy of t without the fields that the state machine sets.
@@ -211,7 +198,7 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 	if old := view.Trigger(state.AppName(out.App), out.Name); old != nil {
 		out.Created = triggerView(old, s.Clock.Now()).Created
 	}
-	out.Warnings = slices.Concat(trigger.Warnings(view, t), durableWarnings(view, t), s.begin(c.R.Context(), t, out.Revision))
+	out.Warnings = slices.Concat(trigger.Warnings(view, t), deploy.DurableWarnings(view, t), s.begin(c.R.Context(), t, out.Revision))
 	updateSubscriptions(c, s.Events, s.Logger, trigger.ChangeTxn(view.Trigger(state.AppName(out.App), out.Name), t))
 	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
 	return c.Reply(http.StatusOK, out)
@@ -280,7 +267,11 @@ func (s *Triggers) deleteTrigger(c *rest.Request) error {
 		return err
 	}
 	app, name := string(rest.AppOf(c.R)), c.R.PathValue("trigger")
-	old := s.Control.View().Trigger(rest.AppOf(c.R), name)
+	view, err := s.Control.Consistent(c.R.Context()) // in an older one, the name may have another trigger's backlog
+	if err != nil {
+		return err
+	}
+	old := view.Trigger(rest.AppOf(c.R), name)
 	cmd := state.Delete(&clusterpb.Trigger{App: app, Name: name})
 	cmd.GetDelete().ExpectedRevision = expected
 	if _, err := c.Propose(cmd); err != nil {

@@ -25,32 +25,6 @@ type Connection struct {
 	Updated time.Time        `json:"updated"`
 }
 
-// ConnectionSpec says how to reach a server. Kafka, NATS and PostgreSQL take the secrets and
-// certificates. HTTP and SMTP take the other settings, whose texts are templates with
-// placeholders such as {{data.total}}.
-type ConnectionSpec struct {
-	// URL is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS], or an http, https, smtp, smtps or
-	// smtp+insecure URL. Those are stored sealed, and responses contain only their scheme and host.
-	URL string `json:"url"`
-	// PasswordSecret names the secret that holds the password, or a NATS token or credentials file.
-	PasswordSecret string `json:"password_secret,omitempty"`
-	// CA replaces the CAs of the machine. It is PEM, like Certificate and the value of KeySecret.
-	CA          string `json:"ca,omitempty"`
-	Certificate string `json:"certificate,omitempty"`
-	KeySecret   string `json:"key_secret,omitempty"`
-
-	// Header is stored sealed, and no response contains it.
-	Header map[string]string `json:"header,omitempty"`
-	// Method is POST if empty.
-	Method      string `json:"method,omitempty" enum:"POST,PUT,PATCH"`
-	ContentType string `json:"content_type,omitempty"`
-	// Body is the payload of the event if empty.
-	Body        string   `json:"body,omitempty"`
-	MailFrom    string   `json:"mail_from,omitempty"`
-	MailTo      []string `json:"mail_to,omitempty"`
-	MailSubject string   `json:"mail_subject,omitempty"`
-}
-
 // ConnectionUser is a trigger or a source that uses a connection.
 type ConnectionUser struct {
 	// Name is KIND/APP/NAME.
@@ -121,76 +95,12 @@ type CertificateRequest struct {
 	Key string `json:"key"`
 }
 
-// AppSpec is what an app should consist of. A release removes the functions and triggers
-// that it leaves out, unless Only is set. It never removes a source.
-type AppSpec struct {
-	// Only limits the release to one function, its triggers and the sources that they use.
-	Only string `json:"only,omitempty"`
-	// Prune removes that function's other triggers.
-	Prune     bool                   `json:"prune,omitempty"`
-	Functions map[string]AppFunction `json:"functions,omitempty"`
-	// Triggers may use sources that are not listed. Those keep their settings, or get the defaults.
-	Triggers map[string]TriggerSpec `json:"triggers,omitempty"`
-	// Sources are keyed by KIND/NAME.
-	Sources map[string]AppSource `json:"sources,omitempty"`
-	// Connections defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.
-	Connections map[string]ConnectionSpec `json:"connections,omitempty"`
-	// Secrets names those that must exist, besides the ones that functions and connections name.
-	Secrets []string `json:"secrets,omitempty"`
-	// Force plans a new version of every function.
-	Force bool `json:"force,omitempty"`
-	// FailOn is a threshold as in [AdvisoryPolicy], for the functions that get no new version.
-	FailOn string `json:"fail_on,omitempty"`
-}
-
-// AppFunction is a function of an [AppSpec].
-type AppFunction struct {
-	FunctionSpec
-	// Version is the staged version that the plan has asked for. It is 0 in the request for that plan.
-	Version uint64 `json:"version,omitempty"`
-}
-
-// AppSource is a source of an [AppSpec].
-type AppSource struct {
-	SourceSpec
-	// Given names the settings to apply with [AppSpec.Only], as in covey.yaml. The others keep their values.
-	Given []string `json:"given,omitempty"`
-}
-
-// Plan lists what a release changes.
-type Plan struct {
-	App   string     `json:"app"`
-	Steps []PlanStep `json:"steps"`
-	// Base identifies the state to which the steps apply.
-	Base     string   `json:"base"`
-	Warnings []string `json:"warnings,omitempty"`
-	// Versions holds the live version of each function afterwards, if it exists yet.
-	Versions map[string]uint64 `json:"versions,omitempty"`
-	// Restores is the release that a rollback returns to.
-	Restores uint64 `json:"restores,omitempty"`
-	// Release is the app's current release once the plan is committed, and 0 before.
-	Release uint64 `json:"release,omitempty"`
-}
-
-// PlanStep changes one part of an app.
-type PlanStep struct {
-	Action string `json:"action" enum:"new,changed,removed,paused"`
-	// Kind is function, trigger, connection, domain or a kind of source.
-	Kind    string   `json:"kind"`
-	Name    string   `json:"name"`
-	Changes []Change `json:"changes,omitempty"`
-	// Deletes describes the data that the step deletes, which needs a confirmation.
-	Deletes string `json:"deletes,omitempty"`
-	// Text describes the step in one line.
-	Text string `json:"text"`
-}
-
 // ReleaseRequest commits a plan.
 type ReleaseRequest struct {
 	AppSpec
 	// Base is that of the [Plan]. The request fails with 409 if the app has changed since.
 	Base string `json:"base"`
-	// Confirmed lists, as KIND/NAME, the steps that may delete data.
+	// Confirmed lists, as KIND/NAME, the steps that may delete data or overwrite something.
 	Confirmed []string `json:"confirmed,omitempty"`
 	// Commit is the Git commit, for display.
 	Commit string `json:"commit,omitempty"`
@@ -198,7 +108,7 @@ type ReleaseRequest struct {
 	NoCheck bool `json:"no_check,omitempty"`
 }
 
-// Release is what was live in an app after a deploy or a rollback.
+// Release is what was live in an app after a change to its live versions or its triggers.
 type Release struct {
 	App     string    `json:"app"`
 	Number  uint64    `json:"release"`
@@ -207,7 +117,9 @@ type Release struct {
 	By     string `json:"by,omitempty"`
 	Commit string `json:"commit,omitempty"`
 	// Restores is the release that it returned to, if it is a rollback.
-	Restores uint64            `json:"restores,omitempty"`
+	Restores uint64 `json:"restores,omitempty"`
+	// Canaries describes the functions whose calls were split, as in "3 (10% to 4)".
+	Canaries map[string]string `json:"canaries,omitempty"`
 	Changes  []string          `json:"changes"`
 	Versions map[string]uint64 `json:"versions,omitempty"`
 	Triggers []string          `json:"triggers,omitempty"`
@@ -215,7 +127,7 @@ type Release struct {
 
 // AppRollback returns an app to an earlier release.
 type AppRollback struct {
-	// To is the release. The default is the one before the current one.
+	// To is the release. The default is the newest earlier one that has not been rolled back.
 	To uint64 `json:"to,omitempty"`
 	// DryRun only returns the plan.
 	DryRun bool `json:"dry_run,omitempty"`

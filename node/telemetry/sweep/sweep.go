@@ -155,7 +155,7 @@ func owners(view *state.View) func(label, value string) (created int64, owned bo
 			case events.KindQueue:
 				return view.Source(state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: name}).GetCreatedUnixMs(), true
 			case events.KindTrigger:
-				return view.Trigger(state.AppName(app), name).GetCreatedUnixMs(), true
+				return view.BacklogTrigger(state.AppName(app), name).GetCreatedUnixMs(), true
 			default:
 			}
 		}

@@ -33,6 +33,8 @@ type App struct {
 	Shared      Manifest
 	Connections map[string]wire.ConnectionSpec
 	Secrets     []string
+	// Migration names the job that must succeed before each release, or is empty.
+	Migration string
 
 	domains []string
 }
@@ -77,6 +79,30 @@ func ParseApp(path string, text []byte, environment string) (*App, error) {
 		return nil, join(p.problems)
 	}
 	return a, nil
+}
+
+// Nearest returns the closest directory at or above dir whose file describes a whole app or names one,
+// and that name. Both are empty if there is none. It ignores the file's other mistakes.
+func Nearest(dir string) (found, app string, err error) {
+	for dir, err = filepath.Abs(dir); err == nil; dir = filepath.Dir(dir) {
+		if info, err := os.Stat(dir); err == nil && info.Mode()&fs.ModeSticky != 0 {
+			break // as in /tmp, any user may have put a file there
+		}
+		if text, err := archive.ReadText(os.DirFS(dir), FileName); err == nil {
+			top, err := (&parser{files: map[*yaml.Node]string{}}).document(filepath.Join(dir, FileName), []byte(text))
+			if err != nil {
+				return "", "", err
+			} else if name := valueOf(top, "app"); name != nil {
+				return dir, name.Value, nil
+			} else if valueOf(top, "functions") != nil {
+				return dir, "", nil
+			}
+		}
+		if dir == filepath.Dir(dir) {
+			break
+		}
+	}
+	return "", "", nil
 }
 
 // inEnvironment returns a file's top with the overrides of an environment, and the names of all.
@@ -152,6 +178,10 @@ func (p *parser) app(a *App, top *yaml.Node, dir, environment string) {
 				a.Functions = append(a.Functions, f)
 			}
 		})
+	}
+	isJob := func(f Function) bool { return f.Name == a.Migration && f.Job }
+	if a.Migration != "" && !slices.ContainsFunc(a.Functions, isJob) {
+		p.bad(keys["migration"], "migration: %s must be one of the functions, with job: true", a.Migration)
 	}
 	a.Shared.Sources = sources
 	if n := keys["connections"]; n != nil {

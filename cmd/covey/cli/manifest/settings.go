@@ -72,6 +72,8 @@ func (a *App) settings() setting.List {
 	domains.Value, domains.Help = &a.domains, "host names for the routes that have none, of their own or from their function"
 	return setting.List{name, domains, {
 		Name: "secrets", Value: &a.Secrets, Validate: state.CheckSecretName, Help: "secrets that must exist, besides those that functions and connections name",
+	}, {
+		Name: "migration", Value: &a.Migration, Help: "job that must succeed before each release, and before the other new versions start",
 	}}
 }
 

@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"cmp"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/events/trigger"
+)
+
+// This file chooses the app for a name without an APP/ prefix: that of --app, or else of the nearest
+// covey.yaml, or else of the environment or the config file.
+
+// chooseAppHere chooses the app for a command that reads no file itself.
+func (s *session) chooseAppHere(cmd *cobra.Command, args []string) error {
+	top := cmd
+	for top.HasParent() && top.Parent().HasParent() {
+		top = top.Parent()
+	}
+	aboutApps := top.GroupID != "" && top.GroupID != "cluster" && !slices.Contains([]string{"app", "console", "new", "sdk"}, top.Name())
+	if readsFile := cmd.Flags().Lookup("environment") != nil; readsFile || !aboutApps {
+		return nil
+	}
+	if err := s.chooseNearestApp(cmd, "."); !namesApp(args) { // a broken file must not stop a command that needs none
+		return err
+	}
+	return nil
+}
+
+// namesApp reports whether the first argument is APP/NAME, and not KIND/NAME.
+func namesApp(args []string) bool {
+	if len(args) == 0 {
+		return false
+	}
+	prefix, _, found := strings.Cut(args[0], "/")
+	return found && !trigger.Lookup(prefix).HasSource() && !slices.Contains([]string{"trigger", "async", "send", "run"}, prefix)
+}
+
+// chooseNearestApp applies the first file that it finds above the directories. --app works anywhere.
+func (s *session) chooseNearestApp(cmd *cobra.Command, dirs ...string) error {
+	if cmd.Flags().Changed("app") {
+		return nil
+	}
+	for _, dir := range dirs {
+		if found, app, err := manifest.Nearest(dir); err != nil {
+			return usagef("%v; fix it, or name the app with --app", err)
+		} else if app != "" {
+			return s.chooseApp(cmd, &manifest.App{Name: app})
+		} else if found != "" && !flagGiven(cmd, "app") {
+			return usagef("%s names no app; pass --app", filepath.Join(found, manifest.FileName))
+		}
+	}
+	return nil
+}
+
+// chooseAppOf chooses the app for the deploy of a path, which has the given file.
+func (s *session) chooseAppOf(cmd *cobra.Command, path string, file *manifest.App) error {
+	if dir := appThatLists(path); dir != "" && !file.Whole && !cmd.Flags().Changed("app") {
+		return usagef("%s lists %s as a function of its app; run `covey deploy %s`, or pass --app for a separate copy", filepath.Join(dir, manifest.FileName), path, dir)
+	}
+	if file.Whole || file.Name != "" || flagGiven(cmd, "environment") {
+		return s.chooseApp(cmd, file)
+	} else if err := s.chooseApp(cmd, file); err != nil {
+		return err
+	}
+	return s.chooseNearestApp(cmd, path, ".")
+}
+
+// appThatLists returns the directory of the app that has a function in the folder, or "".
+func appThatLists(folder string) string {
+	absolute, err := filepath.Abs(folder)
+	dir, _, _ := manifest.Nearest(filepath.Dir(absolute))
+	if err != nil || folder == "" || dir == "" {
+		return ""
+	}
+	app, err := manifest.LoadApp(dir, "")
+	if err != nil || !slices.ContainsFunc(app.Functions, func(f manifest.Function) bool { return f.Dir == absolute }) {
+		return ""
+	}
+	return dir
+}
+
+// chooseAppIn chooses the app that the nearest file has in an environment, which may be empty.
+func (s *session) chooseAppIn(cmd *cobra.Command, environment string) error {
+	if environment == "" {
+		return s.chooseNearestApp(cmd, ".")
+	}
+	dir, _, _ := manifest.Nearest(".") // load reports its mistakes
+	file, _, err := new(functionFlags).load(cmp.Or(dir, "."), environment)
+	if err != nil {
+		return err
+	}
+	return s.chooseApp(cmd, file)
+}
+
+// chooseApp makes the app of a file the session's. It refuses to choose between different apps,
+// because one of them may be production.
+func (s *session) chooseApp(cmd *cobra.Command, file *manifest.App) error {
+	names := map[string]string{manifest.FileName: file.Name}
+	names[variable("app")], _ = s.env.LookupEnv(variable("app"))
+	if cmd.Flags().Changed("app") {
+		names["--app"] = s.appName
+	} else if names[variable("app")] == "" && flagGiven(cmd, "app") {
+		names[s.config] = s.appName
+	}
+	maps.DeleteFunc(names, func(_, app string) bool { return app == "" })
+	if apps := slices.Compact(slices.Sorted(maps.Values(names))); len(apps) > 1 {
+		var parts []string
+		for _, by := range slices.Sorted(maps.Keys(names)) {
+			parts = append(parts, by+" names app "+names[by])
+		}
+		return usagef("%s; keep one of them, or set app under environments in %s and pass --environment", strings.Join(parts, ", but "), manifest.FileName)
+	}
+	if len(names) == 0 && flagGiven(cmd, "environment") {
+		return usagef("this environment names no app; pass --app, or set app in it")
+	}
+	// The environment and the config file do not count, because they apply to every project.
+	if file.Whole && file.Name == "" && !cmd.Flags().Changed("app") {
+		return usagef("%s describes a whole app, but names none; add a line such as `app: shop`, or pass --app", manifest.FileName)
+	}
+	s.appName, s.appInFile = cmp.Or(file.Name, s.appName), file.Name != ""
+	return nil
+}

@@ -1,0 +1,113 @@
+package wire
+
+// AppSpec is what an app should consist of. A release removes the functions and triggers
+// that it leaves out, unless Only is set. It never removes a source.
+type AppSpec struct {
+	// Only limits the release to one function, its triggers and the sources that they use.
+	Only string `json:"only,omitempty"`
+	// Prune removes that function's other triggers.
+	Prune     bool                   `json:"prune,omitempty"`
+	Functions map[string]AppFunction `json:"functions,omitempty"`
+	// Triggers may use sources that are not listed. Those keep their settings, or get the defaults.
+	Triggers map[string]TriggerSpec `json:"triggers,omitempty"`
+	// Sources are keyed by KIND/NAME.
+	Sources map[string]AppSource `json:"sources,omitempty"`
+	// Connections defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.
+	Connections map[string]ConnectionSpec `json:"connections,omitempty"`
+	// Secrets names those that must exist, besides the ones that functions and connections name.
+	Secrets []string `json:"secrets,omitempty"`
+	// Force plans a new version of every function.
+	Force bool `json:"force,omitempty"`
+	// FailOn is a threshold as in [AdvisoryPolicy], for the functions that get no new version.
+	FailOn string `json:"fail_on,omitempty"`
+	// Migration names a job. If the plan has a step for it, the client runs it before it stages the other functions.
+	Migration string `json:"migration,omitempty"`
+	// Project and Environment say where the description comes from. A release from other ones than the
+	// last needs a confirmation. An empty project is unknown, and matches any.
+	Project     string `json:"project,omitempty"`
+	Environment string `json:"environment,omitempty"`
+}
+
+// AppFunction is a function of an [AppSpec].
+type AppFunction struct {
+	FunctionSpec
+	// Version is the staged version that the plan has asked for. It is 0 in the request for that plan.
+	Version uint64 `json:"version,omitempty"`
+}
+
+// AppSource is a source of an [AppSpec].
+type AppSource struct {
+	SourceSpec
+	// Given names the settings to apply with [AppSpec.Only], as in covey.yaml. The others keep their values.
+	Given []string `json:"given,omitempty"`
+}
+
+// Plan lists what a release changes.
+type Plan struct {
+	App   string     `json:"app"`
+	Steps []PlanStep `json:"steps"`
+	// Base identifies the state to which the steps apply.
+	Base     string   `json:"base"`
+	Warnings []string `json:"warnings,omitempty"`
+	// Versions holds the live version of each function afterwards, if it exists yet.
+	Versions map[string]uint64 `json:"versions,omitempty"`
+	// Restores is the release that a rollback returns to.
+	Restores uint64 `json:"restores,omitempty"`
+	// Release is the app's current release once the plan is committed, and 0 before.
+	Release uint64 `json:"release,omitempty"`
+}
+
+// PlanStep changes one part of an app.
+type PlanStep struct {
+	Action string `json:"action" enum:"new,changed,removed,paused,run"`
+	// Kind is function, trigger, connection, domain, app, migration or a kind of source.
+	Kind    string   `json:"kind"`
+	Name    string   `json:"name"`
+	Changes []Change `json:"changes,omitempty"`
+	// Deletes describes the data that the step deletes, which needs a confirmation.
+	Deletes string `json:"deletes,omitempty"`
+	// Overwrites describes the canary, the change made by hand or the other project's deploy that the
+	// step replaces, which needs a confirmation too.
+	Overwrites string `json:"overwrites,omitempty"`
+	// Text describes the step in one line.
+	Text string `json:"text"`
+}
+
+// Risk says why the step needs a confirmation, as in "delete the backlog of trigger/mail". It is "" if it needs none.
+func (s PlanStep) Risk() string {
+	switch {
+	case s.Deletes != "" && s.Overwrites != "":
+		return "delete " + s.Deletes + ", and overwrite " + s.Overwrites
+	case s.Deletes != "":
+		return "delete " + s.Deletes
+	case s.Overwrites != "":
+		return "overwrite " + s.Overwrites
+	}
+	return ""
+}
+
+// ConnectionSpec says how to reach a server. Kafka, NATS and PostgreSQL take the secrets and
+// certificates. HTTP and SMTP take the other settings, whose texts are templates with
+// placeholders such as {{data.total}}.
+type ConnectionSpec struct {
+	// URL is ENGINE[+tls]://[USER@]HOST[:PORT][,HOST…][/DATABASE][?OPTIONS], or an http, https, smtp, smtps or
+	// smtp+insecure URL. Those are stored sealed, and responses contain only their scheme and host.
+	URL string `json:"url"`
+	// PasswordSecret names the secret that holds the password, or a NATS token or credentials file.
+	PasswordSecret string `json:"password_secret,omitempty"`
+	// CA replaces the CAs of the machine. It is PEM, like Certificate and the value of KeySecret.
+	CA          string `json:"ca,omitempty"`
+	Certificate string `json:"certificate,omitempty"`
+	KeySecret   string `json:"key_secret,omitempty"`
+
+	// Header is stored sealed, and no response contains it.
+	Header map[string]string `json:"header,omitempty"`
+	// Method is POST if empty.
+	Method      string `json:"method,omitempty" enum:"POST,PUT,PATCH"`
+	ContentType string `json:"content_type,omitempty"`
+	// Body is the payload of the event if empty.
+	Body        string   `json:"body,omitempty"`
+	MailFrom    string   `json:"mail_from,omitempty"`
+	MailTo      []string `json:"mail_to,omitempty"`
+	MailSubject string   `json:"mail_subject,omitempty"`
+}

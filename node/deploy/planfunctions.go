@@ -1,0 +1,136 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/appconfig"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// function plans a function. Unless in names a version, it asks for one if the live ones differ, or with force.
+func (p *planner) function(name string, in wire.AppFunction, force bool) {
+	if in.Version != 0 {
+		p.useVersion(&clusterpb.LiveVersion{Function: name, Version: in.Version})
+		return
+	}
+	cfg, err := appconfig.ConfigOf(&in.FunctionSpec)
+	if err := cmp.Or(state.CheckEnv(in.Env), err); err != nil {
+		p.bad("function %s: %v", name, err)
+		return
+	}
+	cfg = p.Before.WithNetworkRules(p.app, state.WithDefaults(cfg))
+	live := p.live(name)
+	step := wire.PlanStep{Action: actionOf(live != nil), Kind: "function", Name: name}
+	for _, number := range []uint64{live.GetOther(), live.GetVersion()} {
+		v := p.Version(name, number)
+		if v == nil {
+			continue
+		}
+		if step.Changes = p.versionChanges(v, cfg, in.Env); len(step.Changes) == 0 && !p.facts.HasCode(cfg) {
+			step.Changes = []wire.Change{{Setting: "code", From: "missing", To: codeOf(cfg)}}
+		}
+		if len(step.Changes) == 0 && len(v.Config.GetByHand()) > 0 {
+			step.Changes = adopted()
+		}
+		if len(step.Changes) == 0 && !force {
+			p.useVersion(&clusterpb.LiveVersion{Function: name, Version: number})
+			return
+		}
+	}
+	for _, ref := range state.SecretRefs(cfg) {
+		p.needSecrets(ref.Name)
+	}
+	p.Staged = append(p.Staged, &clusterpb.Deploy{App: string(p.app), Name: name, Config: cfg, Staged: true})
+	step.Overwrites = p.handiwork(live, step.Changes)
+	p.step(step, "")
+}
+
+// adopted is the change by which a file takes over what was set by hand. Its later edits then need no confirmation.
+func adopted() []wire.Change { return []wire.Change{{Setting: "set by", From: "hand", To: "deploy"}} }
+
+// useVersion plans that versions which exist get a function's calls.
+func (p *planner) useVersion(to *clusterpb.LiveVersion) {
+	name := to.GetFunction()
+	v, live := p.Version(name, to.GetVersion()), p.live(name)
+	if v == nil {
+		p.fail(rest.NotFound(fmt.Sprintf("version %d of %s/%s has been deleted; deploy the files of that release instead", to.GetVersion(), p.app, name)))
+		return
+	}
+	if p.Versions[name] = to.GetVersion(); state.SameTraffic(live, to) {
+		return
+	}
+	step := wire.PlanStep{Action: actionOf(live != nil), Kind: "function", Name: name}
+	if live != nil {
+		changes := p.versionChanges(p.Version(name, live.GetVersion()), v.Config, p.facts.Env(v))
+		step.Changes = append([]wire.Change{{Setting: "version", From: state.Traffic(live), To: state.Traffic(to)}}, changes...)
+		step.Overwrites = p.handiwork(live, changes)
+	}
+	for _, ref := range state.SecretRefs(v.Config) {
+		p.needSecrets(ref.Name)
+	}
+	p.Commit.Versions = append(p.Commit.Versions, to)
+	p.step(step, "version "+state.Traffic(to))
+}
+
+// handiwork describes the canary, the older version that was made live again, or
+// the settings from `covey function update`, that a deploy's changes undo.
+func (p *planner) handiwork(live *clusterpb.LiveVersion, changes []wire.Change) string {
+	if live == nil || p.rollsBack() {
+		return ""
+	} else if live.GetOther() != 0 {
+		return fmt.Sprintf("the canary of function %s, version %s", live.GetFunction(), state.Traffic(live))
+	}
+	history := p.Before.Function(p.app, state.FunctionName(live.GetFunction())).Alias(state.Live).History
+	if slices.ContainsFunc(history, func(n uint64) bool { return n > live.GetVersion() }) { // a rollback leaves none
+		return fmt.Sprintf("the choice of version %d for function %s", live.GetVersion(), live.GetFunction())
+	}
+	var settings []string
+	for _, c := range changes {
+		if slices.Contains(p.Version(live.GetFunction(), live.GetVersion()).Config.GetByHand(), c.Setting) {
+			settings = append(settings, c.Setting)
+		}
+	}
+	if len(settings) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("what was set by hand in function %s (%s)", live.GetFunction(), strings.Join(settings, ", "))
+}
+
+func (p *planner) live(function string) *clusterpb.LiveVersion {
+	return state.LiveOf(p.Before.Function(p.app, state.FunctionName(function)))
+}
+
+// Version returns a version of the plan's app, or nil.
+func (p *Plan) Version(function string, number uint64) *state.Version {
+	return p.Before.Version(state.VersionKey{App: state.AppName(p.App), Function: state.FunctionName(function), Number: state.VersionNumber(number)})
+}
+
+func (p *planner) versionChanges(before *state.Version, cfg *clusterpb.VersionConfig, env map[string]string) []wire.Change {
+	all := ConfigChanges(before.Config, p.facts.Env(before), cfg, env)
+	if from, to := codeOf(before.Config), codeOf(cfg); from != to {
+		all = append([]wire.Change{{Setting: "code", From: from, To: to}}, all...)
+	}
+	return all
+}
+
+func (p *planner) removeFunction(f *state.Function, deletes string) {
+	p.Commit.Versions = append(p.Commit.Versions, &clusterpb.LiveVersion{Function: string(f.Name)})
+	p.step(wire.PlanStep{Action: "removed", Kind: "function", Name: string(f.Name), Deletes: deletes}, "")
+}
+
+// unfinished describes the calls and executions that are lost with a function, or returns "" if there are none.
+func (p *planner) unfinished(f *state.Function) string {
+	open, callers, err := p.facts.Executions(f.Key())
+	if p.fail(err); callers != "" {
+		callers = fmt.Sprintf("function %s, which the open executions of %s may call", f.Name, callers)
+	}
+	parts := []string{open, callers, p.backlog("async/"+string(f.Name), events.Name(events.KindAsync, p.App, string(f.Name)), nil)}
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", and ")
+}

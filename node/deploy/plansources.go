@@ -1,0 +1,110 @@
+package deploy
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/notify"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+func (p *planner) connections(spec *wire.AppSpec) {
+	for _, name := range slices.Sorted(maps.Keys(spec.Connections)) {
+		in, old := spec.Connections[name], p.Before.Connection(p.app, name)
+		if in.URL == "" {
+			if old == nil {
+				p.bad("app %s has no connection %s; run `covey connection create %[1]s/%[2]s URL`", p.app, name)
+			}
+			continue
+		}
+		c := state.Named[*clusterpb.Connection](p.app, name)
+		c.PasswordSecret, c.Ca, c.Certificate, c.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
+		if _, err := notify.Parse(c, setting.StructOf(&in)); err != nil {
+			p.bad("connection %s: %v", name, err)
+		} else if state.IsReceiver(c) {
+			p.bad("connection %s: an HTTP or SMTP URL is a secret; run `covey connection create %s/%[1]s URL`, and write %[1]s: {}", name, p.app)
+		}
+		p.needSecrets(in.PasswordSecret, in.KeySecret)
+		p.Commit.Release.Connections = append(p.Commit.Release.Connections, c)
+		p.connection(c)
+	}
+}
+
+// connection plans that a connection to an engine is as given.
+func (p *planner) connection(c *clusterpb.Connection) {
+	old := p.Before.Connection(p.app, c.GetName())
+	step := wire.PlanStep{Action: actionOf(old != nil), Kind: "connection", Name: c.GetName()}
+	if old != nil {
+		if step.Changes = connectionChanges(old, c); len(step.Changes) == 0 {
+			return
+		} else if users := p.Before.ConnectionUsers(old); len(users) > 0 && old.GetUrl() != c.GetUrl() {
+			step.Deletes = "the positions of " + strings.Join(users, ", ") + ", unless the new URL leads to the same data"
+		}
+	}
+	p.put(proto.CloneOf(c), old.GetRevision())
+	p.step(step, c.GetUrl())
+}
+
+// sources plans the sources that spec lists or that its triggers use, and returns their names.
+func (p *planner) sources(spec *wire.AppSpec, triggers []*clusterpb.Trigger) map[string]bool {
+	used := map[string]bool{}
+	for name := range spec.Sources {
+		used[name] = true
+	}
+	for _, t := range triggers {
+		for _, name := range trigger.SourcesOf(t) {
+			used[name] = true
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(used)) {
+		kind, short, _ := strings.Cut(name, "/")
+		key := state.SourceKey{Kind: state.SourceKind(kind), App: p.app, Name: short}
+		old := p.Before.Source(key)
+		in, listed := spec.Sources[name]
+		if old != nil && (spec.Only != "" || !listed) { // others may share it
+			kept := trigger.SourceValues(old)
+			given := trigger.Lookup(kind).SourceSettings()
+			_ = given.Read(setting.StructOf(&in.SourceSpec)) // ParseSource validates the result
+			for i, s := range given {
+				if slices.Contains(in.Given, s.Name) {
+					kept[i] = s
+				}
+			}
+			in.SourceSpec = wire.SourceSpec{}
+			kept.CopyTo(&in.SourceSpec)
+		}
+		s, err := trigger.ParseSource(key, setting.StructOf(&in.SourceSpec))
+		if err != nil {
+			p.bad("source %s: %v", name, err)
+			continue
+		} else if key.Kind == state.PostgresSource {
+			p.Captures = append(p.Captures, key)
+		}
+		step := wire.PlanStep{Action: actionOf(old != nil), Kind: kind, Name: short}
+		if old != nil {
+			if step.Changes = settingChanges(trigger.SourceValues(old), trigger.SourceValues(s)); len(step.Changes) == 0 {
+				continue
+			} else if kept := s.GetRetentionMs(); kept != 0 && (kept < old.GetRetentionMs() || old.GetRetentionMs() == 0) {
+				step.Deletes = fmt.Sprintf("the events of %s that are older than %v", name, setting.Millis(kept))
+			}
+			KeepAWSSettings(old, s)
+			s.CreatedUnixMs = old.GetCreatedUnixMs() // its slot or consumer is named after that
+		}
+		p.put(s, old.GetRevision())
+		p.step(step, "")
+	}
+	return used
+}
+
+// KeepAWSSettings copies from old what only AWS's APIs set.
+func KeepAWSSettings(old, s *clusterpb.Source) {
+	s.Tags, s.SqsAttributes, s.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml()
+}

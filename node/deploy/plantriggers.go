@@ -1,0 +1,235 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+func (p *planner) parseTriggers(spec *wire.AppSpec) (triggers []*clusterpb.Trigger) {
+	for _, name := range slices.Sorted(maps.Keys(spec.Triggers)) {
+		in := spec.Triggers[name]
+		if t, err := trigger.Parse(p.App, name, in.Function, setting.StructOf(&in)); err != nil {
+			p.bad("trigger %s: %v", name, err)
+		} else {
+			triggers = append(triggers, t)
+		}
+	}
+	return triggers
+}
+
+// deployTriggers plans the triggers of spec, and removes the others that it covers.
+func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger) {
+	var covered []*clusterpb.Trigger
+	for _, t := range p.Before.Triggers(p.app) {
+		_, listed := spec.Triggers[t.GetName()]
+		switch foreign := spec.Only != "" && t.GetFunction() != spec.Only; {
+		case foreign && listed:
+			p.bad("trigger %s/%s already belongs to function %s; choose another name", p.app, t.GetName(), trigger.Target(t))
+		case !foreign:
+			covered = append(covered, t)
+		}
+	}
+	for _, t := range wanted {
+		p.fail(CheckSchedule(p.Before.Trigger(p.app, t.GetName()), t, p.now))
+	}
+	for _, t := range p.triggers(covered, wanted) {
+		if spec.Only != "" && !spec.Prune {
+			p.warn("trigger %s is not in covey.yaml; use --prune to delete it", t.GetName())
+			continue
+		}
+		overwrites := p.madeByHand(t)
+		if t.GetPaused() { // a new trigger may do its work
+			overwrites = "the pause of trigger " + t.GetName()
+		}
+		p.remove(state.Named[*clusterpb.Trigger](p.app, t.GetName()))
+		p.step(wire.PlanStep{Action: "removed", Kind: "trigger", Name: t.GetName(), Deletes: p.unprocessed(t), Overwrites: overwrites}, "")
+	}
+}
+
+// triggers plans the wanted definitions in place of the present triggers. It returns those whose work nothing
+// continues. A deploy ends such a trigger right here if another takes its name.
+func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clusterpb.Trigger) {
+	predecessors, unmatched := match(present, wanted)
+	names := map[string]bool{}
+	for _, t := range wanted {
+		names[t.GetName()] = true
+	}
+	for _, t := range wanted {
+		old, namesake := predecessors[t], p.Before.Trigger(p.app, t.GetName())
+		if old != nil && !names[old.GetName()] {
+			p.remove(state.Named[*clusterpb.Trigger](p.app, old.GetName()))
+		}
+		step := wire.PlanStep{Action: actionOf(old != nil), Kind: "trigger", Name: t.GetName(), Overwrites: p.madeByHand(old)}
+		if displaced := slices.Contains(unmatched, namesake); displaced && p.rollsBack() {
+			others = append(others, namesake)
+		} else if displaced {
+			step.Deletes, step.Overwrites = p.unprocessed(namesake), cmp.Or(p.madeByHand(namesake), step.Overwrites)
+		}
+		if p.leavesServer(old, t) {
+			step.Deletes = p.unprocessed(old)
+		}
+		Inherit(p.Before, old, t, names)
+		if old == nil || state.InputOf(old) != state.InputOf(t) {
+			p.resume(t, &step)
+		}
+		p.trigger(old, t, step)
+	}
+	return append(others, slices.DeleteFunc(unmatched, func(t *clusterpb.Trigger) bool { return names[t.GetName()] })...)
+}
+
+// trigger plans that t takes the place of old, which may be nil.
+func (p *planner) trigger(old, t *clusterpb.Trigger, step wire.PlanStep) {
+	if t.GetPaused() {
+		p.warn("trigger %s stays paused until `covey trigger enable %s/%[1]s`", t.GetName(), p.app)
+	}
+	if old != nil {
+		texts := func(t *clusterpb.Trigger) map[string]string {
+			return map[string]string{"name": t.GetName(), "to": trigger.Target(t)}
+		}
+		step.Changes = append(settingChanges(trigger.Values(old), trigger.Values(t)), diff(texts(old), texts(t))...)
+		if len(step.Changes) == 0 && reflect.DeepEqual(SpecOfTrigger(old), SpecOfTrigger(t)) {
+			if p.madeByHand(old) == "" {
+				return
+			}
+			step.Changes, step.Overwrites = adopted(), ""
+		}
+	}
+	p.domains(t)
+	p.put(t, p.Before.Trigger(p.app, t.GetName()).GetRevision())
+	from := trigger.Values(t)[0]
+	p.step(step, strings.TrimSuffix(fmt.Sprint(from.Name, " ", from.Get(), " -> ", trigger.Target(t)), " -> "))
+}
+
+// SpecOfTrigger converts a trigger's settings to their API form, defaults included.
+func SpecOfTrigger(t *clusterpb.Trigger) wire.TriggerSpec {
+	spec := wire.TriggerSpec{Function: trigger.Target(t)}
+	trigger.Values(t).CopyTo(&spec)
+	return spec
+}
+
+// madeByHand describes a trigger that a deploy must not change without asking, or returns "".
+func (p *planner) madeByHand(t *clusterpb.Trigger) string {
+	if !t.GetByHand() || p.rollsBack() {
+		return ""
+	}
+	return "what was set by hand in trigger " + t.GetName()
+}
+
+// domains plans the domains that a route needs.
+func (p *planner) domains(t *clusterpb.Trigger) {
+	assigned, err := p.facts.NewDomains(t)
+	p.fail(err)
+	for _, name := range assigned {
+		if !slices.ContainsFunc(p.Commit.GetPuts(), func(put *clusterpb.Put) bool { return put.GetResource().GetDomain().GetName() == name }) {
+			p.put(&clusterpb.Domain{Name: name, App: string(p.app)}, 0)
+			p.step(wire.PlanStep{Action: "new", Kind: "domain", Name: name}, "")
+		}
+	}
+	for _, name := range t.GetRoute().GetDomains() {
+		if err == nil && p.Before.Domain(name).GetApp() != string(p.app) && !slices.Contains(assigned, name) {
+			p.fail(rest.NotFound(fmt.Sprintf("app %s has no domain %s; ask an admin to run `covey domain create %[2]s --app %[1]s`", p.app, name)))
+		}
+	}
+}
+
+// verifyTriggers checks the triggers that op writes, or whose functions it changes, against the resulting state.
+func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
+	for _, t := range p.After.Triggers(p.app) {
+		written := t != p.Before.Trigger(p.app, t.GetName())
+		moves := func(v *clusterpb.LiveVersion) bool { return v.GetFunction() == t.GetFunction() }
+		if !written && !slices.ContainsFunc(op.GetVersions(), moves) {
+			continue
+		}
+		warnings := DurableWarnings(p.After, t)
+		if err := trigger.CheckDurable(p.After, t); err != nil {
+			p.bad("trigger %s: %v", t.GetName(), err)
+		}
+		if written {
+			if err := trigger.CheckAgainst(p.After, t); err != nil && !t.GetDisabled() {
+				p.fail(rest.Error(http.StatusConflict, wire.CodeConflict, "trigger "+t.GetName()+": "+err.Error()))
+			}
+			warnings = append(warnings, trigger.Warnings(p.After, t)...)
+		}
+		for _, warning := range warnings {
+			p.warn("trigger %s: %s", t.GetName(), warning)
+		}
+	}
+}
+
+// CheckSchedule refuses a new schedule that would never run. A one-time schedule that has run may
+// stay in covey.yaml and be deployed again.
+func CheckSchedule(old, t *clusterpb.Trigger, now time.Time) error {
+	if when := t.GetSchedule().GetExpression(); when != "" && when != old.GetSchedule().GetExpression() && !t.GetDisabled() && trigger.NextRun(t, now).IsZero() {
+		return rest.BadRequest("schedule: " + when + " would never run; it is now " + now.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+// DurableWarnings describes the settings of a trigger that do less than they seem to for a durable function.
+func DurableWarnings(view *state.View, t *clusterpb.Trigger) (all []string) {
+	some, _ := view.Durable(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier())
+	if some && strings.Contains(t.GetRoute().GetPath(), "{") && trigger.Format(view, t) != "lambda" {
+		all = append(all, "an execution gets only the request's body; for its path, query and headers, add format: lambda")
+	}
+	return all
+}
+
+// unprocessed describes what is lost with a trigger. One with a subscription can get an event at any
+// moment, so an empty backlog proves nothing.
+func (p *planner) unprocessed(t *clusterpb.Trigger) string {
+	backlog := p.backlog("trigger/"+t.GetName(), events.Name(events.KindTrigger, p.App, state.BacklogOf(t)), t.GetSource())
+	if backlog == "" && hasPosition(t) {
+		return "any events that trigger/" + t.GetName() + " has not processed yet"
+	}
+	return backlog
+}
+
+// leavesServer reports whether t gives up the position that old has on the server of a connection.
+func (p *planner) leavesServer(old, t *clusterpb.Trigger) bool {
+	_, from := state.RemoteOf(old)
+	ref := old.GetSource()
+	source := p.Before.Source(state.SourceKey{Kind: state.SourceKind(ref.GetKind()), App: p.app, Name: ref.GetName()})
+	onServer := from != nil || source.GetKind() == string(state.StreamSource) && source.GetConnection() != ""
+	return onServer && state.InputOf(old) != state.InputOf(t)
+}
+
+// backlog describes the events that wait in a queue, or in the source that feeds it. It returns "" if there are none.
+func (p *planner) backlog(label, queue string, from *clusterpb.SourceRef) string {
+	found, err := p.facts.Inspect(queue)
+	p.fail(err)
+	var waiting, dead uint64
+	for _, q := range found.GetQueues() {
+		if q.GetQueue() == queue {
+			waiting, dead = q.GetReady()+q.GetDelayed()+q.GetLeased(), q.GetDead()
+		}
+	}
+	if from != nil {
+		found, err := p.facts.Inspect(events.Name(events.Kind(from.GetKind()), string(p.app), from.GetName()))
+		p.fail(err)
+		for _, stream := range found.GetStreams() {
+			for _, cursor := range stream.GetCursors() {
+				if cursor.GetQueue() == queue { // these are about to be copied to the queue
+					waiting += stream.GetLast() - min(cursor.GetPosition(), stream.GetLast())
+				}
+			}
+		}
+	}
+	if waiting+dead == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the backlog of %s (%d waiting, %d dead)", label, waiting, dead)
+}
