@@ -255,6 +255,9 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		}
 		setup.Env = append(setup.Env, web.Variable())
 	}
+	if spec.Extension > 0 { // the runtimes then let the node hold steps; see events/durable
+		setup.Env = append(setup.Env, frame.Attribute{Name: "COVEY_DURABLE", Value: "1"})
+	}
 	if h.SDK != "" {
 		setup.Env = append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: h.SDK})
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
@@ -23,9 +22,6 @@ const (
 	// maxWaitSeconds is 366 days.
 	maxWaitSeconds, maxCallbackSeconds = 31_622_400, 99_999_999
 )
-
-// yieldAfter is the age at which an invocation should end. It leaves time to find a gap between steps.
-const yieldAfter = state.DurableExtension / 4
 
 // The actions of an update.
 const (
@@ -163,32 +159,11 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 	}
 	inv.Checkpoints++
 	inv.ClientToken, inv.SeenBefore, inv.Seen = q.ClientToken, inv.Seen, c.head.Entries
-	yields := inv.Yield || c.head.Status == Pausing || c.now-inv.StartMs >= yieldAfter.Milliseconds()
-	if yields && c.betweenSteps(q.Updates) {
-		inv.Revoked, c.head.Runnable = true, true
+	inv.Yield = inv.Yield || c.head.Status == Pausing || c.now-inv.StartMs >= yieldAfter.Milliseconds()
+	if inv.Yield {
+		inv.Revoked, c.head.Runnable = c.betweenSteps(q.Updates), true
 	}
 	return inv.SeenBefore, nil
-}
-
-// betweenSteps reports whether the function runs no step until it has the response to a batch. The SDKs
-// wait for the checkpoint that ends a step, but not for the one that starts it.
-func (s snapshot) betweenSteps(batch []Update) bool {
-	if len(batch) == 0 {
-		return false
-	}
-	last := &batch[len(batch)-1]
-	if last.Type != TypeStep || last.Action == actionStart {
-		return false
-	}
-	parent, open := s.operations[s.find(last.ID)].ParentId, s.unfinished()
-	for _, op := range slices.Backward(s.operations[1:]) {
-		if op.Id == parent {
-			parent = op.ParentId
-		} else if open[op.Id] && op.Status == Started && !external(op) {
-			return false // another branch is at work
-		}
-	}
-	return true
 }
 
 // update applies one update.

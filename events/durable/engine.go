@@ -152,7 +152,11 @@ func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news P
 	case q.IgnoresRevocation:
 		return news, "", ErrToken
 	}
-	news, err = e.encoder(ctx).page(c.snapshot, cursor{seen: seen}, maxEvents, pageBytes)
+	n := e.encoder(ctx)
+	news, err = n.page(c.snapshot, cursor{seen: seen}, maxEvents, pageBytes)
+	if next != "" && c.head.Invocation.Yield && c.head.Runnable { // the next invocation runs the held steps
+		news.Operations = append(news.Operations, n.operation(c.hold()))
+	}
 	e.metrics.checkpoints.Observe(time.Since(begun).Seconds())
 	return news, next, err
 }

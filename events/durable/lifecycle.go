@@ -195,13 +195,6 @@ func (c *change) recordResumption(reason string) {
 	c.record(&durablepb.Entry{Event: ExecutionResumed, Pause: &durablepb.Pause{RequestMs: c.now, Reason: reason}})
 }
 
-// yield asks an invocation to end once no step is running.
-func (c *change) yield(requestID string) {
-	if inv := c.head.Invocation; inv != nil && inv.RequestId == requestID {
-		inv.Yield = true
-	}
-}
-
 // Answer is what a callback receives: a heartbeat, or else a failure, or else a success.
 type Answer struct {
 	Heartbeat bool

@@ -164,7 +164,7 @@ func (c *change) refuse(why *Failure) {
 
 // forTrial returns the operations as a version on trial sees them. The unfinished ones and the last of
 // each open context seem to wait, so that the replay ends there. The JavaScript SDK reports code that
-// does not fit, but lets it run on, and would repeat a step that the new code has in a later place.
+// does not fit, but lets it run on, so the hold stops the steps that it has in other places.
 func (s snapshot) forTrial() []*durablepb.Operation {
 	last, open := map[string]int{}, s.unfinished()
 	for i, op := range s.operations {
@@ -180,5 +180,5 @@ func (s snapshot) forTrial() []*durablepb.Operation {
 			}
 		}
 	}
-	return shown
+	return append(shown, s.hold())
 }

@@ -62,7 +62,7 @@ func TestRepairRepeatsOnlyTheFailuresThatTheCodeDidNotHandle(t *testing.T) {
 		f.deploy("order")
 		repaired := f.repair(in.ref, "")
 		trial := f.next(0)
-		f.equal(statuses(trial.InitialExecutionState), "card:FAILED invoice:SUCCEEDED pack:PENDING box:SUCCEEDED label:PENDING")
+		f.equal(statuses(trial.InitialExecutionState), "card:FAILED invoice:SUCCEEDED pack:PENDING box:SUCCEEDED label:PENDING covey-hold:SUCCEEDED")
 		trial.reply(pending)
 		f.ok(repaired())
 		again := f.next(0)
@@ -246,5 +246,20 @@ func TestAbandonedBranchDoesNotHoldUpAPause(t *testing.T) {
 		f.ok(err)
 		in.checkpoint("next STEP SUCCEED")
 		f.equal(in.CheckpointToken, "")
+	})
+}
+
+func TestPauseHoldsTheStepsOfAMapAndKeepsItsToken(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint(`map CONTEXT START "SubType":"Map"`, `x STEP START "ParentId":"map"`)
+		_, err := f.Pause(f.Context(), in.ref, "", false)
+		f.ok(err)
+		f.equal(statuses(in.checkpoint("x STEP SUCCEED")), "x:SUCCEEDED covey-hold:SUCCEEDED")
+		in.checkpoint(`y STEP START "ParentId":"map"`, "y STEP SUCCEED") // a flat branch was already at work
+		_, err = f.Resume(f.Context(), in.ref, "")
+		f.ok(err)
+		in.reply(pending)
+		f.equal(statuses(f.next(0).InitialExecutionState), "map:STARTED x:SUCCEEDED y:SUCCEEDED")
 	})
 }

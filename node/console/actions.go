@@ -106,8 +106,7 @@ func actions() map[string]action {
 	}
 }
 
-const repairEffect = "If the code begins with an execution's finished steps, they do not run again. " +
-	"Other code is refused, but in JavaScript it may first repeat the steps of a child context."
+const repairEffect = "If the code begins with an execution's finished steps, they do not run again. Other code is refused."
 
 func repair(ctx context.Context, c *client.Client, p url.Values, execution string) error {
 	_, err := c.ResumeExecution(ctx, p.Get("app"), p.Get("name"), execution, wire.ExecutionChange{Version: "live"})

@@ -34,8 +34,76 @@ func TestIntegrationFailedOrdersFinishAfterAFix(t *testing.T) {
 		})
 	}
 	c.restartDuringSteps(t)
-	for _, n := range witness.Notes() {
-		if runs := len(witness.Runs(n.Execution, n.Step)); runs > 1 || n.Step == "check" {
+	c.expectSingleRuns(t)
+}
+
+func TestIntegrationRuntimesHoldSteps(t *testing.T) {
+	t.Parallel()
+	flags := map[string]string{"python": sdkFlags(t, "python"), "nodejs": sdkFlags(t, "nodejs")}
+	witness := &durabletest.Witness{}
+	server := httptest.NewServer(witness)
+	t.Cleanup(server.Close)
+	c := sdkCluster{newCluster(t, 1), witness}
+	o, l := operator{t, c.nodes[0].dir}, c.lambda(t)
+	o.do("app limits default --private-network %s", server.Listener.Addr())
+	for _, language := range durableLanguages {
+		dir := folder(t, "covey.yaml", "handler: order.handler")
+		shell(t, `cp testdata/durable/$1/order.* "$2"`, language, dir)
+		for _, runtime := range []string{"lambda", language} {
+			function := language + "-" + runtime
+			deploy := func(release string) {
+				o.do("deploy %s %s %s --runtime %s --no-check --max 1 --network %s --env %s=%s --env RELEASE=%s",
+					function, dir, flags[language], runtime, server.Listener.Addr(), durabletest.WitnessVariable, server.URL, release)
+			}
+			deploy("bug")
+			arn := l.start(function, "nested", map[string]any{"name": function, "nested": true})
+			l.awaitStatus(arn, "FAILED", "")
+			deploy("misfit")
+			o.expect(false, "version 2 cannot replay", "execution resume %s nested", function)
+			deploy("fixed")
+			o.do("execution resume %s nested", function)
+			l.awaitStatus(arn, "SUCCEEDED", "1")
+			c.pauseMap(t, function, "NESTED")
+			c.pauseMap(t, function, "FLAT")
+		}
+	}
+	c.expectSingleRuns(t)
+}
+
+// pauseMap pauses a map while two of its steps run, and lets them end one after the other.
+func (c sdkCluster) pauseMap(t *testing.T, function, nesting string) {
+	o, l, name := operator{t, c.nodes[0].dir}, c.lambda(t), function+"-"+nesting
+	releaseA, releaseB := c.witness.Hold(name, "a"), c.witness.Hold(name, "b")
+	defer releaseA()
+	defer releaseB()
+	arn := l.start(function, name, map[string]any{"name": name, "items": []string{"a", "b", "c", "d"}, "nesting": nesting})
+	c.awaitRun(t, name, "a")
+	c.awaitRun(t, name, "b")
+	o.do("execution pause %s %s", function, name)
+	releaseA()
+	testenv.Within(t, executionTime, "the charge and the first item have ended", func() error {
+		var history struct{ Events []struct{ EventType string } }
+		err := l.Do(t.Context(), "GET", durabletest.Path(arn)+"/history", nil, &history)
+		if err == nil && strings.Count(fmt.Sprint(history), "StepSucceeded") < 2 {
+			err = fmt.Errorf("%v", history)
+		}
+		return err
+	})
+	releaseB()
+	l.awaitStatus(arn, "PAUSED", "")
+	if len(c.witness.Runs(name, "c")) > 0 {
+		t.Errorf("%s began a step after its pause", name)
+	}
+	o.do("execution resume %s %s", function, name)
+	l.awaitStatus(arn, "SUCCEEDED", "1")
+	c.awaitRun(t, name, "c")
+	c.awaitRun(t, name, "d")
+}
+
+// expectSingleRuns fails if a step ran twice, or if one of the refused release ran at all.
+func (c sdkCluster) expectSingleRuns(t *testing.T) {
+	for _, n := range c.witness.Notes() {
+		if runs := len(c.witness.Runs(n.Execution, n.Step)); runs > 1 || n.Step == "check" {
 			t.Errorf("the step %s of %s ran %d times", n.Step, n.Execution, runs)
 		}
 	}

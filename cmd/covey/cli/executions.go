@@ -26,8 +26,7 @@ A failed execution repeats the steps that made it fail, on the version that its 
 An open one keeps its version unless you give --version. If that version's code does not fit the
 steps so far, the command fails, and the execution keeps its version and status.
 
-Add new steps only after those that have run. In JavaScript, a step that you insert before a child
-context, map or parallel can make the steps inside it run again, although the command fails.`
+Add new steps only after those that have run.`
 
 // command is `covey execution`.
 func (g executionCommands) command() *cobra.Command {

@@ -11,6 +11,8 @@ import (
 	"sync"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/node"
+	pythonsdk "github.com/covey-dev/covey/plugins/sdk/python"
 )
 
 // Main is the entry point of the runtime process. It does not return.
@@ -69,7 +71,8 @@ func writeClients() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("write clients: %w", err)
 	}
-	for name, text := range map[string]string{pythonClient: pythonSource, nodeClient: nodeSource} {
+	sources := map[string]string{pythonClient: pythonSource, nodeClient: nodeSource, "covey_hold.py": pythonsdk.Hold(), "covey-hold.cjs": node.Hold()}
+	for name, text := range sources {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return "", fmt.Errorf("write clients: %w", err)
 		}

@@ -12,3 +12,9 @@ var files embed.FS
 
 // Files returns a file system containing the "covey" npm package.
 func Files() fs.FS { return files }
+
+//go:embed covey/hold.cjs
+var hold string
+
+// Hold returns the module that holds the steps of durable functions. It needs no other part of the SDK.
+func Hold() string { return hold }

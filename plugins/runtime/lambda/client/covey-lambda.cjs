@@ -527,6 +527,7 @@ async function main() {
   const handler = process.env._HANDLER;
   const address = process.env.AWS_LAMBDA_RUNTIME_API;
   const count = Number(process.env.AWS_LAMBDA_MAX_CONCURRENCY || 1);
+  if (process.env.COVEY_DURABLE) require('./covey-hold.cjs');
   const official = count === 1 && findOfficial(root);
   if (official && (await runOfficial(official, handler))) return;
   patchConsole();

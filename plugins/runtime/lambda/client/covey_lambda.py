@@ -427,7 +427,7 @@ def compile_module(path, target):
 # --- The process.
 
 
-def run_official(handler):
+def run_official(handler, hold):
     """Runs AWS's client. Returns only if the client is missing or fails to load."""
     try:
         if importlib.machinery.PathFinder.find_spec("awslambdaric") is None:
@@ -437,6 +437,8 @@ def run_official(handler):
     except ImportError as error:
         sys.stderr.write("cannot load awslambdaric, using Covey's client instead: %s\n" % error)
         return
+    if hold:
+        hold.install()
     official.main(["awslambdaric", handler])
     sys.exit(0)
 
@@ -455,6 +457,7 @@ def main():
         prepare(sys.argv[2], sys.argv[3])
         return
     root = os.environ["LAMBDA_TASK_ROOT"]
+    hold = importlib.import_module("covey_hold") if "COVEY_DURABLE" in os.environ else None
     sys.path[0] = root  # Replaces this file's directory.
     cache = os.environ.pop("_COVEY_LAMBDA_PYTHON_CACHE", "")
     if cache and os.path.isdir(cache):
@@ -464,10 +467,12 @@ def main():
     address = os.environ["AWS_LAMBDA_RUNTIME_API"]
     count = int(os.environ.get("AWS_LAMBDA_MAX_CONCURRENCY", "1"))
     if count == 1:  # For concurrency, AWS's client uses multiple processes and an AWS-only component.
-        run_official(handler)
+        run_official(handler, hold)
     set_up_logging()
     try:
         function = load(handler)
+        if hold:
+            hold.install()
     except Exception as error:
         Connection(address).report("/init/error", describe(error))  # The node logs it.
         sys.exit(1)

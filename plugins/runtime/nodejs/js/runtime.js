@@ -100,6 +100,9 @@ class Runtime {
 				provideToRequire(process.env.NODE_PATH);
 			}
 			provideToImport(setup.code, setup.cache);
+			if (process.env.COVEY_DURABLE) {
+				require('./covey/hold.cjs');
+			}
 			if (setup.concurrency > 1) {
 				tagStreams();
 			}

@@ -12,7 +12,14 @@ exports.handler = withDurableExecution(async (order, context) => {
 	if (release === 'misfit') {
 		await context.step('check', () => tell('check'));
 	}
-	await context.step('charge', () => tell('charge'));
+	const charge = (c) => c.step('charge', () => tell('charge'));
+	await (order.nested ? context.runInChildContext('pay', charge) : charge(context));
+	if (order.nested && release === 'bug') {
+		throw new Error('a bug outside steps');
+	}
+	if (order.items) {
+		await context.map(order.items, (c, item) => c.step(() => tell(item)), { maxConcurrency: 2, nesting: order.nesting });
+	}
 	for (let i = 0; i < order.steps; i++) {
 		await context.step(() => tell(`step ${i}`).then(() => new Promise((resolve) => setTimeout(resolve, 100))));
 	}

@@ -6,7 +6,7 @@ import time
 import urllib.request
 
 from aws_durable_execution_sdk_python import durable_execution
-from aws_durable_execution_sdk_python.config import StepConfig
+from aws_durable_execution_sdk_python.config import MapConfig, NestingType, StepConfig
 from aws_durable_execution_sdk_python.retries import RetryDecision
 
 RELEASE = os.environ["RELEASE"]
@@ -18,9 +18,20 @@ def handler(order, context):
         note = {"execution": order["name"], "step": step, "detail": detail}
         urllib.request.urlopen(os.environ["WITNESS"], json.dumps(note).encode()).close()
 
+    def charge(c):
+        c.step(lambda _: tell("charge"), name="charge")
+
     if RELEASE == "misfit":
         context.step(lambda _: tell("check"), name="check")
-    context.step(lambda _: tell("charge"), name="charge")
+    if "nested" in order:
+        context.run_in_child_context(charge, name="pay")
+        if RELEASE == "bug":
+            raise ValueError("a bug outside steps")
+    else:
+        charge(context)
+    if "items" in order:
+        pairs = MapConfig(max_concurrency=2, nesting_type=NestingType[order["nesting"]])
+        context.map(order["items"], lambda c, item, *_: c.step(lambda _: tell(item)), config=pairs)
     for i in range(order.get("steps", 0)):
         context.step(lambda _: tell(f"step {i}") or time.sleep(0.1))
     if "approvers" in order:

@@ -53,6 +53,8 @@ def load(setup):
     module_name, function = split_handler(setup.handler or DEFAULT_HANDLER)
     _extend_path(setup.code, module_name)
     module = importlib.import_module(module_name)
+    if "COVEY_DURABLE" in os.environ:
+        importlib.import_module("covey._hold").install()
     try:
         handler = getattr(module, function)
     except AttributeError:

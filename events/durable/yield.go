@@ -1,0 +1,49 @@
+package durable
+
+import (
+	"slices"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/durable/durablepb"
+)
+
+// This file ends invocations without cutting a step. See docs/adr/0073-repairing-executions.md.
+
+// yieldAfter is the age at which an invocation should end. It leaves time for its running steps.
+const yieldAfter = state.DurableExtension / 4
+
+// hold returns the operation after which Covey's runtimes let the SDK begin no new step. It is in no
+// history, and the SDKs themselves ignore it. The other half is in plugins/sdk: hold.cjs and _hold.py.
+func (s snapshot) hold() *durablepb.Operation {
+	at := s.head.Invocation.StartMs
+	return &durablepb.Operation{Id: "covey-hold", Type: TypeStep, SubType: "CoveyHold", Status: Succeeded, StartMs: at, EndMs: at, Entry: 1}
+}
+
+// yield asks an invocation to end once no step is running.
+func (c *change) yield(requestID string) {
+	if inv := c.head.Invocation; inv != nil && inv.RequestId == requestID {
+		inv.Yield = true
+	}
+}
+
+// betweenSteps reports whether the function runs no step until it has the response to a batch. The SDKs
+// wait for the checkpoint that ends a step, but not for the one that starts it.
+func (s snapshot) betweenSteps(batch []Update) bool {
+	if len(batch) == 0 {
+		return false
+	}
+	last := &batch[len(batch)-1]
+	if last.Type != TypeStep || last.Action == actionStart {
+		return false
+	}
+	parent, open := s.operations[s.find(last.ID)].ParentId, s.unfinished()
+	for _, op := range slices.Backward(s.operations[1:]) {
+		forks := op.SubType == "Map" || op.SubType == "Parallel" // a branch can be at work before it has recorded anything
+		if op.Id == parent && !forks {
+			parent = op.ParentId
+		} else if open[op.Id] && op.Status == Started && !external(op) {
+			return false // another branch is at work
+		}
+	}
+	return true
+}
