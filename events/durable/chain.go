@@ -116,19 +116,32 @@ func (w *worker) returned(ctx context.Context, outcome *durablepb.Operation) err
 	})
 }
 
+// refused fails a call that could not be made. If its execution has never started, the call forgets
+// it, so that a repair starts one.
+func (w *worker) refused(ctx context.Context, op *durablepb.Operation, why *Failure) error {
+	return w.record(ctx, func(c *change) error {
+		if i := c.calling(op.Id); i >= 0 && !op.Target.Repeated {
+			c.edit(i).Target.Execution = ""
+		}
+		c.returned(failed(op.Id, why))
+		c.settle = done(w.task.GetLease())
+		return nil
+	})
+}
+
 func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb.Operation) error {
 	input, err := w.Payload(ctx, op.Input)
 	if err != nil {
 		return err
 	}
 	call, lease := w.newCall(h, op.Target, input), w.task.GetLease()
-	call.RequestID = fmt.Sprintf("%s-%d", h.Id, op.Entry) // a repetition is recognizable
+	call.RequestID = fmt.Sprintf("%s-%d", h.Id, cmp.Or(op.FirstEntry, op.Entry)) // a repetition is recognizable, also after a repair
 	call.Caller, call.Depth = versionKey(h.App, h.Function, h.Version).String(), call.Depth+1
 	v, err := w.version(ctx, op.Target)
 	if err != nil {
 		return err
 	} else if v == nil {
-		return w.returned(ctx, failed(op.Id, &Failure{Type: "ResourceNotFoundException", Message: op.Target.Name + " has been deleted"}))
+		return w.refused(ctx, op, &Failure{Type: "ResourceNotFoundException", Message: op.Target.Name + " has been deleted"})
 	} else if op.Target.Repeated {
 		return w.rejoinChild(ctx, v, op)
 	} else if op.Target.Execution != "" {
@@ -173,7 +186,7 @@ func callable(view *state.View, key state.VersionKey) *state.Version {
 func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins.Call, op *durablepb.Operation) error {
 	input, err := inputOf(call.Body)
 	if err = cmp.Or(err, w.cfg.Control.View().App(v.Key.App).CheckBody(len(input))); err != nil {
-		return w.returned(ctx, failed(op.Id, &Failure{Type: "InvalidRequestContentException", Message: err.Error()}))
+		return w.refused(ctx, op, &Failure{Type: "InvalidRequestContentException", Message: err.Error()})
 	}
 	child, created, err := w.start(ctx, v, &durablepb.Execution{
 		Id: op.Target.Execution, Name: op.Target.Execution, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth),
@@ -182,7 +195,7 @@ func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins
 	if err != nil || created || child.Id == op.Target.Execution { // the start has settled the message
 		return err
 	}
-	return w.returned(ctx, failed(op.Id, &Failure{Type: "DurableExecutionAlreadyStartedException", Message: "another caller has taken the name " + child.Name}))
+	return w.refused(ctx, op, &Failure{Type: "DurableExecutionAlreadyStartedException", Message: "another caller has taken the name " + child.Name})
 }
 
 // rejoinChild takes the outcome of the execution that a call has started before, after repairing it if it has failed.

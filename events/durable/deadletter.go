@@ -48,6 +48,24 @@ func (e *Engine) withdraw(ctx context.Context, h *durablepb.Execution) (purges [
 	return purges, err
 }
 
+// purgeExpired removes a page of a function's oldest dead letters, up to the first whose execution still exists.
+func (e *Engine) purgeExpired(ctx context.Context, ref Ref) error {
+	purge := &eventspb.Purge{Queue: ref.name(events.KindRun), Dead: true}
+	oldest, err := e.cfg.Broker.Browse(ctx, &eventspb.BrowseRequest{Queue: purge.Queue, Dead: true, Max: maxPage})
+	for _, m := range oldest.GetMessages() {
+		ref.ID = recipient(m.GetMessage())
+		if _, _, err = e.head(ctx, ref); !errors.Is(err, ErrNotFound) {
+			break
+		}
+		purge.Seqs = append(purge.Seqs, m.GetSeq())
+	}
+	if len(purge.Seqs) == 0 {
+		return err
+	}
+	_, err = e.cfg.Broker.Commit(ctx, &eventspb.Txn{Purges: []*eventspb.Purge{purge}})
+	return err
+}
+
 // redrive repairs the execution of a dead letter that has returned to its queue.
 func (w *worker) redrive(ctx context.Context) error {
 	view, err := w.cfg.Control.Consistent(ctx)

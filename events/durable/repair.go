@@ -3,6 +3,7 @@ package durable
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -86,7 +87,7 @@ func hasFailed(status string) bool { return status == Failed || status == TimedO
 // repair puts a version on trial.
 func (c *change) repair(v *state.Version, reason string) error {
 	h, number := c.head, uint64(v.Key.Number)
-	trial := cmp.Or(h.Trial, &durablepb.Trial{Version: h.Version, Status: h.Status, Pause: h.Pause})
+	trial := cmp.Or(h.Trial, &durablepb.Trial{Version: h.Version, Status: h.Status, Pause: h.Pause, Error: c.operations[0].Error})
 	switch {
 	case hasFailed(h.Status):
 		c.reopen()
@@ -139,21 +140,37 @@ func (c *change) reopen() {
 func (s snapshot) misfit(out output) *Failure {
 	waiting := !hasFailed(s.head.Trial.Status) && slices.ContainsFunc(s.operations, Waits)
 	switch {
-	case out.Status == Succeeded && waiting:
-		return &Failure{Message: "it returns without the operations that the execution waits for"}
+	case out.Status == Succeeded && (waiting || s.endsInBarrier()):
+		return &Failure{Message: "it returns before the end of the history"}
 	case out.Status == Succeeded, out.Status == Pending:
 		return nil
 	}
 	return cmp.Or(out.Error, &Failure{Message: "its response does not come from the durable execution SDK"})
 }
 
-// refuse ends a trial that has failed, and restores the execution's version and status.
+// endsInBarrier reports whether a trial sees the last operation of the top level as waiting, so that
+// fitting code cannot return.
+func (s snapshot) endsInBarrier() bool {
+	for _, op := range slices.Backward(s.forTrial()[:len(s.operations)]) {
+		if op.ParentId == "" {
+			return op.Status == Pending
+		}
+	}
+	return false
+}
+
+// refuse ends a trial that has failed, and restores the execution's version, status and error.
 func (c *change) refuse(why *Failure) {
 	h, trial := c.head, c.head.Trial
 	h.Refusal = clip(fmt.Sprintf("version %d cannot replay its history: %s", h.Version, why), maxReason)
 	h.Version, h.Trial = trial.Version, nil
 	if hasFailed(trial.Status) {
+		var first Failure
+		if json.Unmarshal(trial.Error.GetData(), &first) == nil { // of an error in a blob, the dead letter gets the refusal
+			why = &first
+		}
 		c.end(trial.Status, c.now, nil, why)
+		c.operations[0].Error = trial.Error
 		return
 	}
 	if trial.Pause != nil {

@@ -103,8 +103,8 @@ func TestCodeThatDoesNotFitLeavesAnExecutionAsItWas(t *testing.T) {
 		f.is(repaired(), errdefs.ErrConflict)
 		_, reportedAgain := f.endings.Load("a")
 		f.equal(reportedAgain, false)
-		f.has(f.describe(in.ref), `"Status":"FAILED"`, `"Version":"1"`)
-		f.equal(len(f.letters()), 1)
+		f.has(f.describe(in.ref), `"Status":"FAILED"`, `"Version":"1"`, `"ErrorType":"Bug"`)
+		f.equal(f.letters(), "[Bug]")
 		f.ok(f.Delete(f.Context(), in.ref))
 		f.equal(f.letters(), "[]")
 	})
@@ -261,5 +261,54 @@ func TestPauseHoldsTheStepsOfAMapAndKeepsItsToken(t *testing.T) {
 		f.ok(err)
 		in.reply(pending)
 		f.equal(statuses(f.next(0).InitialExecutionState), "map:STARTED x:SUCCEEDED y:SUCCEEDED")
+	})
+}
+
+func TestCodeThatReturnsBeforeAFailedStepIsRefused(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint("charge STEP SUCCEED", "ship STEP FAIL")
+		in.reply(bug)
+		repaired := f.repair(in.ref, "")
+		f.next(0).reply(succeeded)
+		f.is(repaired(), errdefs.ErrConflict)
+	})
+}
+
+func TestRepeatedCallOfAPlainFunctionKeepsItsID(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint(chained("i", "plain"))
+		first := f.next(0)
+		in.reply(bug)
+		first.reply("1")
+		f.redrive()
+		f.next(0).reply(pending)
+		f.next(0).checkpoint(chained("i", "plain"))
+		f.equal(f.next(0).call.RequestID, first.call.RequestID)
+	})
+}
+
+func TestRepairStartsAChildThatWasRefused(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint(strings.Replace(chained("i", "child"), "7", "no JSON", 1))
+		in.reply(pending)
+		f.next(0).reply(bug)
+		f.redrive()
+		f.next(0).reply(pending)
+		f.next(0).checkpoint(chained("i", "child"))
+		f.equal(f.next(0).call.Function, "child")
+	})
+}
+
+func TestDeadLetterExpiresWithItsExecution(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		f.begin("a").reply(bug)
+		f.quiet(60 * time.Second)
+		f.begin("b").reply(misfit)
+		f.quiet(60 * time.Second)
+		f.ok(f.Reconcile(f.Context(), ""))
+		f.equal(f.letters(), "[NonDeterministic]")
 	})
 }

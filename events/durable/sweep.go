@@ -106,8 +106,8 @@ func (e *Engine) IfUnused(ctx context.Context, key state.VersionKey, remove func
 }
 
 // Reconcile stops the open executions whose version has been deleted or whose function a release
-// has removed, which also tells their callers. It then drops all executions of deleted functions.
-// An empty app stands for all.
+// has removed, which also tells their callers. It then drops all executions of deleted functions,
+// and the dead letters of expired ones. An empty app stands for all.
 func (e *Engine) Reconcile(ctx context.Context, app string) error {
 	prefix := string(events.KindRun) + "/"
 	if app != "" {
@@ -146,6 +146,8 @@ func (e *Engine) Reconcile(ctx context.Context, app string) error {
 	for n, f := range functions {
 		if view.StoredFunction(versionKey(f.App, f.Function, 0).FunctionKey()) == nil {
 			err = cmp.Or(err, e.drop(ctx, f, queues[n]))
+		} else if queues[n].GetDead() > 0 {
+			err = cmp.Or(err, e.purgeExpired(ctx, f))
 		}
 	}
 	return err

@@ -365,6 +365,7 @@ type Trial struct {
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	Status        string                 `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
 	Pause         *Pause                 `protobuf:"bytes,3,opt,name=pause,proto3" json:"pause,omitempty"`
+	Error         *Payload               `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -416,6 +417,13 @@ func (x *Trial) GetStatus() string {
 func (x *Trial) GetPause() *Pause {
 	if x != nil {
 		return x.Pause
+	}
+	return nil
+}
+
+func (x *Trial) GetError() *Payload {
+	if x != nil {
+		return x.Error
 	}
 	return nil
 }
@@ -1253,11 +1261,12 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"generation\x18! \x01(\rR\n" +
 	"generation\x12-\n" +
 	"\x05trial\x18\" \x01(\v2\x17.covey.durable.v1.TrialR\x05trial\x12\x18\n" +
-	"\arefusal\x18# \x01(\tR\arefusal\"h\n" +
+	"\arefusal\x18# \x01(\tR\arefusal\"\x99\x01\n" +
 	"\x05Trial\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12-\n" +
-	"\x05pause\x18\x03 \x01(\v2\x17.covey.durable.v1.PauseR\x05pause\"d\n" +
+	"\x05pause\x18\x03 \x01(\v2\x17.covey.durable.v1.PauseR\x05pause\x12/\n" +
+	"\x05error\x18\x04 \x01(\v2\x19.covey.durable.v1.PayloadR\x05error\"d\n" +
 	"\x06Parent\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x0e\n" +
@@ -1365,19 +1374,20 @@ var file_events_durable_durablepb_durable_proto_depIdxs = []int32{
 	4,  // 2: covey.durable.v1.Execution.pause:type_name -> covey.durable.v1.Pause
 	1,  // 3: covey.durable.v1.Execution.trial:type_name -> covey.durable.v1.Trial
 	4,  // 4: covey.durable.v1.Trial.pause:type_name -> covey.durable.v1.Pause
-	5,  // 5: covey.durable.v1.Operation.input:type_name -> covey.durable.v1.Payload
-	5,  // 6: covey.durable.v1.Operation.result:type_name -> covey.durable.v1.Payload
-	5,  // 7: covey.durable.v1.Operation.error:type_name -> covey.durable.v1.Payload
-	7,  // 8: covey.durable.v1.Operation.target:type_name -> covey.durable.v1.Target
-	6,  // 9: covey.durable.v1.Entry.operation:type_name -> covey.durable.v1.Operation
-	5,  // 10: covey.durable.v1.Entry.error:type_name -> covey.durable.v1.Payload
-	4,  // 11: covey.durable.v1.Entry.pause:type_name -> covey.durable.v1.Pause
-	8,  // 12: covey.durable.v1.Record.entries:type_name -> covey.durable.v1.Entry
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	5,  // 5: covey.durable.v1.Trial.error:type_name -> covey.durable.v1.Payload
+	5,  // 6: covey.durable.v1.Operation.input:type_name -> covey.durable.v1.Payload
+	5,  // 7: covey.durable.v1.Operation.result:type_name -> covey.durable.v1.Payload
+	5,  // 8: covey.durable.v1.Operation.error:type_name -> covey.durable.v1.Payload
+	7,  // 9: covey.durable.v1.Operation.target:type_name -> covey.durable.v1.Target
+	6,  // 10: covey.durable.v1.Entry.operation:type_name -> covey.durable.v1.Operation
+	5,  // 11: covey.durable.v1.Entry.error:type_name -> covey.durable.v1.Payload
+	4,  // 12: covey.durable.v1.Entry.pause:type_name -> covey.durable.v1.Pause
+	8,  // 13: covey.durable.v1.Record.entries:type_name -> covey.durable.v1.Entry
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_events_durable_durablepb_durable_proto_init() }
