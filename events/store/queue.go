@@ -46,11 +46,11 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		w.releasePayload(h)
 	case eventspb.Verdict_VERDICT_DEAD:
 		w.removeMessage(q.GetWaiting(), seq, h)
-		h.DueMs, h.Reason = 0, s.GetReason()
+		h.DueMs, h.Reason, h.FailedOn = 0, s.GetReason(), cmp.Or(s.GetFailedOn(), h.GetFailedOn())
 		w.addMessage(q.GetDead(), seq, h, append(w.withHeader(h, len(msg)), msg...))
 	case eventspb.Verdict_VERDICT_RETRY:
 		h.Attempt++
-		h.Reason, h.FailedOn = s.GetReason(), s.GetFailedOn()
+		h.Reason, h.FailedOn = s.GetReason(), cmp.Or(s.GetFailedOn(), h.GetFailedOn())
 		if h.Lost++; !s.GetLost() {
 			h.Lost = 0
 		}
@@ -129,7 +129,8 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 			continue
 		}
 		w.removeMessage(q.GetDead(), seq, h)
-		h.Attempt, h.Lost, h.Reason, h.FailedOn, h.AcceptedMs = 1, 0, "", "", w.state.GetClockMs()
+		// FailedOn stays, because it shows that the message has passed its trigger's filter.
+		h.Attempt, h.Lost, h.Reason, h.AcceptedMs = 1, 0, "", w.state.GetClockMs()
 		q.Last++
 		w.addMessage(q.GetWaiting(), q.GetLast(), h, append(w.withHeader(h, len(msg)), msg...))
 		moved++

@@ -71,6 +71,20 @@ func TestRedriveInvalidatesOldLeases(t *testing.T) {
 	}
 }
 
+func TestRedrivenMessageShowsThatItReachedAFunction(t *testing.T) {
+	t.Parallel()
+	l := newFixture(t)
+	l.do(&eventspb.Txn{Appends: []*eventspb.Append{{Queue: "q", Message: events.Encode(&eventspb.Message{Id: "a"})}}})
+	dead := settle("q", 1, 1, eventspb.Verdict_VERDICT_DEAD)
+	dead.FailedOn = "n1"
+	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{dead}})
+	l.do(&eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: "q"}}})
+	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 2, 1, eventspb.Verdict_VERDICT_RETRY)}})
+	if got, err := l.Message("q", 2); err != nil || got.GetFailedOn() != "n1" {
+		t.Errorf("redriven: %v, %v", got, err)
+	}
+}
+
 func TestAnEventsAgeCountsFromItsFirstDelivery(t *testing.T) {
 	t.Parallel()
 	l := newFixture(t)
