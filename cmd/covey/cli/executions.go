@@ -352,16 +352,23 @@ func (g executionCommands) callbackID(ctx context.Context, c *client.Client, arg
 	}
 }
 
-// alsoStops names the open executions of a function, or with "" of an app, as the end of a sentence about
+// alsoStops names the open executions that need a function, or with "" an app, as the end of a sentence about
 // its deletion. It returns "" if there are none or it cannot tell; the server then checks by itself.
 func alsoStops(ctx context.Context, c *client.Client, app, function string) string {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	page, err := c.Executions(ctx, app, wire.ExecutionQuery{Function: function, Open: true})
-	if err != nil || len(page.Items) == 0 {
+	if err != nil {
 		return ""
 	}
-	return ", stopping " + page.OpenNames()
+	var text string
+	if page.Callers != "" {
+		text = ", which the open executions of " + page.Callers + " may call"
+	}
+	if len(page.Items) > 0 {
+		text += ", stopping " + page.OpenNames()
+	}
+	return text
 }
 
 // sayGoesOn tells the user that the execution of an abandoned call is still open, if there is one.

@@ -237,7 +237,7 @@ func TestExecutionsAreNamedBeforeADeletionStopsThem(t *testing.T) {
 			t.Fatalf("a deletion without confirmation: %v", err)
 		}
 	}
-	s.want(ExitOK, "function delete other --yes", "deleted other\n")
+	s.want(ExitOK, "function delete other --yes", "deleted other, which .* may call\n")
 	s.await("function delete order --yes", "stopping the open execution order/o2")
 	s.await("execution list", "TOOK\n$")
 
@@ -257,6 +257,10 @@ func TestOpenExecutionKeepsWhatItNeeds(t *testing.T) {
 	s.want(ExitOK, s.deploy(plainOther+strings.Replace(durableOrder, "}", ", secrets: [KEY], permissions: [function/other: invoke]}", 1)), "")
 	s.want(ExitOK, "invoke order --async --execution o1", "")
 	s.want(ExitUsage, s.deploy(durableOrder), "function other, which the open executions of shop/order:1 may call")
+	s.want(ExitUsage, "function delete other", "function other, which the open executions of shop/order:1 may call")
+	if err := api.DeleteFunction(t.Context(), "shop", "other"); !errors.Is(err, client.ErrConflict) {
+		t.Fatalf("a deletion without confirmation: %v", err)
+	}
 	s.want(ExitOK, s.deploy(plainOther+durableOrder), "")
 	s.want(ExitOK, "secret list", "KEY .*order:1")
 	s.want(ExitConflict, "secret delete KEY --yes", "needed by the open executions of order:1")

@@ -85,6 +85,15 @@ func (s Executions) list(c *rest.Request) (err error) {
 	if err != nil {
 		return err
 	}
+	if q.Open && q.Function != "" && q.Marker == "" {
+		view, err := c.View()
+		if err != nil {
+			return err
+		}
+		if out.Callers, err = s.callers(c, view, state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(q.Function)}); err != nil {
+			return err
+		}
+	}
 	return c.Reply(http.StatusOK, out)
 }
 
@@ -215,14 +224,19 @@ func (s Executions) callers(c *rest.Request, view *state.View, key state.Functio
 	return strings.Join(names[:min(len(names), 5)], ", "), err
 }
 
-// checkDeletion refuses to delete a function, or with "" an app, that has open executions, unless the request confirms it.
+// checkDeletion refuses to delete a function, or with "" an app, that open executions need, unless the request confirms it.
 func (s Executions) checkDeletion(c *rest.Request, view *state.View, function string) error {
 	if c.R.URL.Query().Get("executions") == "true" {
 		return nil
 	}
 	names, err := s.open(c, view, durable.Query{Function: function})
+	effect := "this would stop " + names
+	if key := (state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(function)}); err == nil && names == "" && view.Function(key.App, key.Name) != nil {
+		names, err = s.callers(c, view, key)
+		effect = "the open executions of " + names + " may call it"
+	}
 	if names != "" {
-		return rest.Error(http.StatusConflict, wire.CodeConflict, "nothing was deleted, because this would stop "+names+"; delete again, and confirm it (in the API, with executions=true)")
+		return rest.Error(http.StatusConflict, wire.CodeConflict, "nothing was deleted, because "+effect+"; delete again, and confirm it (in the API, with executions=true)")
 	}
 	return err
 }

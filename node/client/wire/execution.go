@@ -40,6 +40,9 @@ type Executions struct {
 	Items []Execution `json:"items"`
 	// Next is the marker of the next page, if there is one. Even an empty page may have one.
 	Next string `json:"next,omitempty"`
+	// Callers names a few versions whose open executions may call the function. Only the first page of
+	// a function's open executions has it.
+	Callers string `json:"callers,omitempty"`
 }
 
 // OpenNames names a page of open executions within a sentence. It returns "" if there are none.
