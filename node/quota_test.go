@@ -168,3 +168,31 @@ func TestAppDeploysOnlyItsOwnCode(t *testing.T) {
 	_, err = s.Invoke(ctx, &client.Call{App: "shop", Function: "f", Body: make([]byte, 11)})
 	s.fails(err, "--max-payload")
 }
+
+func TestPreviewsShareAQuotaAndCannotDropTheirLimits(t *testing.T) {
+	t.Parallel()
+	s, ctx := newTenant(t), t.Context()
+	s.must(s.PutLimits(ctx, "pr-*", wire.Limits{MaxStorageBytes: 1 << 20}, 0))
+	s.must(s.PutLimits(ctx, "pr-1", wire.Limits{MaxFunctions: 3}, 0))
+	token, err := s.CreateToken(ctx, wire.TokenRequest{Description: "test", App: "pr-*", Scopes: []string{"deploy"}})
+	s.must(err)
+	cfg := client.DefaultConfig()
+	cfg.Addresses, cfg.Token = []string{s.cluster.Nodes[0].APIAddr().String()}, token.Secret
+	previews, err := client.New(cfg)
+	s.must(err)
+	defer previews.Close()
+	store := func(app string) error {
+		_, err := previews.PutSource(ctx, app, "bucket", "data", wire.SourceSpec{}, 0)
+		s.must(err)
+		return previews.PutObject(ctx, app, "data", "key", "", zeros(600<<10), 600<<10)
+	}
+	s.must(store("pr-1"))
+	s.fails(store("pr-2"), "'pr-*' --max-storage")
+	s.must(previews.DeleteApp(ctx, "pr-1"))
+	testenv.Poll(t, func() error { return store("pr-2") })
+	apps, err := previews.Apps(ctx)
+	s.must(err)
+	if len(apps) != 3 || apps[1].Limits.MaxFunctions != 3 || apps[2].Account != "pr-*" {
+		t.Errorf("the apps are %+v", apps)
+	}
+}

@@ -1650,9 +1650,11 @@ type Limits struct {
 	MaxConcurrency       uint32 `protobuf:"varint,6,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
 	BodyBytes            uint64 `protobuf:"varint,7,opt,name=body_bytes,json=bodyBytes,proto3" json:"body_bytes,omitempty"`
 	// The storage quota. 0 means the default, which depends on the disk.
-	StorageBytes uint64          `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
-	Advisories   *AdvisoryPolicy `protobuf:"bytes,150,opt,name=advisories,proto3" json:"advisories,omitempty"`
-	Network      *NetworkRules   `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
+	StorageBytes uint64 `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	// The quota for the control state. 0 means the default.
+	StateBytes uint64          `protobuf:"varint,9,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
+	Advisories *AdvisoryPolicy `protobuf:"bytes,150,opt,name=advisories,proto3" json:"advisories,omitempty"`
+	Network    *NetworkRules   `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
 	// A version without a list of permissions may do nothing.
 	RequirePermissions bool `protobuf:"varint,130,opt,name=require_permissions,json=requirePermissions,proto3" json:"require_permissions,omitempty"`
 	// The budget for one calendar month in UTC.
@@ -1749,6 +1751,13 @@ func (x *Limits) GetBodyBytes() uint64 {
 func (x *Limits) GetStorageBytes() uint64 {
 	if x != nil {
 		return x.StorageBytes
+	}
+	return 0
+}
+
+func (x *Limits) GetStateBytes() uint64 {
+	if x != nil {
+		return x.StateBytes
 	}
 	return 0
 }
@@ -3139,7 +3148,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aaliases\x18\x04 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliases\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x05 \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x06 \x01(\x03R\rupdatedUnixMs\x12!\n" +
-	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\x8a\x05\n" +
+	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xab\x05\n" +
 	"\x06Limits\x12\x1c\n" +
 	"\tfunctions\x18\x01 \x01(\rR\tfunctions\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
@@ -3150,7 +3159,9 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x0fmax_concurrency\x18\x06 \x01(\rR\x0emaxConcurrency\x12\x1d\n" +
 	"\n" +
 	"body_bytes\x18\a \x01(\x04R\tbodyBytes\x12#\n" +
-	"\rstorage_bytes\x18\b \x01(\x04R\fstorageBytes\x12A\n" +
+	"\rstorage_bytes\x18\b \x01(\x04R\fstorageBytes\x12\x1f\n" +
+	"\vstate_bytes\x18\t \x01(\x04R\n" +
+	"stateBytes\x12A\n" +
 	"\n" +
 	"advisories\x18\x96\x01 \x01(\v2 .covey.cluster.v1.AdvisoryPolicyR\n" +
 	"advisories\x128\n" +

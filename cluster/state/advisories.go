@@ -14,7 +14,7 @@ func (v *View) Advisories() *clusterpb.Advisories { return v.advisories }
 
 // AdvisoryPolicy returns an app's policy, or nil.
 func (v *View) AdvisoryPolicy(app AppName) *clusterpb.AdvisoryPolicy {
-	return v.limits(app).GetAdvisories()
+	return v.Limits(app).GetAdvisories()
 }
 
 func (tx txn) putAdvisories(op *clusterpb.Advisories) *clusterpb.Refusal {

@@ -54,7 +54,7 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	if fresh && !f.Dormant() {
 		tx.countFunctions(key.App, 1)
 	}
-	tx.retired = tx.retired.Delete(functionKey(key)) // the function tracks its last version number itself
+	tx.dropRetired(key) // the function tracks its last version number itself
 	tx.pruneVersions(f)
 	tx.setFunction(f)
 	if tx.assignFirst(v); !f.Dormant() {
@@ -86,11 +86,7 @@ func (tx txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
 	if old := tx.StoredFunction(key); old != nil {
 		return old.clone(), old.Dormant()
 	}
-	f = &Function{App: key.App, Name: key.Name, Created: tx.Time()}
-	if r, ok := tx.retired.Get(functionKey(key)); ok {
-		f.LastVersion = r.last
-	}
-	return f, true
+	return &Function{App: key.App, Name: key.Name, Created: tx.Time(), LastVersion: tx.lastRetired(key)}, true
 }
 
 // checkDeploy runs the checks that depend on the state: the expected version, the
@@ -103,7 +99,7 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 	if want := op.GetExpectedLiveRevision(); want != 0 && (fresh || want != f.Alias(Live).Revision) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "the live version of %s changed during the update; try again", f.Key())
 	}
-	limits := tx.limits(f.App)
+	limits := tx.Limits(f.App)
 	count := 0
 	if app := tx.App(f.App); app != nil {
 		count = app.Functions
@@ -114,8 +110,6 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 	switch {
 	case fresh && !op.GetStaged() && limits.GetFunctions() > 0 && count >= int(limits.GetFunctions()):
 		return tooManyFunctions(f.App, int(limits.GetFunctions()))
-	case len(f.Versions) == 0 && op.GetStaged() && len(tx.StoredFunctions(f.App))-count >= maxDormant:
-		return refuse(limit, "app %s has %d functions that no release uses; they are deleted by the first release after %v", f.App, maxDormant, stagedFor)
 	case len(f.Versions) >= maxVersions:
 		return refuse(limit, "%s has %d versions, because open executions keep theirs; see `covey execution list %s`, and stop the oldest", f.Key(), maxVersions, f.Name)
 	case fresh && tx.functions.Len() >= maxFunctions:
@@ -214,7 +208,8 @@ func (tx txn) dropFunction(f *Function) {
 	}
 	tx.dropReservation(key)
 	tx.functions = tx.functions.Delete(functionKey(key))
-	tx.retired = tx.retired.Insert(functionKey(key), &deletedFunction{key: key, last: f.LastVersion})
+	tx.charge(f.App, -f.weight(), false)
+	tx.retire(f)
 	if !f.Dormant() {
 		tx.countFunctions(key.App, -1)
 	}
@@ -243,6 +238,7 @@ func (tx txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
 
 // setFunction stores f, which must not be shared with an earlier view.
 func (tx txn) setFunction(f *Function) {
+	tx.charge(f.App, f.weight()-tx.StoredFunction(f.Key()).weight(), false)
 	tx.functions = tx.functions.Insert(functionKey(f.Key()), f)
 }
 

@@ -119,9 +119,9 @@ func (tx txn) admitConnection(old, c *clusterpb.Connection) *clusterpb.Refusal {
 		what, perApp, total = "HTTP and SMTP servers", maxAppReceivers, maxReceivers
 	}
 	count := func(app AppName) int {
-		return len(slices.DeleteFunc(List[*clusterpb.Connection](tx.View, app), func(other *clusterpb.Connection) bool { return IsReceiver(other) != IsReceiver(c) }))
+		return len(slices.DeleteFunc(slices.Collect(rows[*clusterpb.Connection](tx.View, app.keys())), func(other *clusterpb.Connection) bool { return IsReceiver(other) != IsReceiver(c) }))
 	}
-	if count(AppName(c.GetApp())) >= perApp || count("") >= total {
+	if count(tx.Account(AppName(c.GetApp()))) >= perApp || count("*") >= total {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d connections to %s per app, and %d per cluster", perApp, what, total)
 	}
 	return nil

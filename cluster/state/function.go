@@ -194,12 +194,13 @@ func millis(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// App is a namespace that exists while it has functions or limits. It is shared and
-// must not be modified.
+// App is a namespace that exists while it has functions or limits. Under a pattern such as "pr-*",
+// it holds the limits of the apps that match. It is shared and must not be modified.
 type App struct {
 	Name AppName
-	// Limits is never nil; a zero field means no limit. Read-only.
-	Limits *clusterpb.Limits
+	// Own holds the limits that an admin has set under this name, and Limits adds those of the
+	// patterns that match it. A zero field means no limit. Read-only.
+	Own, Limits *clusterpb.Limits
 	// BudgetStatus is nil until the app reaches a threshold of its current budget. Read-only.
 	BudgetStatus *clusterpb.BudgetStatus
 	// Functions is the number of functions in the app.
@@ -210,7 +211,7 @@ type App struct {
 // Revision identifies the app's limits by their content, since an app can be deleted and
 // recreated implicitly. It is 1 without limits.
 func (a *App) Revision() uint64 {
-	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(a.Limits) // numbers always encode
+	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(a.Own) // numbers always encode
 	return uint64(crc32.ChecksumIEEE(encoded)) + 1
 }
 
@@ -223,19 +224,16 @@ func (a *App) CheckBody(size int) error {
 }
 
 func appFromPB(p *clusterpb.App) *App {
-	a := &App{
-		Name: AppName(p.GetName()), Limits: p.GetLimits(), Functions: int(p.GetFunctions()),
+	own := cmp.Or(p.GetLimits(), new(clusterpb.Limits))
+	return &App{
+		Name: AppName(p.GetName()), Own: own, Limits: own, Functions: int(p.GetFunctions()),
 		Created: fromMillis(p.GetCreatedUnixMs()), BudgetStatus: p.GetBudgetStatus(),
 	}
-	if a.Limits == nil {
-		a.Limits = &clusterpb.Limits{}
-	}
-	return a
 }
 
 func (a *App) toPB() *clusterpb.App {
 	return &clusterpb.App{
-		Name: string(a.Name), Limits: a.Limits, Functions: uint32(a.Functions), CreatedUnixMs: millis(a.Created),
+		Name: string(a.Name), Limits: a.Own, Functions: uint32(a.Functions), CreatedUnixMs: millis(a.Created),
 		BudgetStatus: a.BudgetStatus,
 	}
 }

@@ -109,10 +109,7 @@ func (tx txn) changedApp(before *View, cmd *clusterpb.Command) AppName {
 	if unchanged || cmd.GetDeploy().GetStaged() {
 		return ""
 	}
-	if _, row := unwrap(cmp.Or(cmd.GetPut().GetResource(), cmd.GetDelete().GetResource())); row != nil {
-		return AppName(row.GetApp())
-	}
-	return AppName(cmp.Or(cmd.GetDeploy().GetApp(), cmd.GetPutAlias().GetApp(), cmd.GetDeleteFunction().GetApp()))
+	return appOf(cmd)
 }
 
 // capture copies what is live in r's app to r.

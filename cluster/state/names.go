@@ -37,6 +37,17 @@ func CheckAliasName(name AliasName) error {
 
 func checkApp(name string) error { return CheckAppName(AppName(name)) }
 
+// checkAppOrPattern also accepts a pattern such as "pr-*".
+func checkAppOrPattern(name string) error {
+	prefix, isPattern := AppName(name).Prefix()
+	if !isPattern {
+		return checkApp(name)
+	} else if prefix == "" || checkApp(prefix+"x") != nil {
+		return fmt.Errorf("%q is not the start of an app's name, followed by *", clip(name))
+	}
+	return nil
+}
+
 // checkFunctionKey validates both names.
 func checkFunctionKey(app, name string) error {
 	return errors.Join(checkApp(app), CheckFunctionName(FunctionName(name)))

@@ -18,7 +18,7 @@ func (v *View) NetworkRules() *clusterpb.NetworkRules { return v.network }
 // NetworkPolicy combines a version's network list with the current rules of its app and of
 // the cluster.
 func (v *View) NetworkPolicy(app AppName, cfg *clusterpb.VersionConfig) netpolicy.Policy {
-	rules := v.limits(app).GetNetwork()
+	rules := v.Limits(app).GetNetwork()
 	p := netpolicy.Policy{
 		App: string(app), Allow: cfg.GetNetwork(), Private: rules.GetPrivate(), ClusterPrivate: v.network.GetPrivate(),
 		AppCeiling: rules.GetCeiling(), ClusterCeiling: v.network.GetCeiling(),
@@ -58,10 +58,10 @@ func (tx txn) checkNetwork(app AppName, cfg *clusterpb.VersionConfig) *clusterpb
 
 func (tx txn) putNetworkRules(rules *clusterpb.NetworkRules) *clusterpb.Refusal {
 	tx.network = rules
-	return tx.applyNetworkRules("", rules)
+	return tx.applyNetworkRules("*", rules)
 }
 
-// applyNetworkRules validates the rules that an app, or with "" the cluster, has just
+// applyNetworkRules validates the rules that an app, a pattern, or with "*" the cluster, has just
 // received. It then updates which versions need a node that enforces them.
 func (tx txn) applyNetworkRules(app AppName, rules *clusterpb.NetworkRules) *clusterpb.Refusal {
 	p := new(problems)
@@ -71,7 +71,7 @@ func (tx txn) applyNetworkRules(app AppName, rules *clusterpb.NetworkRules) *clu
 	if err := p.err(); err != nil {
 		return invalid("%v", err)
 	}
-	for _, old := range tx.StoredFunctions(app) {
+	for old := range all(tx.functions, app.keys()) {
 		f := old.clone()
 		for i, v := range f.Versions {
 			if cfg := tx.WithNetworkRules(f.App, v.Config); cfg != v.Config {

@@ -12,7 +12,7 @@ import (
 // functions at once.
 func grantTable() table[*clusterpb.Grant] {
 	return table[*clusterpb.Grant]{
-		max: 5_000, maxPerApp: 100,
+		max:       20_000,
 		details:   "rules",
 		checkName: checkApp,
 		validate: func(p *problems, g *clusterpb.Grant) {
@@ -42,7 +42,7 @@ func (v *View) Permits(app AppName, list *permission.List, q permission.Request)
 	if q.Action != permission.Describe && !slices.Contains(permission.Actions(q.Kind), q.Action) {
 		return fmt.Errorf("functions cannot do this with a %s", q.Kind)
 	}
-	listed := q.App == "" && !v.limits(app).GetRequirePermissions()
+	listed := q.App == "" && !v.Limits(app).GetRequirePermissions()
 	if list != nil {
 		own := q
 		own.App = string(app) // a list may name its own app
@@ -80,7 +80,7 @@ func (v *View) Grants(app AppName) []*clusterpb.Grant {
 // checkPermissions keeps a deployer from giving a function more than its app has.
 func (tx txn) checkPermissions(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
 	list := PermissionsOf(cfg)
-	if list == nil && tx.limits(app).GetRequirePermissions() {
+	if list == nil && tx.Limits(app).GetRequirePermissions() {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "app %s requires a list of permissions; start with `permissions: []` in covey.yaml, or see `covey permissions suggest`", app)
 	} else if list == nil {
 		return nil

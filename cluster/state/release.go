@@ -18,8 +18,6 @@ const (
 	KeepReleases = 10
 	// maxReleaseBytes bounds a release, which holds all of its app's triggers.
 	maxReleaseBytes = 2 << 20
-	// maxDormant bounds the dormant functions of an app.
-	maxDormant = 500
 	// stagedFor is how long a dormant function keeps a version that no release names yet.
 	stagedFor = time.Hour
 )
@@ -33,7 +31,7 @@ func raced(app AppName) *clusterpb.Refusal {
 }
 
 func releaseTable() table[*clusterpb.Release] {
-	return table[*clusterpb.Release]{max: KeepReleases * maxApps, maxPerApp: KeepReleases, maxBytes: maxReleaseBytes}
+	return table[*clusterpb.Release]{max: KeepReleases * maxApps, maxBytes: maxReleaseBytes, history: true}
 }
 
 // ReleaseNumber returns the number of a release, or 0 for nil.
@@ -126,7 +124,7 @@ func (tx txn) commitRelease(op *clusterpb.CommitRelease) *clusterpb.Refusal {
 	puts(true)
 	versions(true)
 	deletes(false)
-	if n, limit := len(tx.Functions(app)), int(tx.limits(app).GetFunctions()); refusal == nil && limit > 0 && n > max(limit, before) {
+	if n, limit := len(tx.Functions(app)), int(tx.Limits(app).GetFunctions()); refusal == nil && limit > 0 && n > max(limit, before) {
 		refusal = tooManyFunctions(app, limit)
 	} else if refusal == nil && tx.apps.Len() > maxApps {
 		refusal = tooManyApps()

@@ -48,8 +48,16 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
 	next.audit = v.audit
 	next.timeMs, next.clusterID, next.level, next.network = v.timeMs, id, v.level, v.network
-	next.apps, next.functions, next.retired, next.usage = v.apps, v.functions, v.retired, v.usage
-	next.awsSDK, next.advisories, next.voters = v.awsSDK, v.advisories, v.voters
+	next.awsSDK, next.advisories, next.voters, next.usage = v.awsSDK, v.advisories, v.voters, v.usage
+	for a := range all(v.apps, "") {
+		txn{next}.storeApp(a)
+	}
+	for f := range all(v.functions, "") {
+		txn{next}.setFunction(f)
+	}
+	for r := range all(v.retired, "") {
+		txn{next}.addRetired(r)
+	}
 	for _, t := range tables() {
 		t.restore(txn{next}, v, false)
 	}
@@ -203,13 +211,14 @@ func (tx txn) load(rec *clusterpb.SnapshotRecord) error {
 		tx.removed = tx.removed.Insert([]byte(t.ID), t)
 	case *clusterpb.SnapshotRecord_App:
 		a := appFromPB(r.App)
-		tx.apps = tx.apps.Insert([]byte(a.Name), a)
+		tx.storeApp(a)
+		tx.passOnLimits(a.Name)
 	case *clusterpb.SnapshotRecord_Function:
 		return tx.loadFunction(r.Function)
 	case *clusterpb.SnapshotRecord_Retired:
 		key := FunctionKey{App: AppName(r.Retired.GetApp()), Name: FunctionName(r.Retired.GetName())}
 		last := VersionNumber(r.Retired.GetLastVersion())
-		tx.retired = tx.retired.Insert(functionKey(key), &deletedFunction{key: key, last: last})
+		tx.addRetired(&deletedFunction{key: key, last: last})
 	case *clusterpb.SnapshotRecord_Assignment:
 		tx.setAssignment(assignmentFromPB(r.Assignment))
 	case *clusterpb.SnapshotRecord_Reservation:

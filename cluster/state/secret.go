@@ -21,7 +21,7 @@ const (
 
 func secretTable() table[*clusterpb.Secret] {
 	return table[*clusterpb.Secret]{
-		max: 5_000, maxPerApp: 500,
+		max:       20_000,
 		checkName: CheckSecretName,
 		validate: func(p *problems, s *clusterpb.Secret) {
 			p.check(len(s.GetSealed()) > 0 && len(s.GetSealed()) <= MaxSecretBytes+sealOverhead, "a secret must have 1 to %d bytes", MaxSecretBytes)

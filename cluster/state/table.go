@@ -13,12 +13,12 @@ import (
 )
 
 // table declares a kind of resource. Its commands, snapshots, restores, key rotation, audit
-// records, the list of apps, deleting an app and the low-disk rule all follow from it.
+// records, quotas, the list of apps, deleting an app and the low-disk rule all follow from it.
 // Only max is required. Its functions receive a nil pointer for a row that does not exist.
 type table[T Resource] struct {
-	// max and maxPerApp limit the rows, and maxBytes the size of each, because every node keeps
-	// all of them in memory. maxPerApp needs a key that starts with "APP/".
-	max, maxPerApp, maxBytes int
+	// max limits the cluster's rows, and maxBytes the size of each, because every node keeps
+	// all of them in memory.
+	max, maxBytes int
 	// key identifies a row. The default is APP/NAME.
 	key func(T) string
 	// noun names a row in refusals and audit records. The default is KindOf.
@@ -56,6 +56,8 @@ type table[T Resource] struct {
 	maintained bool
 	// internal means that the rows belong to no app, and that the audit log omits them.
 	internal bool
+	// history means that the rows record other changes; see checkAccount.
+	history bool
 }
 
 // anyTable is a table of any kind. Its methods accept only resources of that kind.
@@ -128,10 +130,8 @@ func (t table[T]) put(tx txn, r Resource, op *clusterpb.Put) *clusterpb.Refusal 
 			return refusal
 		}
 	}
-	if !exists(old) {
-		if refusal := t.checkRoom(tx.View, AppName(row.GetApp())); refusal != nil {
-			return refusal
-		}
+	if !exists(old) && treeOf[T](tx.View).Len() >= t.max {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d %ss", t.max, KindOf(row))
 	}
 	t.set(tx, row)
 	return nil
@@ -159,14 +159,11 @@ func (t table[T]) checkRevision(old T, want uint64) *clusterpb.Refusal {
 	return nil
 }
 
-func (t table[T]) checkRoom(v *View, app AppName) *clusterpb.Refusal {
-	switch {
-	case treeOf[T](v).Len() >= t.max:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d %ss", t.max, KindOf(t.kind()))
-	case t.maxPerApp > 0 && len(List[T](v, app)) >= t.maxPerApp:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the limit is %d %ss per app", t.maxPerApp, KindOf(t.kind()))
+// charge adds a row to its app's account, or with a sign of -1 takes it out.
+func (t table[T]) charge(tx txn, row T, sign int64) {
+	if exists(row) && !t.internal {
+		tx.charge(AppName(row.GetApp()), sign*max(weigh(row.ProtoReflect()), minWeight(t.max)), t.history)
 	}
-	return nil
 }
 
 func (t table[T]) delete(tx txn, r Resource, op *clusterpb.Delete) *clusterpb.Refusal {
@@ -201,12 +198,16 @@ func (t table[T]) set(tx txn, r Resource) {
 	previous, _ := treeOf[T](tx.View).Get(key)
 	tree := treeOf[T](tx.View).Insert(key, r)
 	tx.setTree(t.kind(), tree)
-	if old, _ := previous.(T); t.index != nil {
+	old, _ := previous.(T)
+	t.charge(tx, old, -1)
+	t.charge(tx, r.(T), 1)
+	if t.index != nil {
 		t.index(tx, old, r.(T))
 	}
 }
 
 func (t table[T]) drop(tx txn, row T) {
+	t.charge(tx, lookup[T](tx.View, t.keyOf(row)), -1)
 	tree := treeOf[T](tx.View).Delete(t.keyOf(row))
 	tx.setTree(t.kind(), tree)
 	if t.index != nil {

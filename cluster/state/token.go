@@ -112,6 +112,7 @@ func (tx txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 			"the cluster has reached its limit of %d tokens: delete some, or let them expire", maxTokens)
 	}
 	tx.setToken(k)
+	tx.setApp(tx.appToChange(k.App)) // a pattern becomes an account
 	return nil
 }
 
@@ -197,6 +198,7 @@ func (tx txn) setToken(k *Token) {
 
 func (tx txn) dropToken(k *Token) {
 	tx.tokens = tx.tokens.Delete([]byte(k.ID))
+	tx.setApp(tx.appToChange(k.App)) // a pattern may have lost its last token
 	if k.hashed() {
 		tx.tokenHashes = tx.tokenHashes.Delete(k.Hash[:])
 	}
@@ -213,14 +215,10 @@ func checkToken(t *clusterpb.Token) error {
 	p.text("ca_hash", t.GetCaHash())
 	p.check(t.GetExpiresUnixMs() >= 0, "expires_unix_ms is negative")
 	p.check(t.GetUses() <= maxMembers, "uses is %d, at most %d are allowed", t.GetUses(), maxMembers)
-	if prefix, ok := strings.CutSuffix(t.GetApp(), "*"); ok {
-		p.check(prefix != "" && checkApp(prefix+"x") == nil, "%q is not the start of an app's name, followed by *", clip(t.GetApp()))
-		p.check(t.GetKind() == clusterpb.TokenKind_TOKEN_KIND_API, "only an API token can have a prefix of apps")
-	} else if t.GetApp() != "" {
-		if err := checkApp(t.GetApp()); err != nil {
-			p.errs = append(p.errs, err)
-		}
+	if t.GetApp() != "" {
+		p.add(checkAppOrPattern(t.GetApp()))
 	}
+	p.check(!strings.HasSuffix(t.GetApp(), "*") || t.GetKind() == clusterpb.TokenKind_TOKEN_KIND_API, "only an API token can have a prefix of apps")
 	p.check(len(t.GetScopes()) <= 8, "scopes: %d, at most 8 are allowed", len(t.GetScopes()))
 	for _, s := range t.GetScopes() {
 		p.check(s > clusterpb.Scope_SCOPE_UNSPECIFIED && s <= clusterpb.Scope_SCOPE_ADMIN, "unknown scope %d", s)

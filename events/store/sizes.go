@@ -7,7 +7,7 @@ import (
 )
 
 // Sizes returns the bytes that an app stores, including blobs, by the name of the queue,
-// stream or keyspace.
+// stream or keyspace. An app that ends in a star stands for all whose names start that way.
 func (st *Store) Sizes(app string) (map[string]uint64, error) {
 	sizes := map[string]uint64{}
 	err := st.read(func(v *view) {
@@ -38,7 +38,7 @@ func (v *view) namesOf(b bucket, app string) (names []string) {
 		if kind == "" {
 			return names
 		}
-		v.each(b, []byte(events.Name(events.Kind(kind), app, "")), nil, func(key, _ []byte) bool {
+		v.each(b, []byte(strings.TrimSuffix(events.Name(events.Kind(kind), app, ""), "*/")), nil, func(key, _ []byte) bool {
 			names = append(names, string(key))
 			return true
 		})

@@ -13,6 +13,7 @@ func Limits(l *clusterpb.Limits) setting.List {
 		{Name: "maxTimeout", Value: (*setting.Millis)(&l.TimeoutMs), Help: "longest timeout that a function may request"},
 		{Name: "maxPayload", Value: (*setting.Bytes)(&l.BodyBytes), Help: "largest request body of a call"},
 		{Name: "maxStorage", Value: (*setting.Bytes)(&l.StorageBytes), Help: "storage quota for code, objects, queues, streams and tables"},
+		{Name: "maxState", Value: (*setting.Bytes)(&l.StateBytes), Help: "quota for the definitions of functions, triggers, releases and other resources (default 32MiB)"},
 		{Name: "maxConcurrency", Value: &l.MaxConcurrency, Help: "limit on work in progress (concurrent calls that each node accepts)"},
 		{Name: "maxExecutions", Value: &l.Executions, Help: "maximum number of open durable executions (default 1000000)"},
 		{Name: "maxHistory", Value: (*setting.Bytes)(&l.HistoryBytes), Help: "largest history of one durable execution, with its inputs and results (default 100MiB)"},

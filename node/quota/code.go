@@ -97,10 +97,11 @@ func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
-	if err := q.reserve(ctx, app, "", added); errors.Is(err, events.ErrQuota) {
+	account := q.accountOf(app)
+	if err := q.reserve(ctx, account, "", added); errors.Is(err, events.ErrQuota) {
 		return err
 	} else if err == nil {
-		defer q.finish(app, added)
+		defer q.finish(account, added)
 	}
 	return propose()
 }

@@ -1,5 +1,6 @@
 // Package quota limits the bytes that each app stores: code, objects, messages, stream
-// records and table items. Replicas are not counted.
+// records and table items. Replicas are not counted. The apps under a pattern such as "pr-*"
+// share one account.
 //
 // The node that accepts a write checks it against the app's last measured usage plus its
 // own writes since then, including uploads in progress. It measures again before it
@@ -24,7 +25,6 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
-	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const (
@@ -98,47 +98,6 @@ func New(cfg Config) (*Quotas, error) {
 	return q, cfg.Registerer.Register(q.refused)
 }
 
-// Limit returns an app's quota in bytes.
-func (q *Quotas) Limit(app string) uint64 {
-	if a := q.cfg.View().App(state.AppName(app)); a != nil {
-		return cmp.Or(a.Limits.GetStorageBytes(), q.cfg.Default)
-	}
-	return q.cfg.Default
-}
-
-// Usage measures what an app stores.
-func (q *Quotas) Usage(ctx context.Context, app string) (*wire.Storage, error) {
-	sizes, err := q.cfg.Broker.Sizes(ctx, app)
-	if err != nil {
-		return nil, err
-	}
-	return q.usageOf(app, sizes), nil
-}
-
-func (q *Quotas) usageOf(app string, sizes map[string]uint64) *wire.Storage {
-	u := &wire.Storage{QuotaBytes: q.Limit(app)}
-	for _, size := range deployed(q.cfg.View(), app) {
-		u.CodeBytes += size
-	}
-	u.UsedBytes = u.CodeBytes
-	for name, size := range sizes {
-		u.UsedBytes += size
-		switch kind, _, _, _ := events.Split(name); kind {
-		case events.KindCode:
-			u.CodeBytes += size
-		case events.KindBucket, events.KindUpload:
-			u.ObjectBytes += size
-		case events.KindTable:
-			u.TableBytes += size
-		case events.KindTopic, events.KindBus, events.KindStream:
-			u.StreamBytes += size
-		default:
-			u.QueueBytes += size
-		}
-	}
-	return u
-}
-
 // Drop deletes the app's queues, streams and keyspaces whose names match.
 func (q *Quotas) Drop(ctx context.Context, app string, match func(name string) bool) error {
 	sizes, err := q.cfg.Broker.Sizes(ctx, app)
@@ -147,7 +106,7 @@ func (q *Quotas) Drop(ctx context.Context, app string, match func(name string) b
 	}
 	var drops []*eventspb.Drop
 	for name := range sizes {
-		if match(name) {
+		if _, owner, _, _ := events.Split(name); owner == app && match(name) { // Sizes also accepts a pattern
 			drops = append(drops, &eventspb.Drop{Queue: name, Stream: name, Keyspace: name})
 		}
 	}
@@ -170,7 +129,7 @@ func (q *Quotas) accountLocked(app string) *account {
 func (a *account) check(app, keyspace string, n, limit uint64) error {
 	// Deleted objects stay on disk while they are being read.
 	if used := max(a.stored+a.finished-a.counted, a.reading) + a.pending; used+n > limit {
-		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; delete data, or run `covey app limits %[2]s --max-storage SIZE`",
+		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; delete data, or run `covey app limits '%[2]s' --max-storage SIZE`",
 			events.ErrQuota, app, used, limit, n)
 	}
 	if len(a.uploads) >= maxUploads && events.HoldsParts(keyspace) && !a.uploads[keyspace] {
@@ -179,7 +138,7 @@ func (a *account) check(app, keyspace string, n, limit uint64) error {
 	return nil
 }
 
-// reserve adds n pending bytes to an app's usage, or returns [events.ErrQuota]. The
+// reserve adds n pending bytes to an account's usage, or returns [events.ErrQuota]. The
 // keyspace is optional.
 func (q *Quotas) reserve(ctx context.Context, app, keyspace string, n uint64) error {
 	limit, arrived := q.Limit(app), time.Now()
@@ -241,7 +200,7 @@ func (q *Quotas) measure(ctx context.Context, app string, a *account) {
 	q.mu.Lock()
 	begun, counted := time.Now(), a.finished
 	q.mu.Unlock()
-	sizes, err := q.cfg.Broker.Sizes(ctx, app)
+	sizes, err := q.sizes(ctx, app)
 	stored, uploads := q.usageOf(app, sizes).UsedBytes, map[string]bool{}
 	for name := range sizes {
 		if events.HoldsParts(name) {
@@ -286,6 +245,7 @@ func (q *Quotas) Admit(ctx context.Context, txn *eventspb.Txn) (done func(), err
 	if app == "" || kind == events.KindLastRun || events.Exempt(ctx) {
 		return func() {}, nil
 	}
+	app = q.accountOf(app)
 	if err := q.reserve(ctx, app, name, size); err != nil {
 		return nil, err
 	}
@@ -302,18 +262,18 @@ func (q *Quotas) Put(ctx context.Context, r io.Reader) (blob.Digest, int64, erro
 		}
 		return d, size, err
 	}
-	metered := &meteredReader{quotas: q, ctx: ctx, app: w.App, inner: r}
+	metered := &meteredReader{quotas: q, ctx: ctx, app: q.accountOf(w.App), inner: r}
 	if !events.Exempt(ctx) {
 		r = metered
 	}
 	d, size, err := q.cfg.Blobs.PutPinned(ctx, r)
 	charged := metered.charged
 	if err != nil {
-		q.finish(w.App, charged)
+		q.finish(metered.app, charged)
 		return d, size, err
 	}
 	end := func() {
-		q.finish(w.App, charged)
+		q.finish(metered.app, charged)
 		q.cfg.Blobs.Unpin(d)
 	}
 	w.OnEnd(func() {
@@ -333,6 +293,7 @@ func (q *Quotas) Stream(ctx context.Context, d blob.Digest, offset int64) (io.Re
 
 // Pin protects the pieces of an object while an app reads it.
 func (q *Quotas) Pin(app string, pieces []*eventspb.Piece) (unpin func()) {
+	app = q.accountOf(app)
 	count := func(delta int, apply func(blob.Digest)) {
 		for _, piece := range pieces {
 			d := blob.Digest(piece.GetDigest())

@@ -53,6 +53,10 @@ func (g appCommands) show(cmd *cobra.Command, c *client.Client, args []string) e
 	t := newTable("app", app.Name)
 	t.row("functions", app.Functions)
 	t.row("created", app.Created)
+	if app.Account != "" {
+		t.row("shares limits of", app.Account)
+	}
+	t.row("state", size(app.StateBytes)+" of "+size(app.StateQuotaBytes))
 	if s := app.Storage; s != nil {
 		t.row("storage", size(s.UsedBytes)+" of "+size(s.QuotaBytes))
 		t.row("  code", size(s.CodeBytes))
@@ -102,7 +106,10 @@ func (g appCommands) limitsCommand() *cobra.Command {
 and 0 removes a limit. You can set limits before the app's first deployment.
 
 Every app has a storage quota. --max-storage 0 restores the default, which is about a
-quarter of a node's disk.`,
+quarter of a node's disk.
+
+APP may be a pattern such as 'pr-*'. The apps that match it inherit its limits, and share
+its quotas for storage and state.`,
 		Example: "  covey app limits shop --max-functions 20 --max-memory 1GiB --max-storage 50GiB\n  covey app limits shop --rate 0\n  covey app limits shop --budget-calls 1000000 --budget-stop",
 		Args:    exactly(1, "APP"),
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,9 +44,9 @@ func (s *Apps) Routes() []rest.Route {
 		// Apps lists the apps that the caller may see.
 		{Method: "GET", Path: "/v1/apps", Action: auth.Read, On: rest.OnVisible, Handle: s.list, Out: wire.List[wire.App]{}, Params: "consistent"},
 		// DeleteApp deletes an app with its functions, triggers, data, limits and tokens. It needs an admin, or a
-		// deploy token for a prefix of apps.
+		// deploy token for a prefix of apps, which leaves the limits.
 		{Method: "DELETE", Path: "/v1/apps/{app}", Action: auth.Admin, On: rest.OnPreview, Handle: s.remove, Params: "executions"},
-		// PutLimits sets the limits of an app.
+		// PutLimits sets the limits of an app, or of all that match a pattern such as "pr-*".
 		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits, In: wire.Limits{}, Params: "If-Match"},
 		// NetworkRules returns the network rules for all apps.
 		{Method: "GET", Path: "/v1/network", Action: auth.Read, On: rest.OnCluster, Handle: s.getNetwork, Out: wire.NetworkRules{}},
@@ -70,6 +71,10 @@ func (s *Apps) list(c *rest.Request) error {
 		if c.Caller.Sees(a.Name) {
 			app := appView(a)
 			app.BudgetReached = a.BudgetReached(time.Now())
+			app.StateBytes, app.StateQuotaBytes = view.StateBytes(a.Name), view.StateQuota(a.Name)
+			if account := view.Account(a.Name); account != a.Name {
+				app.Account = string(account)
+			}
 			app.Storage, _ = s.Storage.Usage(ctx, app.Name) // omitted if unknown
 			out.Items = append(out.Items, app)
 		}
@@ -145,6 +150,9 @@ func (s *Apps) remove(c *rest.Request) error {
 
 func (s *Apps) removeAll(c *rest.Request, app state.AppName, commands []*clusterpb.Command) error {
 	c.AuditDetail("with all its data")
+	if c.Caller.App != "" { // it could deploy the app again without its limits
+		commands = slices.DeleteFunc(commands, func(cmd *clusterpb.Command) bool { return cmd.GetPutLimits() != nil })
+	}
 	for _, cmd := range commands {
 		if _, err := c.Propose(cmd); err != nil && rest.FailureOf(err).Code != wire.CodeNotFound {
 			return err

@@ -67,7 +67,7 @@ func sharesOf(view *state.View, f *state.Function) []wire.Share {
 
 // appView returns an app with its limits.
 func appView(a *state.App) wire.App {
-	l := cmp.Or(a.Limits, new(clusterpb.Limits))
+	l := cmp.Or(a.Own, new(clusterpb.Limits))
 	limits := wire.Limits{Advisories: advisory.PolicyOf(l.GetAdvisories()), Network: networkRulesView(l.GetNetwork())}
 	appconfig.Limits(l).CopyTo(&limits)
 	return wire.App{Name: string(a.Name), Functions: a.Functions, Created: a.Created, Revision: a.Revision(), Limits: limits}

@@ -93,6 +93,8 @@ type Limits struct {
 	MaxPayloadBytes uint64 `json:"max_payload_bytes,omitempty"`
 	// Storage quota for code, objects, queues, streams and tables.
 	MaxStorageBytes uint64 `json:"max_storage_bytes,omitempty"`
+	// Quota for the definitions of functions, triggers, releases and other resources (default 32MiB).
+	MaxStateBytes uint64 `json:"max_state_bytes,omitempty"`
 	// Limit on work in progress (concurrent calls that each node accepts).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Maximum number of open durable executions (default 1000000).

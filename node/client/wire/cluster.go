@@ -308,6 +308,12 @@ type App struct {
 	Revision uint64 `json:"revision"`
 	// BudgetReached is 80 or 100 once the app has used that percentage of this month's budget.
 	BudgetReached uint32 `json:"budget_reached,omitempty"`
+	// Account is the pattern, such as "pr-*", whose quotas the app shares. Limits omits those that the
+	// app inherits. A pattern is listed like an app, with the usage of all its apps.
+	Account string `json:"account,omitempty"`
+	// StateBytes is the estimated memory of the app's definitions, which StateQuotaBytes limits.
+	StateBytes      uint64 `json:"state_bytes"`
+	StateQuotaBytes uint64 `json:"state_quota_bytes"`
 	// Storage is nil while the event system is unavailable.
 	Storage *Storage `json:"storage,omitempty"`
 }
