@@ -50,3 +50,7 @@ func WithoutQuota(ctx context.Context) context.Context {
 
 // Exempt reports whether ctx comes from [WithoutQuota].
 func Exempt(ctx context.Context) bool { return ctx.Value(exemptKey{}) != nil }
+
+// Room reserves storage for the next step of accepted work, which then writes [WithoutQuota] and
+// calls done. After an error, such as ErrQuota, the work must wait.
+type Room func(ctx context.Context, app string, bytes uint64) (done func(), err error)

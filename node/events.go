@@ -110,7 +110,7 @@ func (n *Node) openDispatch(context.Context) error {
 	cfg.Budget, cfg.Notify, cfg.Permit, cfg.Durable = n.budget, n.notifier.Send, n.permitDestination, n.durable.Work
 	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.connected, n.path, contentStore{n.quotas}, sender
 	cfg.Rules, cfg.Exists, cfg.Queue, cfg.MaxBody = n.triggers.Rule, n.triggers.Exists, n.triggers.Queue, n.cfg.MaxBody
-	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
+	cfg.Room, cfg.Logger, cfg.Registerer, cfg.Clock = n.quotas.Room, n.cfg.Logger, n.registry, n.cfg.Clock
 	if n.dispatch, err = dispatch.New(cfg); err != nil {
 		return err
 	}

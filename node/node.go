@@ -459,7 +459,7 @@ func (n *Node) openInspector(context.Context) error {
 		Network: n.networkMode(), ACME: n.domains.acme != nil, Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote,
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Connections: n.connected.Manager, Certificates: n.domains.certificates,
 		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(), Durable: n.durable,
-		Records: n.records, History: n.history, Journal: n.journal, Access: n.access, Logger: n.log,
+		Records: n.records, History: n.history, Journal: n.journal, Access: n.access, Quotas: n.quotas, Logger: n.log,
 	})
 	n.instances = deploy.NewInstances(deploy.Config{
 		Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, Lend: n.keys.vault.Lend, Logger: n.log,

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"runtime"
 	"strconv"
@@ -195,4 +196,24 @@ func TestPreviewsShareAQuotaAndCannotDropTheirLimits(t *testing.T) {
 	if len(apps) != 3 || apps[1].Limits.MaxFunctions != 3 || apps[2].Account != "pr-*" {
 		t.Errorf("the apps are %+v", apps)
 	}
+}
+
+func TestForwardedEventsWaitAtTheQuota(t *testing.T) {
+	t.Parallel()
+	s, ctx := newTenant(t), t.Context()
+	const copies = 20
+	_, err := s.PutSource(ctx, "shop", "stream", "out", wire.SourceSpec{}, 0)
+	s.must(err)
+	for i := range copies {
+		_, err := s.PutTrigger(ctx, "shop", fmt.Sprint("t", i), wire.TriggerSpec{Stream: "data", Function: "stream/out"}, 0)
+		s.must(err)
+	}
+	s.must(s.write("stream", ""))
+	awaitText(t, s.cluster, "/metrics", `covey_quota_refused_total{app="shop"}`)
+	awaitText(t, s.cluster, "/v1/status", "covey app limits 'shop' --max-storage")
+	s.must(s.PutLimits(ctx, "shop", wire.Limits{}, 0))
+	testenv.Until(t, "each trigger has forwarded the event once", func() bool {
+		apps, err := s.Apps(ctx)
+		return err == nil && apps[0].Storage != nil && apps[0].Storage.QueueBytes == 0 && apps[0].Storage.StreamBytes/(100<<10) == 1+copies
+	})
 }

@@ -30,6 +30,7 @@ type batch struct {
 	tasks []*events.Task
 	// outcomes is parallel to tasks.
 	outcomes []outcome
+	room     room
 }
 
 // setAll gives every task the same outcome.

@@ -45,6 +45,8 @@ type Config struct {
 	Invoker Invoker
 	Blobs   Blobs
 	Sender  Sender
+	// Room holds back forwarded events while their app is full. By default, none is.
+	Room events.Room
 	// Notify sends an event to one of an app's receivers. See [notify.Sender.Send].
 	Notify func(ctx context.Context, app, receiver string, e notify.Event) error
 	// Durable processes and settles a message of a queue whose kind is durable. It may be nil if there are none.
@@ -78,7 +80,8 @@ type Config struct {
 
 // DefaultConfig returns the default settings, without dependencies.
 func DefaultConfig() Config {
-	return Config{Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
+	unlimited := func(context.Context, string, uint64) (func(), error) { return func() {}, nil }
+	return Config{Room: unlimited, Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
 }
 
 // Validate reports all invalid fields.
@@ -90,6 +93,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.Blobs != nil, "Blobs: is required")
 	errs.Check(c.Sender != nil, "Sender: is required")
 	errs.Check(c.Notify != nil, "Notify: is required")
+	errs.Check(c.Room != nil, "Room: is required")
 	errs.Check(c.Rules != nil, "Rules: is required")
 	errs.Check(c.Exists != nil, "Exists: is required")
 	errs.Check(c.Queue != nil, "Queue: is required")

@@ -196,6 +196,7 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 		return
 	}
 	b := d.runBatch(ctx, w)
+	defer b.room.release()
 	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
 	d.settle(ctx, b.queue, b.settlements(ctx))

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +32,7 @@ const asyncF, testSlots = "async/default/f", 500
 
 // fixture is a dispatcher with a fake broker and test-defined functions.
 type fixture struct {
+	full atomic.Bool
 	*fakeBroker
 	d     *Dispatcher
 	rule  *Rule
@@ -118,6 +120,12 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		cfg.Rules = func(queue string) *Rule { return b.rules[queue] }
 		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
 		cfg.Queue = func(_, name string) (bool, time.Duration) { return name == "ordered", 0 }
+		cfg.Room = func(context.Context, string, uint64) (func(), error) {
+			if b.full.Load() {
+				return nil, events.ErrQuota
+			}
+			return func() {}, nil
+		}
 		cfg.Registerer = prometheus.NewRegistry()
 		cfg.Budget, cfg.Slots = budget.New(128<<20), testSlots
 		d, err := New(cfg)

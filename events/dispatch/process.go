@@ -26,7 +26,9 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
 	verdicts, at := make([]*eventspb.Settle, len(w.Tasks)), 0
-	for _, c := range b.settlements(ctx) { // one at a time, because together they may exceed a transaction
+	settlements := b.settlements(ctx)
+	b.room.release()                // these writes settle nothing, so the quota charges them itself
+	for _, c := range settlements { // one at a time, because together they may exceed a transaction
 		for w.Tasks[at].GetLease() != c.settle.GetLease() {
 			at++
 		}

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -82,6 +84,12 @@ func (b *batch) relay(ctx context.Context, i int) outcome {
 		return encodeFailed(err)
 	}
 	unchanged := bytes.Equal(p.Body, from.GetBody())
+	// An event that leaves a queue frees as much as it takes.
+	if moves := b.kind == events.KindQueue && len(p.Body) <= len(from.GetBody()); !moves {
+		if err := b.reserve(ctx, proto.Size(from)-len(from.GetBody())+len(p.Body)); err != nil {
+			return noRoom(err)
+		}
+	}
 	if unchanged && from.GetBlob() != "" {
 		p.Body = nil
 	}
@@ -125,12 +133,18 @@ func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
 	}
 	ctx, hold := d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.Event, Name: app})
 	defer hold.Release()
+	defer b.room.release()
 	var sending sync.WaitGroup
 	for i, t := range w.Tasks {
 		sending.Go(func() {
 			o, ok := b.admit(ctx, t)
 			if ok {
 				o = d.send(ctx, app, t)
+			}
+			if o.next.GetStream() != "" {
+				if err := b.reserve(ctx, proto.Size(t.GetMessage())); err != nil {
+					o = noRoom(err)
+				}
 			}
 			b.outcomes[i] = o
 		})

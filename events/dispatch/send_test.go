@@ -161,3 +161,22 @@ func TestReceiverFailuresAreRetriedOrDeadLettered(t *testing.T) {
 		})
 	}
 }
+
+func TestRecordForAStreamWaitsForRoom(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.rule.OnSuccess = &Destination{Kind: "stream", Name: "done"}
+		b.full.Store(true)
+		b.call(t, "r1", nil)
+		for want := range 2 {
+			time.Sleep(24 * time.Hour)
+			synctest.Wait()
+			if left := b.left(sendF); len(left) != 1-want || b.invoked() != 1 {
+				t.Fatalf("invoked %d times, left %v", b.invoked(), left)
+			}
+			b.full.Store(false)
+		}
+		if got := b.streams["stream/default/done"]; len(got) != 1 {
+			t.Errorf("the stream has %v", got)
+		}
+	})
+}

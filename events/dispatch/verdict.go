@@ -180,7 +180,12 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 	if err != nil {
 		return err
 	}
-	c.appends = append(c.appends, b.d.forward(b.rule, *to, m))
+	record := b.d.forward(b.rule, *to, m)
+	// A stream's triggers could multiply the record, so without room it waits in the send queue.
+	if record.GetStream() != "" && b.reserve(ctx, len(record.GetMessage())+int(m.GetBlobBytes())) != nil {
+		record = sendLater(b.rule, *to, m)
+	}
+	c.appends = append(c.appends, record)
 	return nil
 }
 

@@ -58,6 +58,7 @@ type Config struct {
 	Control Control
 	Invoker dispatch.Invoker
 	Dates   clock.Dates
+	Room    events.Room
 	// Permit returns an error unless a version may invoke a function.
 	Permit func(caller *state.Version, target state.FunctionKey) error
 	// Report returns the destination records for an execution that has ended.
@@ -95,7 +96,7 @@ type Engine struct {
 // New returns an Engine and registers its metrics.
 func New(cfg Config) (*Engine, error) {
 	lacksService := cfg.Broker == nil || cfg.Blobs == nil || cfg.Control == nil || cfg.Invoker == nil
-	lacksHook := cfg.Dates == nil || cfg.Permit == nil || cfg.Report == nil || cfg.Renew == nil
+	lacksHook := cfg.Dates == nil || cfg.Permit == nil || cfg.Report == nil || cfg.Renew == nil || cfg.Room == nil
 	if lacksService || lacksHook || cfg.MaxBody <= 0 || cfg.Registerer == nil {
 		return nil, errors.New("configure durable executions: every field except Span and Budget is required")
 	}
@@ -122,7 +123,8 @@ func (e *Engine) Drain(ctx context.Context) {
 
 // Checkpoint applies a batch of updates, wholly or not at all. It returns the operations that the
 // function has not seen, and its next token. Without a token, the invocation must end. The error
-// for an unknown execution is ErrToken. No quota refuses a checkpoint.
+// for an unknown execution is ErrToken. No quota refuses a checkpoint, but a full one ends the
+// invocation between two steps.
 func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news Page, next string, err error) {
 	begun := time.Now()
 	if err := q.validate(); err != nil {
@@ -132,9 +134,10 @@ func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news P
 	if err != nil {
 		return news, "", err
 	}
+	full := e.checkRoom(ctx, ref.App, q.Updates) != nil
 	var seen uint32
 	c, err := e.update(ctx, ref, func(c *change) (err error) {
-		if e.stopping.Err() != nil {
+		if full || e.stopping.Err() != nil {
 			c.yield(c.head.GetInvocation().GetRequestId())
 		}
 		seen, err = c.checkpoint(q, resolve)
@@ -249,6 +252,24 @@ func (e *Engine) now(ctx context.Context) (int64, error) {
 			return 0, errdefs.New(events.ErrUnavailable, "this node has not compared its clock with a majority of the voters yet")
 		}
 	}
+}
+
+// checkRoom charges updates to an app. It returns events.ErrQuota if its executions must wait, and
+// leaves other failures to the commit that follows.
+func (e *Engine) checkRoom(ctx context.Context, app string, updates []Update) error {
+	var bytes uint64
+	for i := range updates {
+		if bytes += events.EntryOverhead; updates[i].Payload != nil {
+			bytes += uint64(len(*updates[i].Payload))
+		}
+	}
+	done, err := e.cfg.Room(ctx, app, bytes)
+	if err == nil {
+		done()
+	} else if errors.Is(err, events.ErrQuota) {
+		return err
+	}
+	return nil
 }
 
 // limits returns an app's limits, or nil.

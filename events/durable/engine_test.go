@@ -2,6 +2,7 @@ package durable
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -249,6 +250,22 @@ func TestLimitsRefuseStartsButNoCheckpoint(t *testing.T) {
 		f.has(f.describe(in.ref), `"Status":"FAILED"`, "--max-history")
 		f.broker.full.Store(false)
 		f.begin("b")
+	})
+}
+
+func TestExecutionWaitsForRoomBetweenSteps(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		f.broker.overdrawn.Store(true)
+		in.checkpoint("x STEP START")
+		in.checkpoint("x STEP SUCCEED")
+		f.equal(in.CheckpointToken, "")
+		in.reply(pending)
+		f.quiet(time.Minute)
+		f.broker.overdrawn.Store(false)
+		again := <-f.calls
+		f.ok(json.Unmarshal(again.call.Body, again))
+		f.equal(statuses(again.InitialExecutionState), "x:SUCCEEDED")
 	})
 }
 

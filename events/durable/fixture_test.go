@@ -57,7 +57,14 @@ func (c control) Submit(ctx context.Context, command *clusterpb.Command) error {
 // flakyBroker can lose the response to each commit that succeeds, and can have a full quota.
 type flakyBroker struct {
 	*broker.SingleNode
-	mute, full atomic.Bool
+	mute, full, overdrawn atomic.Bool
+}
+
+func (b *flakyBroker) room(context.Context, string, uint64) (func(), error) {
+	if b.overdrawn.Load() {
+		return nil, events.ErrQuota
+	}
+	return func() {}, nil
 }
 
 func (b *flakyBroker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
@@ -106,6 +113,7 @@ func simulate(t *testing.T, test func(*fixture)) {
 func (f *fixture) newEngine() *Engine {
 	e, err := New(Config{
 		Broker: f.broker, Blobs: f, Control: f.cluster, Invoker: f, MaxBody: 6 << 20, Registerer: prometheus.NewRegistry(), Logger: zerolog.Nop(),
+		Room:  f.broker.room,
 		Renew: func(string) { f.renewals.Add(1) },
 		Report: func(_ context.Context, end dispatch.Ending) ([]*eventspb.Append, error) {
 			f.endings.Store(end.Execution, end)

@@ -113,6 +113,9 @@ func (w *worker) tick(ctx context.Context) error {
 
 // invoke calls the execution's function once.
 func (w *worker) invoke(ctx context.Context) error {
+	if err := w.checkRoom(ctx, w.ref.App, nil); err != nil {
+		return err
+	}
 	lease := w.task.GetLease()
 	c, err := w.update(ctx, w.ref, func(c *change) error {
 		if w.task.GetMessage().GetAttributes()[attrGeneration] != generation(c.head) {

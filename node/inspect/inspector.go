@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/node/certs"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/node/quota"
 	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/node/telemetry/history"
 	"github.com/covey-dev/covey/node/telemetry/usage"
@@ -48,6 +49,7 @@ type Config struct {
 	Cluster      *cluster.Cluster
 	Events       *broker.Broker
 	Durable      *durable.Engine
+	Quotas       *quota.Quotas
 	Blobs        *clusterstore.Store
 	Connections  *connector.Manager
 	Certificates *certs.Store

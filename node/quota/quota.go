@@ -126,9 +126,9 @@ func (q *Quotas) accountLocked(app string) *account {
 }
 
 // check returns [events.ErrQuota] if a write of n bytes does not fit.
-func (a *account) check(app, keyspace string, n, limit uint64) error {
+func (a *account) check(app, keyspace string, n, limit, extra uint64) error {
 	// Deleted objects stay on disk while they are being read.
-	if used := max(a.stored+a.finished-a.counted, a.reading) + a.pending; used+n > limit {
+	if used := max(a.stored+a.finished-a.counted, a.reading) + a.pending; used+n-min(used+n, extra) > limit {
 		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; delete data, or run `covey app limits '%[2]s' --max-storage SIZE`",
 			events.ErrQuota, app, used, limit, n)
 	}
@@ -141,13 +141,18 @@ func (a *account) check(app, keyspace string, n, limit uint64) error {
 // reserve adds n pending bytes to an account's usage, or returns [events.ErrQuota]. The
 // keyspace is optional.
 func (q *Quotas) reserve(ctx context.Context, app, keyspace string, n uint64) error {
+	return q.reserveBeyond(ctx, app, keyspace, n, 0)
+}
+
+// reserveBeyond is like reserve, but allows extra bytes beyond the quota.
+func (q *Quotas) reserveBeyond(ctx context.Context, app, keyspace string, n, extra uint64) error {
 	limit, arrived := q.Limit(app), time.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	a := q.accountLocked(app)
 	for a.measured.Before(arrived) {
 		var delay time.Duration
-		if a.check(app, keyspace, n, limit) != nil {
+		if a.check(app, keyspace, n, limit, extra) != nil {
 			delay = refusalInterval - time.Since(a.measured)
 		} else if arrived.Sub(a.measured) <= maxAge && a.finished-a.counted <= limit/measureParts {
 			break
@@ -156,7 +161,7 @@ func (q *Quotas) reserve(ctx context.Context, app, keyspace string, n uint64) er
 			return err
 		}
 	}
-	if err := a.check(app, keyspace, n, limit); err != nil {
+	if err := a.check(app, keyspace, n, limit, extra); err != nil {
 		q.refused.WithLabelValues(app).Inc()
 		return err
 	}
@@ -250,6 +255,16 @@ func (q *Quotas) Admit(ctx context.Context, txn *eventspb.Txn) (done func(), err
 		return nil, err
 	}
 	return func() { q.finish(app, size) }, nil
+}
+
+// Room implements [events.Room]. Accepted work may exceed the quota by half. Otherwise senders could
+// take all the room, and the backlog would never drain.
+func (q *Quotas) Room(ctx context.Context, app string, bytes uint64) (done func(), err error) {
+	app = q.accountOf(app)
+	if err := q.reserveBeyond(ctx, app, "", bytes, q.Limit(app)/2); err != nil {
+		return nil, err
+	}
+	return func() { q.finish(app, bytes) }, nil
 }
 
 // Put stores a blob for the [events.Write] in ctx, and charges its bytes as they arrive.

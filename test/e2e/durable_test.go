@@ -195,5 +195,6 @@ func testQuotaSparesCheckpoints(t *testing.T, c *cluster) {
 		t.Errorf("a start with a full quota: %v", err)
 	}
 	check(t, l.Answer(l.bounded(), callback, "succeed", "picked up"))
+	check(t, c.client().PutLimits(t.Context(), "full", wire.Limits{}, 0)) // the next step waits for room
 	l.awaitStatus(open, "SUCCEEDED", "1")
 }

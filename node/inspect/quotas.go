@@ -1,0 +1,41 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	// fullPercent is the use of a quota from which the status warns. Large writes already fail there.
+	fullPercent = 90
+	// maxFull is how many quotas the status names.
+	maxFull = 10
+	// storageTimeout keeps an events group without a leader from delaying the status.
+	storageTimeout = 2 * time.Second
+)
+
+// fullAccounts warns of the apps and patterns that have nearly used up a quota.
+func (in *Inspector) fullAccounts(ctx context.Context) (alerts []wire.Alert) {
+	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
+	defer cancel()
+	stored, _ := in.cfg.Quotas.Stored(ctx) // the cause has an alert of its own
+	view := in.cluster.View()
+	for _, app := range view.AllApps() {
+		warn := func(what, effect string, used, quota uint64) {
+			if percent := 100 * used / quota; percent >= fullPercent && len(alerts) < maxFull {
+				alerts = append(alerts, wire.Alert{
+					Severity: wire.Warning, Text: fmt.Sprintf("app %s uses %d%% of its %s quota, beyond which %s", app.Name, percent, what, effect),
+					Remedy: fmt.Sprintf("see `covey app show '%s'`; delete what it does not need, or run `covey app limits '%[1]s' --max-%s SIZE`", app.Name, what),
+				})
+			}
+		}
+		if name := string(app.Name); view.Account(app.Name) == app.Name {
+			warn("storage", "writes fail and accepted work may wait", stored[name], in.cfg.Quotas.Limit(name))
+			warn("state", "deploys fail", view.StateBytes(app.Name), view.StateQuota(app.Name))
+		}
+	}
+	return alerts
+}
