@@ -93,6 +93,14 @@ func TestValidationStopsWithoutBlamingTheEvent(t *testing.T) {
 	}
 }
 
+func TestAStrangerPaysForGarbage(t *testing.T) {
+	t.Parallel()
+	ctx, _ := budget.New(8<<20).Hold(t.Context(), budget.Share{Kind: budget.Public}) // 2 MiB, for values of 1.4
+	if err := new(Validator).Validate(ctx, `{}`, []byte(list("1", 25_000))); !errors.Is(err, budget.ErrExhausted) {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestCompiledSchemasHaveALimit(t *testing.T) {
 	t.Parallel()
 	var v Validator

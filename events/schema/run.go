@@ -50,8 +50,8 @@ func (r *run) spend(steps, memory int64) {
 		r.stop(refuse("takes more than %d steps to validate; send less at once, or simplify the schema", r.limit))
 	case r.memory > maxMemory:
 		r.stop(refuse("takes more than %d MiB to validate; send fewer values at once", maxMemory>>20))
-	case r.memory > r.charged:
-		more := r.memory - r.charged + chunk
+	case r.cost() > r.charged:
+		more := r.cost() - r.charged + chunk
 		r.stop(r.hold.Take(more))
 		r.charged += more
 	}
@@ -64,6 +64,15 @@ func (r *run) spend(steps, memory int64) {
 		r.stop(acquire(r.ctx, r.turns[r.held]))
 	}
 	r.pause = r.steps + turnSteps
+}
+
+// cost returns what the run must reserve. The heap grows to twice its live size before a collection,
+// and a caller without a token pays for that too.
+func (r *run) cost() int64 {
+	if r.hold.Trusted() {
+		return r.memory
+	}
+	return 2 * r.memory
 }
 
 func (r *run) release(keep int) {

@@ -90,7 +90,7 @@ func (s *Server) newServers() []*httpserver.Server {
 	}
 	all := []*httpserver.Server{httpserver.New(cfg, s.port, s.drain, s.cfg.Logger)}
 	if l := s.cfg.Console; l != nil {
-		all = append(all, all[0].LikeOnPort(l, consolePort{s}))
+		all = append(all, all[0].OnSidePort(l, consolePort{s}))
 	}
 	if l := s.cfg.HTTPS; l != nil {
 		public.HTTPS, _ = l.Addr().(*net.TCPAddr)

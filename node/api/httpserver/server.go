@@ -116,10 +116,13 @@ func (s *Server) OnPort(l net.Listener, secure *tls.Config, handler Handler) *Se
 	return &Server{cfg: cfg, handler: handler, drain: s.drain, log: s.log, metrics: s.metrics, conns: s.conns}
 }
 
-// LikeOnPort is OnPort with the TLS settings of s, including whether it accepts plain HTTP too.
-func (s *Server) LikeOnPort(l net.Listener, handler Handler) *Server {
+// OnSidePort is OnPort with the TLS settings of s, including whether it accepts plain HTTP too. It is
+// for a port with few users, and has its own small limit on connections.
+func (s *Server) OnSidePort(l net.Listener, handler Handler) *Server {
 	other := s.OnPort(l, s.cfg.TLS, handler)
 	other.cfg.AlsoPlain = s.cfg.AlsoPlain
+	other.cfg.MaxConns, other.conns = min(max(s.cfg.MaxConns/8, minSideConns), maxSideConns), newConnTable()
+	other.conns.side = true
 	return other
 }
 

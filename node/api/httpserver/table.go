@@ -22,12 +22,15 @@ const (
 	victimSample = 64
 	// minIdle protects a connection whose next request is probably on its way.
 	minIdle = time.Second
+	// minSideConns and maxSideConns bound the connections of a side port.
+	minSideConns, maxSideConns = 64, 512
 )
 
-// connTable holds the open connections of all of a node's listeners.
+// connTable holds the open connections of a side port, or of all other listeners of a node.
 type connTable struct {
 	start     time.Time    // origin of the monotonic times in each conn
 	overdraft atomic.Int64 // see Server.overloaded
+	side      bool         // its memory does not grow with the budget
 
 	mu     sync.Mutex
 	perIP  map[netip.Addr]int // guarded by mu; no zero values
@@ -60,6 +63,9 @@ func (l *listener) tryGrow(c *conn, memory int64) (victim *conn, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	fresh, total, size := c.memory == 0, l.limits.total, l.limits.budget.Limit()
+	if l.side {
+		size = int64(total) * ConnMemory
+	}
 	if fresh && c.admitted { // it was evicted
 		return nil, false
 	}
