@@ -44,6 +44,8 @@ type Config struct {
 	Unseal func(context.Context, *Spec) (Secrets, error)
 	// Attach is called before each instance starts. Optional.
 	Attach func(Guest) Attachment
+	// Scratch reserves an app's quota for a scratch disk, or refuses the instance. Optional.
+	Scratch func(app string, bytes uint64) (release func(), err error)
 	// Share returns this node's current share of a function's concurrency limit, or
 	// an error wrapping plugins.ErrNotStarted if no call may start. It applies to
 	// functions with Spec.Capped. It runs under a lock, so it must be fast and must

@@ -39,6 +39,7 @@ type processLauncher struct {
 	hosts   *runtimes.Pool
 	host    func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error)
 	attach  func(Guest) Attachment
+	scratch func(app string, bytes uint64) (release func(), err error)
 	maxBody int
 	budget  *budget.Budget
 	health  health
@@ -83,7 +84,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	if in.spec.Runtime == runtimeGo {
 		spawn = l.execute
 	}
-	mounts, unstage, err := l.stageSecrets(in)
+	mounts, unstage, err := l.stage(in)
 	if err != nil {
 		return nil, err
 	}
@@ -141,6 +142,20 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			}
 		},
 	}, nil
+}
+
+// stage reserves an instance's scratch disk and provides its secret files. unstage undoes both.
+func (l *processLauncher) stage(in *instance) (mounts []sandbox.Mount, unstage func(), err error) {
+	mounts, remove, err := l.stageSecrets(in)
+	if err != nil || l.scratch == nil || in.spec.Scratch == 0 {
+		return mounts, remove, err
+	}
+	release, err := l.scratch(in.spec.App, uint64(in.spec.Scratch))
+	if err != nil {
+		remove()
+		return nil, nil, err
+	}
+	return mounts, func() { remove(); release() }, nil
 }
 
 // reserver charges the messages of an instance to its app.

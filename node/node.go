@@ -373,7 +373,7 @@ func (n *Node) openExecutor(context.Context) error {
 	cfg.Code, cfg.Runtimes = n.blobs.OpenCode, n.runtimes.Runtimes
 	cfg.Host, cfg.OnWarm, cfg.Meter = n.hostCall, n.announceWarm, n.metered
 	cfg.Share, cfg.Budget, cfg.Attach = n.lease.Share, n.budget, n.services.interceptor.Attach
-	cfg.Unseal = n.keys.instances.Unseal
+	cfg.Unseal, cfg.Scratch = n.keys.instances.Unseal, n.quotas.Scratch
 	cfg.Created = func(key executor.Key) int64 { return sweep.Created(n.cluster.View(), versionKey(key)) }
 	if n.otlp != nil {
 		cfg.OnLog = n.otlp.Log

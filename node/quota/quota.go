@@ -79,6 +79,7 @@ type account struct {
 	finished uint64    // all bytes of this node's finished writes
 	counted  uint64    // the value of finished when the measurement began
 	pending  uint64    // bytes of writes in progress
+	scratch  uint64    // bytes of scratch disks, which are limited separately
 
 	measuring *measurement    // nil if none is in progress
 	uploads   map[string]bool // the keyspaces of parts

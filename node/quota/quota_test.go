@@ -119,3 +119,19 @@ func TestOverwritingSparesTheDiskAndReaders(t *testing.T) {
 		}
 	})
 }
+
+func TestScratchDisksTogetherFitTheQuota(t *testing.T) {
+	run(t, func(t *testing.T, _ *fixture, q *Quotas) {
+		release, err := q.Scratch("a", testQuota)
+		if _, other := q.Scratch("b", testQuota); err != nil || other != nil {
+			t.Fatal(err, other)
+		}
+		if _, err := q.Scratch("a", 1); err == nil {
+			t.Error("a disk beyond the quota was allowed")
+		}
+		release()
+		if _, err := q.Scratch("a", testQuota); err != nil {
+			t.Error(err)
+		}
+	})
+}

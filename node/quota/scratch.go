@@ -1,0 +1,26 @@
+package quota
+
+import (
+	"fmt"
+	"sync"
+)
+
+// Scratch reserves a scratch disk on this node until release is called. An account's disks may
+// together be as large as its quota. It measures nothing, so instances start without a quorum.
+func (q *Quotas) Scratch(app string, bytes uint64) (release func(), err error) {
+	app = q.accountOf(app)
+	limit := q.Limit(app)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	a := q.accountLocked(app)
+	if a.scratch+bytes > limit {
+		return nil, fmt.Errorf("the scratch disks of app %s would take %d of %d MiB on this node; lower scratch or max, or run `covey app limits '%[1]s' --max-storage SIZE`",
+			app, (a.scratch+bytes)>>20, limit>>20)
+	}
+	a.scratch += bytes
+	return sync.OnceFunc(func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		a.scratch -= bytes
+	}), nil
+}
