@@ -661,7 +661,7 @@ paths:
       tags: [apps]
   /v1/apps/{app}:
     delete:
-      description: It needs an admin, or a deploy token for a prefix of apps.
+      description: It needs an admin, or a deploy token for a prefix of apps, which leaves the limits.
       operationId: deleteApp
       parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/executions'}]
       responses:
@@ -1596,7 +1596,7 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Sets the limits of an app
+      summary: Sets the limits of an app, or of all that match a pattern such as "pr-*"
       tags: [apps]
   /v1/apps/{app}/logs:
     get:
@@ -3479,6 +3479,9 @@ components:
     App:
       description: App is a namespace with its limits. A limit of 0 is unset.
       properties:
+        account:
+          description: '`account` is the pattern, such as "pr-*", whose quotas the app shares. `limits` omits those that the app inherits. A pattern is listed like an app, with the usage of all its apps.'
+          type: string
         budget_reached:
           description: '`budget_reached` is 80 or 100 once the app has used that percentage of this month''s budget.'
           minimum: 0
@@ -3488,10 +3491,18 @@ components:
         limits: {$ref: '#/components/schemas/Limits'}
         name: {type: string}
         revision: {description: '`revision` identifies the limits, for If-Match.', minimum: 0, type: integer}
+        state_bytes:
+          description: '`state_bytes` is the estimated memory of the app''s definitions, which `state_quota_bytes` limits.'
+          minimum: 0
+          type: integer
+        state_quota_bytes:
+          description: '`state_bytes` is the estimated memory of the app''s definitions, which `state_quota_bytes` limits.'
+          minimum: 0
+          type: integer
         storage:
           $ref: '#/components/schemas/Storage'
           description: '`storage` is absent while the event system is unavailable.'
-      required: [name, functions, created, limits, revision]
+      required: [name, functions, created, limits, revision, state_bytes, state_quota_bytes]
       type: object
     AppFunction:
       description: AppFunction is a function of an AppSpec.
@@ -4333,6 +4344,9 @@ components:
     Executions:
       description: Executions is a page of executions, newest first.
       properties:
+        callers:
+          description: '`callers` names a few versions whose open executions may call the function. Only the first page of a function''s open executions has it.'
+          type: string
         items: {items: {$ref: '#/components/schemas/Execution'}, type: array}
         next:
           description: '`next` is the marker of the next page, if there is one. Even an empty page may have one.'
@@ -4667,6 +4681,10 @@ components:
           type: integer
         max_memory_bytes: {description: Largest memory limit that a function may request., minimum: 0, type: integer}
         max_payload_bytes: {description: Largest request body of a call., minimum: 0, type: integer}
+        max_state_bytes:
+          description: Quota for the definitions of functions, triggers, releases and other resources (default 32MiB).
+          minimum: 0
+          type: integer
         max_storage_bytes:
           description: Storage quota for code, objects, queues, streams and tables.
           minimum: 0

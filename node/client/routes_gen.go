@@ -82,12 +82,12 @@ func (c *Client) Apps(ctx context.Context) ([]wire.App, error) {
 }
 
 // DeleteApp deletes an app with its functions, triggers, data, limits and tokens. It needs an admin, or a
-// deploy token for a prefix of apps.
+// deploy token for a prefix of apps, which leaves the limits.
 func (c *Client) DeleteApp(ctx context.Context, app string) error {
 	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app), nil, nil, true)
 }
 
-// PutLimits sets the limits of an app.
+// PutLimits sets the limits of an app, or of all that match a pattern such as "pr-*".
 // It returns [ErrConflict] if revision is neither 0 nor the current revision.
 func (c *Client) PutLimits(ctx context.Context, app string, in wire.Limits, revision uint64) error {
 	return c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/limits", in, nil, true, ifMatch(revision)...)
