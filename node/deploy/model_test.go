@@ -29,7 +29,7 @@ func TestReleasesAgreeWithTheirModel(t *testing.T) {
 			m := newModel(t, rand.New(rand.NewPCG(seed, i)))
 			defer func() {
 				if t.Failed() {
-					t.Logf("sequence %d:\n%s", i, strings.Join(m.log, "\n"))
+					t.Logf("sequence %d:\n%s", i, strings.Join(m.log, ""))
 				}
 			}()
 			m.step(m.deployFile)
@@ -79,7 +79,7 @@ func newModel(t *testing.T, r *rand.Rand) *model {
 	return m
 }
 
-func (m *model) note(words ...any) { m.log = append(m.log, fmt.Sprint(words)) }
+func (m *model) note(words ...any) { m.log = append(m.log, fmt.Sprintln(words...)) }
 func (m *model) last() uint64      { return state.ReleaseNumber(m.View().CurrentRelease("shop")) }
 
 // remembers reports whether the release that removed a job is still kept.
