@@ -116,7 +116,7 @@ func TestIntegrationImagesFromARegistry(t *testing.T) {
 	})
 
 	testStartsLeaveNothing(t, c, staticLayer)
-	deploy("static", "static", 0)
+	deploy("static", "static", 0, "--yes")    // it overwrites those updates
 	deploy("nginx", "nginx", 0, "--no-check") // for the node that will replace the first
 	r.stop()
 	testNodesDieWithImages(t, c, staticLayer)
