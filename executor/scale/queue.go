@@ -107,13 +107,13 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 	}
 	scalingOut := s.Starting > 0 && s.Queued < awaitingStarts
 	keepingUp := change <= 1 && !crowded
-	finishing := q.served > 0 && s.Call > 0 // otherwise nothing shows what the version can do
-	if q.behind++; !finishing || keepingUp || scalingOut {
+	if q.behind++; q.served == 0 || keepingUp || scalingOut {
 		q.behind = 0
 	}
 	lastingCrowd := crowded && q.behind >= 3
 	q.unbounded = q.unbounded || q.rises >= 3 || lastingCrowd
-	if q.unbounded && q.behind >= 2 && waited >= period {
+	losing := q.behind >= 2 && s.Call > 0 // until a call has finished, nothing shows what the version can do
+	if q.unbounded && losing && waited >= period {
 		q.filled = now
 	}
 	q.limit = 0
