@@ -38,7 +38,7 @@ type Timings struct {
 	// Heartbeat is how long a follower waits for the leader before it campaigns. A low
 	// value causes elections on busy machines; a high one delays failover.
 	Heartbeat time.Duration
-	// Election is how long a candidate waits before it campaigns again.
+	// Election is how long a candidate waits before it campaigns again. On a slow disk, it waits longer.
 	Election time.Duration
 	// Lease is how long a leader stays in office without hearing from a majority. It
 	// must not exceed Heartbeat.

@@ -27,6 +27,8 @@ type diskWatch struct {
 	written prometheus.Observer // may be nil
 	full    prometheus.Counter  // may be nil
 	space   *diskSpace
+	// voteStored gets the duration of each write to the stable store.
+	voteStored func(time.Duration)
 
 	slow    chan struct{} // capacity 1: a write has become slow
 	stop    chan struct{}
@@ -47,7 +49,7 @@ var _ LogStore = (*diskWatch)(nil)
 // newDiskWatch wraps a store. It does no work while the store is idle.
 func newDiskWatch(inner LogStore, dir string, space *diskSpace, exit func(error)) *diskWatch {
 	return &diskWatch{
-		LogStore: inner, cfg: space.cfg, dir: dir, log: space.log, exit: exit, space: space,
+		LogStore: inner, cfg: space.cfg, dir: dir, log: space.log, exit: exit, space: space, voteStored: func(time.Duration) {},
 		slow: make(chan struct{}, 1), stop: make(chan struct{}), inFlight: make(map[uint64]time.Time),
 	}
 }
@@ -76,16 +78,18 @@ func (w *diskWatch) DeleteRange(first, last uint64) error {
 
 // Set implements raft.StableStore.
 func (w *diskWatch) Set(key, val []byte) error {
-	return w.retryUntilSpace(func() error { return w.LogStore.Set(key, val) })
+	return w.storeVote(func() error { return w.LogStore.Set(key, val) })
 }
 
 // SetUint64 implements raft.StableStore.
 func (w *diskWatch) SetUint64(key []byte, val uint64) error {
-	return w.retryUntilSpace(func() error { return w.LogStore.SetUint64(key, val) })
+	return w.storeVote(func() error { return w.LogStore.SetUint64(key, val) })
 }
 
-// retryUntilSpace retries a monitored write while the disk is full, until w is closed.
-func (w *diskWatch) retryUntilSpace(write func() error) error {
+// storeVote times a write to the stable store. It retries while the disk is full, until w is closed.
+func (w *diskWatch) storeVote(write func() error) error {
+	start := time.Now()
+	defer func() { w.voteStored(time.Since(start)) }()
 	return w.retryWhileFull(func() error { return w.try(write) }, w.stop)
 }
 

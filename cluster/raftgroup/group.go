@@ -42,6 +42,7 @@ type Group struct {
 	// releasing serializes calls of release.
 	releasing sync.Mutex
 	compact   chan struct{} // serializes snapshots
+	reloading sync.Mutex    // serializes changes to the settings of raft
 
 	waitsMu sync.RWMutex   // held to add to waits, and to close closing
 	waits   sync.WaitGroup // goroutines waiting on Raft futures
@@ -51,6 +52,7 @@ type Group struct {
 	mismatch    atomic.Pointer[Mismatch]
 	prober      atomic.Pointer[prober]    // set while this node manages the members
 	slowAt      atomic.Pointer[time.Time] // when the disk was last found slow
+	voteTime    atomic.Int64              // nanoseconds that the last write of a term or vote took
 	hearsay     hearsay
 	stopQueries func()
 
@@ -172,6 +174,7 @@ func (g *Group) openStores() error {
 	}
 	g.watch = newDiskWatch(store, g.cfg.Dir, g.space, g.cfg.Exit)
 	g.watch.written, g.watch.full = g.metrics.write, g.metrics.diskFull
+	g.watch.voteStored = g.voteStored
 	file.onDamage = g.watch.fatal
 	g.store = newLogCache(g.watch, g.cfg.Limits.CacheBytes)
 	return nil
@@ -218,10 +221,8 @@ func (g *Group) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	t, l := g.cfg.Timings, g.cfg.Limits
 	c.LocalID = raft.ServerID(g.cfg.ID)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.Heartbeat, t.Election, t.Lease
-	if g.abstains.Load() {
-		c.HeartbeatTimeout, c.ElectionTimeout = never, never
-	}
+	c.HeartbeatTimeout, c.ElectionTimeout = g.timeouts()
+	c.LeaderLeaseTimeout = t.Lease
 	c.CommitTimeout = min(50*time.Millisecond, t.Heartbeat/10)
 	c.BatchApplyCh = true
 	c.TrailingLogs = l.TrailingEntries
@@ -253,20 +254,6 @@ func (g *Group) Bootstrap() error {
 		return fmt.Errorf("bootstrap group %s: %w", g.cfg.Name, err)
 	}
 	return g.campaign()
-}
-
-// campaign starts an election now: the only voter has no leader to wait for. The library
-// has no call for that, but a follower checks for a leader as soon as its heartbeat
-// timeout shrinks.
-func (g *Group) campaign() error {
-	usual := g.raft.ReloadableConfig()
-	longer := usual
-	longer.HeartbeatTimeout++
-	longer.ElectionTimeout++
-	if err := errors.Join(g.raft.ReloadConfig(longer), g.raft.ReloadConfig(usual)); err != nil {
-		return fmt.Errorf("start the first election of %s: %w", g.cfg.Name, err)
-	}
-	return nil
 }
 
 // HasState reports whether dir contains a group that Open would resume.

@@ -118,17 +118,9 @@ func (g *Group) rejoinLoop(ctx context.Context) error {
 			return nil
 		}
 	}
-	select {
-	case g.compact <- struct{}{}: // Compact also reloads the configuration
-		defer func() { <-g.compact }()
-	case <-ctx.Done():
-		return nil
-	}
-	c := g.raft.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = g.cfg.Timings.Heartbeat, g.cfg.Timings.Election
 	g.abstains.Store(false)
 	g.log.Info().Msg("repaired replica has caught up")
-	return g.raft.ReloadConfig(c)
+	return g.reload(nil)
 }
 
 // AbstainUntil keeps this member out of elections, like a repaired one, until its log reaches
@@ -144,16 +136,7 @@ func (g *Group) AbstainUntil(ctx context.Context, index Index) error {
 	if g.abstains.Swap(true) {
 		return nil
 	}
-	select {
-	case g.compact <- struct{}{}:
-	case <-ctx.Done():
-		return nil
-	}
-	c := g.raft.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = never, never
-	err := g.raft.ReloadConfig(c)
-	<-g.compact
-	return errors.Join(err, g.rejoinLoop(ctx))
+	return errors.Join(g.reload(nil), g.rejoinLoop(ctx))
 }
 
 // scrubLoop rereads all files, to find damage while the other replicas are still healthy.

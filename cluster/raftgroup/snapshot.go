@@ -95,10 +95,8 @@ func (g *Group) setTrailing() error {
 		}
 		keep++
 	}
-	cfg := g.raft.ReloadableConfig()
 	// Keep at least one entry, so that the last term is still known.
-	cfg.TrailingLogs = max(keep, 1)
-	return g.raft.ReloadConfig(cfg)
+	return g.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = max(keep, 1) })
 }
 
 // OpenSnapshot opens the newest snapshot and returns its index, or ErrNoSnapshot if
