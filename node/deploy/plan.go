@@ -89,10 +89,14 @@ func (s Situation) planner(only string) *planner {
 // PlanRelease plans the release that makes an app match spec. The error lists every problem, for the client.
 func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	_, named := spec.Functions[spec.Only]
-	if alone := named && len(spec.Functions) == 1 && len(spec.Connections) == 0; spec.Only != "" && !alone {
+	alone := named && len(spec.Functions) == 1 && len(spec.Connections) == 0
+	if spec.Only != "" && !alone {
 		return nil, rest.BadRequest("a release of one function must have exactly that function, and no connections")
 	}
 	p := s.planner(spec.Only)
+	if spec.Only == "" {
+		p.Commit.Release.Declared = slices.Sorted(maps.Keys(spec.Functions))
+	}
 	p.needSecrets(spec.Secrets...)
 	triggers := p.parseTriggers(spec)
 	p.connections(spec)
@@ -103,7 +107,6 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	p.deployTriggers(spec, triggers)
 	if spec.Only == "" {
 		p.removeRest(spec, used)
-		p.Commit.Release.Declared = slices.Sorted(maps.Keys(spec.Functions))
 	}
 	// A job that no release declares is left over from a first migration that failed.
 	if spec.Migration != "" && (len(p.Steps) > 0 || !slices.Contains(p.last.GetDeclared(), spec.Migration)) {

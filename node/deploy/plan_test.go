@@ -270,3 +270,39 @@ func TestRollbackKeepsTheBacklogOfATriggerWhoseNameItNeeds(t *testing.T) {
 		t.Errorf("the newer backlog belongs to %v", kept)
 	}
 }
+
+func TestRenamedFunctionAndTriggerKeepTheirPosition(t *testing.T) {
+	t.Parallel()
+	file := func(function, trigger string) *wire.AppSpec {
+		spec := appFile(1, 1, triggerSpecs{trigger: {Function: function, Stream: "sales", Start: "all"}, "mail": {Function: "g", Stream: "sales"}})
+		code := spec.Functions["f"]
+		delete(spec.Functions, "f")
+		spec.Functions[function] = code
+		return spec
+	}
+	for name, renames := range map[string][][2]string{"at once": {{"h", "b"}}, "one by one": {{"h", "a"}, {"h", "b"}}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newShop(t)
+			s.deploy(file("f", "a"))
+			first, bound := state.ReleaseNumber(s.View().CurrentRelease("shop")), s.View().Trigger("shop", "a").GetBoundUnixMs()
+			continues := func(trigger string) {
+				t.Helper()
+				got := s.View().BacklogTrigger("shop", "a")
+				samePosition := got.GetBoundUnixMs() == bound && got.GetResumeUnixMs() == 0
+				if got.GetName() != trigger || !samePosition || len(s.View().Triggers("shop")) != 2 {
+					t.Fatalf("%s does not continue the work: %v", trigger, s.View().Triggers("shop"))
+				}
+			}
+			for _, to := range renames {
+				risks := s.deploy(file(to[0], to[1]))
+				if asked := strings.Contains(risks, "h gets the position and backlog of f"); asked != (len(renames) == 1) {
+					t.Errorf("the deploy asked to %q", risks)
+				}
+				continues(to[1])
+			}
+			s.rollback(first)
+			continues("a")
+		})
+	}
+}

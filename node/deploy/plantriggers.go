@@ -63,7 +63,7 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 // triggers plans the wanted definitions in place of the present triggers. It returns those whose work nothing
 // continues. A deploy ends such a trigger right here if another takes its name.
 func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clusterpb.Trigger) {
-	predecessors, unmatched := match(present, wanted)
+	predecessors, unmatched := p.match(present, wanted)
 	names := map[string]bool{}
 	for _, t := range wanted {
 		names[t.GetName()] = true
@@ -73,7 +73,7 @@ func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clus
 		if old != nil && !names[old.GetName()] {
 			p.remove(state.Named[*clusterpb.Trigger](p.app, old.GetName()))
 		}
-		step := wire.PlanStep{Action: actionOf(old != nil), Kind: "trigger", Name: t.GetName(), Overwrites: p.madeByHand(old)}
+		step := wire.PlanStep{Action: actionOf(old != nil), Kind: "trigger", Name: t.GetName(), Overwrites: cmp.Or(p.takeover(old, t), p.madeByHand(old))}
 		if displaced := slices.Contains(unmatched, namesake); displaced && p.rollsBack() {
 			others = append(others, namesake)
 		} else if displaced {
@@ -173,7 +173,9 @@ func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
 // CheckSchedule refuses a new schedule that would never run. A one-time schedule that has run may
 // stay in covey.yaml and be deployed again.
 func CheckSchedule(old, t *clusterpb.Trigger, now time.Time) error {
-	if when := t.GetSchedule().GetExpression(); when != "" && when != old.GetSchedule().GetExpression() && !t.GetDisabled() && trigger.NextRun(t, now).IsZero() {
+	when := t.GetSchedule().GetExpression()
+	isNew := when != "" && when != old.GetSchedule().GetExpression()
+	if isNew && !t.GetDisabled() && trigger.NextRun(t, now).IsZero() {
 		return rest.BadRequest("schedule: " + when + " would never run; it is now " + now.UTC().Format(time.RFC3339))
 	}
 	return nil

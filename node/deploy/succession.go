@@ -14,7 +14,7 @@ import (
 // This file decides which trigger continues the work of which, and so gets its position, backlog and pause.
 
 // match pairs wanted triggers with their predecessors among the present ones. It also returns the rest of those.
-func match(present, wanted []*clusterpb.Trigger) (map[*clusterpb.Trigger]*clusterpb.Trigger, []*clusterpb.Trigger) {
+func (p *planner) match(present, wanted []*clusterpb.Trigger) (map[*clusterpb.Trigger]*clusterpb.Trigger, []*clusterpb.Trigger) {
 	type trig = *clusterpb.Trigger
 	// Each pass pairs equal keys, from the closest likeness to the loosest. An empty key matches nothing.
 	passes := []func(trig) string{
@@ -22,8 +22,10 @@ func match(present, wanted []*clusterpb.Trigger) (map[*clusterpb.Trigger]*cluste
 		func(t trig) string { return workOf(t) + " " + filterOf(t) },
 		func(t trig) string { return t.GetName() + " " + state.InputOf(t) },
 		workOf,
+		p.lineageOf,
 		queueOf,
 		func(t trig) string { return t.GetName() + " " + state.OutputOf(t) },
+		p.replacementOf,
 	}
 	predecessors, left := map[trig]trig{}, slices.Clone(present)
 	for _, keyOf := range passes {
@@ -40,6 +42,41 @@ func match(present, wanted []*clusterpb.Trigger) (map[*clusterpb.Trigger]*cluste
 		left = slices.DeleteFunc(left, func(old trig) bool { return taken[old] })
 	}
 	return predecessors, left
+}
+
+// lineageOf identifies a trigger through all its renames, for a rollback. It returns "" in a deploy.
+func (p *planner) lineageOf(t *clusterpb.Trigger) string {
+	if !p.rollsBack() || !hasPosition(t) {
+		return ""
+	}
+	if present := t == p.Before.Trigger(p.app, t.GetName()); !present {
+		stored := p.Before.Release(p.app, p.Restores).GetTriggers()
+		t = stored[slices.IndexFunc(stored, func(s *clusterpb.Trigger) bool { return s.GetName() == t.GetName() })]
+	}
+	return state.BacklogOf(t) + " " + state.InputOf(t)
+}
+
+// replacementOf identifies the events of a trigger whose function this deploy removes or adds, and returns "" for
+// others. Two such triggers look like a rename of both function and trigger, which the user must confirm.
+func (p *planner) replacementOf(t *clusterpb.Trigger) string {
+	declared := p.Commit.GetRelease().GetDeclared()
+	if p.rollsBack() || len(declared) == 0 || !hasPosition(t) {
+		return ""
+	}
+	existed := p.Before.Function(p.app, state.FunctionName(t.GetFunction())) != nil
+	if existed == slices.Contains(declared, t.GetFunction()) {
+		return ""
+	}
+	return state.InputOf(t) + " " + filterOf(t)
+}
+
+// takeover describes what a deploy must confirm if t shares only its source with old. Otherwise it returns "".
+func (p *planner) takeover(old, t *clusterpb.Trigger) string {
+	related := old.GetName() == t.GetName() || state.OutputOf(old) == state.OutputOf(t)
+	if related || p.replacementOf(old) == "" {
+		return ""
+	}
+	return fmt.Sprintf("trigger %s with %s, so that %s gets the position and backlog of %s", old.GetName(), t.GetName(), t.GetFunction(), old.GetFunction())
 }
 
 // workOf identifies where a trigger's events come from, and where they go.

@@ -134,7 +134,9 @@ Another rollback goes further back. Without --to, none returns to what was rolle
 func rollbackApp(sess *session, cmd *cobra.Command, c *client.Client, in wire.AppRollback) error {
 	// The environment and the config file apply to every project, so they do not name the app of a file that has none.
 	dir, _, _ := manifest.Nearest(".")
-	if named := sess.appInFile || cmd.Flags().Changed("app"); !named && (dir != "" || !flagGiven(cmd, "app")) {
+	named := sess.appInFile || cmd.Flags().Changed("app")
+	configured := dir == "" && flagGiven(cmd, "app")
+	if !named && !configured {
 		return usagef("there is no %s here that names an app; name a function, or an app with --app", manifest.FileName)
 	}
 	plan, err := c.RollbackApp(cmd.Context(), sess.appName, wire.AppRollback{To: in.To, DryRun: true})
