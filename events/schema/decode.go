@@ -26,7 +26,8 @@ func (r *run) decode(text []byte, limit int) (any, error) {
 	if len(text) > limit {
 		return nil, fmt.Errorf("is %d bytes; the limit is %d", len(text), limit)
 	}
-	r.spend(int64(len(text)/8), int64(len(text)))
+	r.spend(int64(len(text)/8), 0) // a long run waits for its turn before it reserves memory
+	r.spend(0, decodedSize(text))
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.UseNumber()
 	v, err := r.decodeValue(dec, 0)
@@ -37,6 +38,28 @@ func (r *run) decode(text []byte, limit int) (any, error) {
 		return nil, errors.New("is not JSON: unexpected data after the first value")
 	}
 	return v, nil
+}
+
+// decodedSize returns the memory that decoding text takes. It allocates nothing, so a document
+// that does not fit is refused for free. If text is not JSON, the size covers its valid beginning.
+func decodedSize(text []byte) int64 {
+	size, quoted := int64(len(text))+valueMemory, false
+	for i := 0; i < len(text); i++ {
+		switch ch := text[i]; {
+		case ch == '"':
+			quoted = !quoted
+		case ch == '\\':
+			i++
+		case quoted:
+		case ch == ',' || ch == '[': // a value follows, unless the array is empty
+			size += valueMemory
+		case ch == '{':
+			size += objectMemory + valueMemory
+		case ch == ':':
+			size += memberMemory
+		}
+	}
+	return size
 }
 
 // within prepends a segment to an error's JSON pointer. Pointers are built only on
@@ -61,7 +84,7 @@ func notJSON(err error) error {
 }
 
 func (r *run) decodeValue(dec *json.Decoder, depth int) (any, error) {
-	r.spend(6, valueMemory)
+	r.spend(6, 0)
 	token, err := dec.Token()
 	if err != nil {
 		return nil, notJSON(err)
@@ -90,14 +113,13 @@ func (r *run) decodeValue(dec *json.Decoder, depth int) (any, error) {
 }
 
 func (r *run) decodeObject(dec *json.Decoder, depth int) (any, error) {
-	r.spend(0, objectMemory)
 	object := map[string]any{}
 	for dec.More() {
 		token, err := dec.Token()
 		if err != nil {
 			return nil, notJSON(err)
 		}
-		r.spend(6, memberMemory)
+		r.spend(6, 0)
 		name, _ := token.(string)
 		if _, twice := object[name]; twice {
 			return nil, within(name, refuse("appears twice"))

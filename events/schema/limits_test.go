@@ -101,6 +101,25 @@ func TestAStrangerPaysForGarbage(t *testing.T) {
 	}
 }
 
+// This test is not parallel, because it counts the allocations of the process.
+func TestAnEventWithoutRoomIsNotDecoded(t *testing.T) {
+	var v Validator
+	ctx, _ := budget.New(8<<20).Hold(t.Context(), budget.Share{Kind: budget.Public})
+	values := list("1", 50_000)
+	for event, want := range map[string]error{
+		values:                  budget.ErrExhausted,
+		list("{}", 10_000):      budget.ErrExhausted,
+		`["\\",` + values + `]`: budget.ErrExhausted,
+		`["\",` + values + `"]`: nil, // one string
+	} {
+		var err error
+		allocations := testing.AllocsPerRun(1, func() { err = v.Validate(ctx, `{}`, []byte(event)) })
+		if !errors.Is(err, want) || allocations > 500 {
+			t.Errorf("%.20s: got %v after %.0f allocations, want %v", event, err, allocations, want)
+		}
+	}
+}
+
 func TestCompiledSchemasHaveALimit(t *testing.T) {
 	t.Parallel()
 	var v Validator
