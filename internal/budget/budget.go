@@ -4,7 +4,7 @@
 //
 // Shares need no configuration: each may hold as much as it leaves free. One greedy app
 // gets half of the budget, two get a third each, and a modest app always finds room.
-// Unauthenticated callers divide half of the budget in the same way.
+// Unauthenticated callers divide half of the budget, which covers their connections too.
 package budget
 
 import (
@@ -53,6 +53,9 @@ type Share struct {
 // large is the size from which a reservation must leave some of its share to small ones.
 const large = 64 << 10
 
+// minConnections is the memory that strangers' connections get even from a tiny budget.
+const minConnections = 4 << 20
+
 // Budget is a node's limit on bytes in flight. It is safe for concurrent use. A nil
 // Budget has no limit.
 type Budget struct {
@@ -62,6 +65,7 @@ type Budget struct {
 
 	mu              sync.Mutex // guards the rest
 	used, anonymous int64
+	connections     int64           // see TakeConnection; not part of used
 	shares          map[Share]int64 // no zero values
 }
 
@@ -117,6 +121,33 @@ func (b *Budget) Reserve(s Share, n int64) (release func(), err error) {
 	return func() { b.give(s, n) }, nil
 }
 
+// TakeConnection reserves n bytes for a connection that has not authenticated, and reports whether
+// they fit. Such connections get up to a quarter of the budget, out of the unauthenticated callers' half.
+// A sixteenth is always theirs, so closing some of them makes room.
+func (b *Budget) TakeConnection(n int64) bool {
+	if b == nil {
+		return true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	allowed := min(b.limit/4, b.limit/2-b.anonymous)
+	if b.connections+n > max(allowed, minConnections) {
+		return false
+	}
+	b.connections += n
+	return true
+}
+
+// GiveConnection returns n bytes that TakeConnection has reserved.
+func (b *Budget) GiveConnection(n int64) {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.connections -= n
+}
+
 func (b *Budget) take(s Share, n int64) error {
 	if b == nil || n <= 0 {
 		return nil
@@ -124,7 +155,9 @@ func (b *Budget) take(s Share, n int64) error {
 	b.mu.Lock()
 	held, free := b.shares[s], b.limit-b.used
 	if s.Kind.anonymous() {
-		free = min(free, b.limit/2-b.anonymous)
+		// Requests always leave room for connections, because a caller needs one to show its token.
+		connections := min(max(b.connections, b.limit/16), b.limit/4)
+		free = min(free, b.limit/2-connections-b.anonymous)
 	}
 	allowed := (held + free) / 2
 	if s.Kind == Event && held > 0 {

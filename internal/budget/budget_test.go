@@ -43,6 +43,30 @@ func TestGreedySharesLeaveRoom(t *testing.T) {
 	}
 }
 
+func TestStrangersConnectionsAndRequestsShareHalf(t *testing.T) {
+	t.Parallel()
+	const limit = 128 << 20
+	connect := func(b *Budget) {
+		for range 128 {
+			b.TakeConnection(1 << 20)
+		}
+	}
+	request := func(b *Budget) {
+		for i := range 4096 {
+			_ = b.take(Share{Client, strconv.Itoa(i)}, 32<<10)
+		}
+	}
+	for name, steps := range map[string][]func(*Budget){"connections first": {connect, request}, "requests first": {request, connect}} {
+		b := New(limit)
+		for _, step := range steps {
+			step(b)
+		}
+		if b.connections+b.used > limit/2 || b.connections < limit/16 || b.used < limit/5 {
+			t.Errorf("%s: connections hold %d bytes, and requests %d", name, b.connections, b.used)
+		}
+	}
+}
+
 func TestMemoryIsTheLowestLimit(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -100,11 +100,11 @@ func (s *Server) newServers() []*httpserver.Server {
 		all = append(all, all[0].OnPort(l, nil, &public))
 	}
 	if l := s.cfg.Forwarded; l != nil { // strangers cannot use up these connections
-		all = append(all, httpserver.New(cfg, nil, s.drain, s.cfg.Logger).OnPort(l, nil, forwardedPort{s.router}))
+		all = append(all, httpserver.NewInternal(cfg, s.drain, s.cfg.Logger).OnPort(l, nil, forwardedPort{s.router}))
 	}
 	// A function may pause while it streams an object. Its connections end with its instance.
 	cfg.WriteTimeout, cfg.Linger = 15*time.Minute, 0
-	inside := httpserver.New(cfg, nil, s.drain, s.cfg.Logger) // functions cannot use up the clients' connections
+	inside := httpserver.NewInternal(cfg, s.drain, s.cfg.Logger) // functions cannot use up the clients' connections
 	for l, secure := range s.cfg.Inside {
 		all = append(all, inside.OnPort(l, secure, gateway.Inside{Router: s.router}))
 	}

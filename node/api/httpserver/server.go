@@ -106,7 +106,13 @@ type Server struct {
 
 // New returns a server that serves nothing until [Server.Run].
 func New(cfg Config, handler Handler, drain *Drain, log zerolog.Logger) *Server {
-	return &Server{cfg: cfg, handler: handler, drain: drain, log: log, metrics: newMetrics(), conns: newConnTable()}
+	return &Server{cfg: cfg, handler: handler, drain: drain, log: log, metrics: newMetrics(), conns: newConnTable(cfg.Budget)}
+}
+
+// NewInternal is New for ports that only nodes or functions can reach; add them with [Server.OnPort].
+// Their connections do not compete with those of strangers.
+func NewInternal(cfg Config, drain *Drain, log zerolog.Logger) *Server {
+	return &Server{cfg: cfg, drain: drain, log: log, metrics: newMetrics(), conns: newConnTable(nil)}
 }
 
 // OnPort returns a server for another listener. It shares the limits and metrics of s.
@@ -121,7 +127,7 @@ func (s *Server) OnPort(l net.Listener, secure *tls.Config, handler Handler) *Se
 func (s *Server) OnSidePort(l net.Listener, handler Handler) *Server {
 	other := s.OnPort(l, s.cfg.TLS, handler)
 	other.cfg.AlsoPlain = s.cfg.AlsoPlain
-	other.cfg.MaxConns, other.conns = min(max(s.cfg.MaxConns/8, minSideConns), maxSideConns), newConnTable()
+	other.cfg.MaxConns, other.conns = min(max(s.cfg.MaxConns/8, minSideConns), maxSideConns), newConnTable(nil)
 	other.conns.side = true
 	return other
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 const (
@@ -28,18 +30,23 @@ const (
 
 // connTable holds the open connections of a side port, or of all other listeners of a node.
 type connTable struct {
-	start     time.Time    // origin of the monotonic times in each conn
-	overdraft atomic.Int64 // see Server.overloaded
-	side      bool         // its memory does not grow with the budget
+	start     time.Time      // origin of the monotonic times in each conn
+	overdraft atomic.Int64   // see Server.overloaded
+	side      bool           // its memory does not grow with the budget
+	public    *budget.Budget // pays for the connections in unknown; nil on side ports and internal ones
 
-	mu     sync.Mutex
-	perIP  map[netip.Addr]int // guarded by mu; no zero values
-	conns  map[*conn]struct{} // guarded by mu
-	memory int64              // guarded by mu; the sum of the connections'
+	mu      sync.Mutex
+	perIP   map[netip.Addr]int // guarded by mu; no zero values
+	conns   map[*conn]struct{} // guarded by mu
+	unknown map[*conn]struct{} // guarded by mu; those of conns that have not authenticated
+	memory  int64              // guarded by mu; the sum of the connections'
 }
 
-func newConnTable() *connTable {
-	return &connTable{perIP: map[netip.Addr]int{}, start: time.Now(), conns: map[*conn]struct{}{}}
+func newConnTable(public *budget.Budget) *connTable {
+	return &connTable{
+		start: time.Now(), public: public,
+		perIP: map[netip.Addr]int{}, conns: map[*conn]struct{}{}, unknown: map[*conn]struct{}{},
+	}
 }
 
 // grow adds memory to c, and c to the table if it is new. It closes other connections to make
@@ -69,19 +76,30 @@ func (l *listener) tryGrow(c *conn, memory int64) (victim *conn, ok bool) {
 	if fresh && c.admitted { // it was evicted
 		return nil, false
 	}
-	if total > 0 && (fresh && len(l.conns) >= total || size > 0 && l.memory+memory > max(size, int64(total)*ConnMemory)) {
-		if victim = l.victimLocked(c); victim != nil {
-			l.removeLocked(victim)
-		}
-		return victim, false
+	noSlot := fresh && len(l.conns) >= total
+	noMemory := size > 0 && l.memory+memory > max(size, int64(total)*ConnMemory)
+	if total > 0 && (noSlot || noMemory) {
+		return l.evictLocked(c, l.conns), false
+	}
+	if _, unknown := l.unknown[c]; (fresh || unknown) && !l.public.TakeConnection(memory) {
+		return l.evictLocked(c, l.unknown), false
 	}
 	if fresh {
-		c.admitted, l.conns[c] = true, struct{}{}
+		c.admitted, l.conns[c], l.unknown[c] = true, struct{}{}, struct{}{}
 		l.perIP[c.ip]++
 		l.metrics.connections.Inc()
 	}
 	c.memory, l.memory = c.memory+memory, l.memory+memory
 	return nil, true
+}
+
+// evictLocked removes one of the candidates in favor of c and returns it, or nil.
+func (l *listener) evictLocked(c *conn, candidates map[*conn]struct{}) *conn {
+	victim := l.victimLocked(c, candidates)
+	if victim != nil {
+		l.removeLocked(victim)
+	}
+	return victim
 }
 
 // strangers sums up the sampled connections of one kind that have never authenticated.
@@ -104,11 +122,11 @@ func (s *strangers) addLocked(c *conn, now int64) {
 // has a token, so strangers give way to it once they hold much of the table, however busy they
 // are. Otherwise it picks an idle connection, and then one from an address that has far more
 // than c's. A load balancer can therefore use all connections, but no address can keep the others out.
-func (l *listener) victimLocked(c *conn) *conn {
+func (l *listener) victimLocked(c *conn, candidates map[*conn]struct{}) *conn {
 	var waiting, served, stale strangers
 	var idle, crowded *conn
 	all, seen, now := int64(0), 0, int64(time.Since(l.start))
-	for old := range l.conns {
+	for old := range candidates {
 		if old == c {
 			continue
 		}
@@ -153,6 +171,7 @@ func (c *conn) Trust() {
 	c.header.trust()
 	c.owner.mu.Lock()
 	defer c.owner.mu.Unlock()
+	c.owner.refundLocked(c)
 	if extra := c.memory - ConnMemory; extra > 0 {
 		c.memory, c.owner.memory = ConnMemory, c.owner.memory-extra
 	}
@@ -186,10 +205,19 @@ func (l *listener) removeLocked(c *conn) {
 	if c.memory == 0 {
 		return
 	}
+	l.refundLocked(c)
 	delete(l.conns, c)
 	if l.perIP[c.ip]--; l.perIP[c.ip] == 0 {
 		delete(l.perIP, c.ip)
 	}
 	c.memory, l.memory = 0, l.memory-c.memory
 	l.metrics.connections.Dec()
+}
+
+// refundLocked stops charging c to the strangers' share.
+func (l *listener) refundLocked(c *conn) {
+	if _, ok := l.unknown[c]; ok {
+		delete(l.unknown, c)
+		l.public.GiveConnection(c.memory)
+	}
 }

@@ -66,7 +66,7 @@ func TestUploadsArriveUnlessTheyStall(t *testing.T) {
 
 func TestOpenStreamsPayForDescriptorsAndHeaders(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ descriptors, fields, least, most int }{{40, 1, 8, 10}, {1e6, 10_000, 1, 10}, {1e6, 1, 100, 100}} {
+	for _, c := range []struct{ descriptors, fields, least, most int }{{40, 1, 7, 9}, {1e6, 10_000, 1, 10}, {1e6, 1, 100, 100}} {
 		b, admitted := budget.New(64<<20), 0
 		b.LimitDescriptors(c.descriptors)
 		stream := func(context.Context, *plugins.Call) (*plugins.Result, error) {
