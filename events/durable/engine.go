@@ -95,10 +95,13 @@ type Engine struct {
 
 // New returns an Engine and registers its metrics.
 func New(cfg Config) (*Engine, error) {
-	lacksService := cfg.Broker == nil || cfg.Blobs == nil || cfg.Control == nil || cfg.Invoker == nil
-	lacksHook := cfg.Dates == nil || cfg.Permit == nil || cfg.Report == nil || cfg.Renew == nil || cfg.Room == nil
-	if lacksService || lacksHook || cfg.MaxBody <= 0 || cfg.Registerer == nil {
-		return nil, errors.New("configure durable executions: every field except Span and Budget is required")
+	var p errdefs.Problems
+	p.Check(cfg.Broker != nil && cfg.Blobs != nil && cfg.Room != nil, "storage needs Broker, Blobs and Room")
+	p.Check(cfg.Invoker != nil && cfg.Renew != nil && cfg.MaxBody > 0, "invocations need Invoker, Renew and MaxBody")
+	p.Check(cfg.Control != nil && cfg.Permit != nil && cfg.Dates != nil, "decisions need Control, Permit and Dates")
+	p.Check(cfg.Report != nil && cfg.Registerer != nil, "reports need Report and Registerer")
+	if err := p.Err(); err != nil {
+		return nil, fmt.Errorf("configure durable executions: %w", err)
 	}
 	m, err := newMetrics(cfg.Registerer)
 	if err != nil {
