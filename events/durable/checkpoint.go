@@ -140,9 +140,6 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 	} else if !c.holds(q.CheckpointToken, 0) || inv.Revoked {
 		return 0, ErrToken
 	}
-	if inv.Trial && len(q.Updates) > 0 { // from here on, the history belongs to the new version
-		c.head.Trial = nil
-	}
 	last := make(map[string]string, len(q.Updates)) // each operation's action
 	for i := range q.Updates {
 		u := &q.Updates[i]
@@ -150,7 +147,7 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 			err = invalid("an EXECUTION update must be the last of its batch")
 		} else if before != "" && (before != actionStart || u.Action == actionStart || u.Action == actionCancel) {
 			err = invalid("a batch may update an operation twice only to start and end a STEP or a CONTEXT")
-		} else {
+		} else if err = c.judge(u); err == nil {
 			err = c.update(u, resolve)
 		}
 		if last[u.ID] = u.Action; err != nil {

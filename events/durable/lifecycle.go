@@ -49,7 +49,7 @@ func (c *change) begin(lease *eventspb.Lease, requestID, secret string) error {
 		c.dequeue(lease)
 		return nil
 	}
-	h.Invocation = &durablepb.Invocation{RequestId: requestID, StartMs: start, Secret: secret, Seen: h.Entries, Trial: h.Trial != nil}
+	h.Invocation = &durablepb.Invocation{RequestId: requestID, StartMs: start, Secret: secret, Seen: h.Entries, Replays: h.Entries, Trial: h.Trial != nil}
 	h.LeaseSeq, h.LeaseAttempt, h.Runnable = lease.GetSeq(), lease.GetAttempt(), h.Trial != nil // a trial only replays
 	return nil
 }
@@ -137,8 +137,17 @@ func (c *change) dequeue(lease *eventspb.Lease) {
 	}
 }
 
+// recordInvocation records the end of an invocation, with the steps that it began and left running.
 func (c *change) recordInvocation(inv *durablepb.Invocation, failure *Failure) {
-	c.record(&durablepb.Entry{Event: InvocationCompleted, RequestId: inv.RequestId, StartMs: inv.StartMs, Error: failure.payload()})
+	e := &durablepb.Entry{Event: InvocationCompleted, RequestId: inv.RequestId, StartMs: inv.StartMs, Error: failure.payload()}
+	open := c.unfinished()
+	for _, op := range c.operations {
+		running := op.Type == TypeStep && op.Status == Started && open[op.Id]
+		if running && op.Entry > inv.Replays {
+			e.Interrupted, e.InterruptedName = e.Interrupted+1, op.Name
+		}
+	}
+	c.record(e)
 }
 
 // release ends the current invocation, and applies what had to wait for that.

@@ -140,7 +140,7 @@ func (c *change) reopen() {
 func (s snapshot) misfit(out output) *Failure {
 	waiting := !hasFailed(s.head.Trial.Status) && slices.ContainsFunc(s.operations, Waits)
 	switch {
-	case out.Status == Succeeded && (waiting || s.endsInBarrier()):
+	case out.Status == Succeeded && (waiting || s.endsInBarrier("")):
 		return &Failure{Message: "it returns before the end of the history"}
 	case out.Status == Succeeded, out.Status == Pending:
 		return nil
@@ -148,12 +148,34 @@ func (s snapshot) misfit(out output) *Failure {
 	return cmp.Or(out.Error, &Failure{Message: "its response does not come from the durable execution SDK"})
 }
 
-// endsInBarrier reports whether a trial sees the last operation of the top level as waiting, so that
-// fitting code cannot return.
-func (s snapshot) endsInBarrier() bool {
+// judge refuses an update by which a version on trial skips a part of the history. Any other update ends
+// the trial in the version's favour, unless other branches may still find that they do not fit.
+func (c *change) judge(u *Update) error {
+	if c.head.Trial == nil || !c.head.Invocation.Trial {
+		return nil
+	}
+	scope := u.ID
+	if u.Type == TypeExecution {
+		scope = ""
+	}
+	if u.Action != actionStart && c.endsInBarrier(scope) {
+		return invalid("it ends before the end of its history: %.300s", cmp.Or(u.Error.String(), "it returns"))
+	}
+	irreversible := u.Type == TypeStep || u.Type == TypeExecution // a runtime without the hold has run the step
+	open := c.unfinished()
+	branching := slices.ContainsFunc(c.operations, func(op *durablepb.Operation) bool { return forks(op) && open[op.Id] && op.Id != u.ID })
+	if irreversible || !branching {
+		c.head.Trial = nil
+	}
+	return nil
+}
+
+// endsInBarrier reports whether a trial sees the last operation of a context as waiting, so that
+// fitting code cannot leave the context. "" is the top level.
+func (s snapshot) endsInBarrier(scope string) bool {
 	for _, op := range slices.Backward(s.forTrial()[:len(s.operations)]) {
-		if op.ParentId == "" {
-			return op.Status == Pending
+		if op.ParentId == scope {
+			return op.Status == Pending && op.Entry <= s.head.Invocation.Replays
 		}
 	}
 	return false
@@ -197,5 +219,7 @@ func (s snapshot) forTrial() []*durablepb.Operation {
 			}
 		}
 	}
-	return append(shown, s.hold())
+	hold := s.hold()
+	hold.Name = "trial"
+	return append(shown, hold)
 }

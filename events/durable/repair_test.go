@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -310,5 +312,62 @@ func TestDeadLetterExpiresWithItsExecution(t *testing.T) {
 		f.quiet(60 * time.Second)
 		f.ok(f.Reconcile(f.Context(), ""))
 		f.equal(f.letters(), "[NonDeterministic]")
+	})
+}
+
+func TestTrialCannotEndAContextBeforeItsHistory(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint("pay CONTEXT START", `approval CALLBACK START "ParentId":"pay"`)
+		in.reply(pending)
+		f.deploy("order")
+		for _, update := range []string{"pay CONTEXT SUCCEED", "pay CONTEXT FAIL", "result EXECUTION SUCCEED"} {
+			repaired := f.repair(in.ref, "2")
+			trial := f.next(0)
+			_, _, err := f.Checkpoint(f.Context(), in.ref, batch(trial.CheckpointToken, update))
+			f.is(err, errdefs.ErrInvalid)
+			trial.reply(bug)
+			f.is(repaired(), errdefs.ErrConflict)
+			old := f.next(0)
+			f.equal([]any{old.call.Qualifier, statuses(old.InitialExecutionState)}, "[1 pay:STARTED approval:STARTED]")
+			old.reply(pending)
+		}
+	})
+}
+
+func TestNewBranchDoesNotEndTheTrialOfTheOthers(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint(`all CONTEXT START "SubType":"Parallel"`, `old CALLBACK START "ParentId":"all"`)
+		in.reply(pending)
+		f.deploy("order")
+		repaired := f.repair(in.ref, "2")
+		trial := f.next(0)
+		trial.checkpoint(`new CONTEXT START "ParentId":"all"`, `ask CALLBACK START "ParentId":"new"`, "new CONTEXT SUCCEED")
+		trial.reply(misfit)
+		f.is(repaired(), errdefs.ErrConflict)
+		f.has(f.describe(in.ref), `"Status":"RUNNING"`, `"Version":"1"`)
+	})
+}
+
+func TestInterruptedStepsAreReportedOnce(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint("race CONTEXT START", `loser STEP START "ParentId":"race"`, "race CONTEXT SUCCEED",
+			"done STEP SUCCEED", "x STEP START", `y STEP START "Name":"charge"`)
+		in.reply(&plugins.FunctionError{Type: "Crash"})
+		f.next(time.Second).reply(bug)
+		_, entries, _, err := f.History(f.Context(), in.ref, Paging{})
+		f.ok(err)
+		f.has(entries, `"interrupted":2,"interrupted_name":"charge"`)
+		metrics, err := f.worker.cfg.Registerer.(prometheus.Gatherer).Gather()
+		f.ok(err)
+		for _, m := range metrics {
+			if m.GetName() == "covey_execution_interrupted_steps_total" {
+				f.equal(m.Metric[0].Counter.GetValue(), 2)
+				return
+			}
+		}
+		f.Error("no metric counts them")
 	})
 }

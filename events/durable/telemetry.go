@@ -24,6 +24,7 @@ type Span struct {
 
 type metrics struct {
 	started, ended, retries *prometheus.CounterVec
+	interrupted             *prometheus.CounterVec
 	open                    *prometheus.GaugeVec
 	checkpoints, lateness   prometheus.Histogram
 }
@@ -39,6 +40,9 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 		retries: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "covey_execution_retries_total", Help: "Failed attempts of steps and invocations that will be repeated.",
 		}, []string{"app", "function"}),
+		interrupted: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "covey_execution_interrupted_steps_total", Help: "Steps whose invocation ended before their outcome was recorded. They may run twice.",
+		}, []string{"app", "function"}),
 		open: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "covey_executions_open", Help: "Durable executions that have not ended. Only the leader reports it.",
 		}, []string{"app"}),
@@ -49,7 +53,8 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 			Name: "covey_execution_wait_lateness_seconds", Help: "Time from the date of a wait until its end was recorded.", Buckets: prometheus.ExponentialBuckets(0.01, 4, 8),
 		}),
 	}
-	return m, errors.Join(r.Register(m.started), r.Register(m.ended), r.Register(m.retries), r.Register(m.open), r.Register(m.checkpoints), r.Register(m.lateness))
+	return m, errors.Join(r.Register(m.started), r.Register(m.ended), r.Register(m.retries), r.Register(m.interrupted),
+		r.Register(m.open), r.Register(m.checkpoints), r.Register(m.lateness))
 }
 
 // setOpen replaces the numbers of open executions, by app.
@@ -64,6 +69,11 @@ func (m *metrics) setOpen(totals map[string]uint64) {
 func (e *Engine) observe(c *change) {
 	h := c.head
 	for _, entry := range c.entries {
+		if entry.Interrupted > 0 {
+			e.metrics.interrupted.WithLabelValues(h.App, h.Function).Add(float64(entry.Interrupted))
+			e.log.Warn().Str("function", h.App+"/"+h.Function).Str("execution", h.Name).Str("invocation", entry.RequestId).
+				Msg("steps were interrupted and may run twice; see `covey execution show`")
+		}
 		op := entry.Operation
 		switch {
 		case entry.EventId == 1:

@@ -38,8 +38,7 @@ func (s snapshot) betweenSteps(batch []Update) bool {
 	}
 	parent, open := s.operations[s.find(last.ID)].ParentId, s.unfinished()
 	for _, op := range slices.Backward(s.operations[1:]) {
-		forks := op.SubType == "Map" || op.SubType == "Parallel" // a branch can be at work before it has recorded anything
-		if op.Id == parent && !forks {
+		if op.Id == parent && !forks(op) {
 			parent = op.ParentId
 		} else if open[op.Id] && op.Status == Started && !external(op) {
 			return false // another branch is at work
@@ -47,3 +46,6 @@ func (s snapshot) betweenSteps(batch []Update) bool {
 	}
 	return true
 }
+
+// forks reports whether a context has branches. One can be at work before it has recorded anything.
+func forks(op *durablepb.Operation) bool { return op.SubType == "Map" || op.SubType == "Parallel" }

@@ -5667,13 +5667,23 @@ components:
         input: {type: string}
         name: {description: '`name` is the request ID if this is an invocation.', type: string}
         note:
-          description: '`note` names the target of a chained call, or gives the reason for a pause or a resumption.'
+          description: '`note` names the target of a chained call, or explains a pause, a resumption or an interruption.'
           type: string
         result: {type: string}
         started: {format: date-time, type: string}
         status:
           description: '`status` is the last one on this page. A pending step waits for its next attempt.'
-          enum: [started, pending, succeeded, failed, cancelled, timed_out, stopped, paused, resumed]
+          enum:
+            - started
+            - pending
+            - succeeded
+            - failed
+            - cancelled
+            - timed_out
+            - stopped
+            - paused
+            - resumed
+            - interrupted
           type: string
         truncated:
           description: '`truncated` means that one of the texts was cut, and ends in an ellipsis.'

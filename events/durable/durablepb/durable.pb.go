@@ -515,7 +515,9 @@ type Invocation struct {
 	// It should end once no step is running.
 	Yield bool `protobuf:"varint,9,opt,name=yield,proto3" json:"yield,omitempty"`
 	// It is the first invocation after a repair.
-	Trial         bool `protobuf:"varint,10,opt,name=trial,proto3" json:"trial,omitempty"`
+	Trial bool `protobuf:"varint,10,opt,name=trial,proto3" json:"trial,omitempty"`
+	// How many entries the history had when it began.
+	Replays       uint32 `protobuf:"varint,11,opt,name=replays,proto3" json:"replays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +620,13 @@ func (x *Invocation) GetTrial() bool {
 		return x.Trial
 	}
 	return false
+}
+
+func (x *Invocation) GetReplays() uint32 {
+	if x != nil {
+		return x.Replays
+	}
+	return 0
 }
 
 // Pause describes the request that paused an execution.
@@ -1077,9 +1086,12 @@ type Entry struct {
 	StartMs   int64    `protobuf:"varint,6,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
 	Error     *Payload `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
 	// The request behind ExecutionPaused or ExecutionResumed.
-	Pause         *Pause `protobuf:"bytes,8,opt,name=pause,proto3" json:"pause,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Pause *Pause `protobuf:"bytes,8,opt,name=pause,proto3" json:"pause,omitempty"`
+	// How many steps were running at InvocationCompleted, and the name of the last of them.
+	Interrupted     uint32 `protobuf:"varint,9,opt,name=interrupted,proto3" json:"interrupted,omitempty"`
+	InterruptedName string `protobuf:"bytes,10,opt,name=interrupted_name,json=interruptedName,proto3" json:"interrupted_name,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Entry) Reset() {
@@ -1166,6 +1178,20 @@ func (x *Entry) GetPause() *Pause {
 		return x.Pause
 	}
 	return nil
+}
+
+func (x *Entry) GetInterrupted() uint32 {
+	if x != nil {
+		return x.Interrupted
+	}
+	return 0
+}
+
+func (x *Entry) GetInterruptedName() string {
+	if x != nil {
+		return x.InterruptedName
+	}
+	return ""
 }
 
 // Record holds the entries of one transaction.
@@ -1271,7 +1297,7 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12\x1c\n" +
-	"\toperation\x18\x04 \x01(\tR\toperation\"\x9e\x02\n" +
+	"\toperation\x18\x04 \x01(\tR\toperation\"\xb8\x02\n" +
 	"\n" +
 	"Invocation\x12\x1d\n" +
 	"\n" +
@@ -1286,7 +1312,8 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\arevoked\x18\b \x01(\bR\arevoked\x12\x14\n" +
 	"\x05yield\x18\t \x01(\bR\x05yield\x12\x14\n" +
 	"\x05trial\x18\n" +
-	" \x01(\bR\x05trial\"e\n" +
+	" \x01(\bR\x05trial\x12\x18\n" +
+	"\areplays\x18\v \x01(\rR\areplays\"e\n" +
 	"\x05Pause\x12\x1d\n" +
 	"\n" +
 	"request_ms\x18\x01 \x01(\x03R\trequestMs\x12\x16\n" +
@@ -1329,7 +1356,7 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\bfunction\x18\x04 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x1c\n" +
 	"\texecution\x18\x06 \x01(\tR\texecution\x12\x1a\n" +
-	"\brepeated\x18\a \x01(\bR\brepeated\"\xa6\x02\n" +
+	"\brepeated\x18\a \x01(\bR\brepeated\"\xf3\x02\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05event\x18\x01 \x01(\tR\x05event\x12\x19\n" +
 	"\bevent_id\x18\x02 \x01(\rR\aeventId\x12\x17\n" +
@@ -1339,7 +1366,10 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"request_id\x18\x05 \x01(\tR\trequestId\x12\x19\n" +
 	"\bstart_ms\x18\x06 \x01(\x03R\astartMs\x12/\n" +
 	"\x05error\x18\a \x01(\v2\x19.covey.durable.v1.PayloadR\x05error\x12-\n" +
-	"\x05pause\x18\b \x01(\v2\x17.covey.durable.v1.PauseR\x05pause\";\n" +
+	"\x05pause\x18\b \x01(\v2\x17.covey.durable.v1.PauseR\x05pause\x12 \n" +
+	"\vinterrupted\x18\t \x01(\rR\vinterrupted\x12)\n" +
+	"\x10interrupted_name\x18\n" +
+	" \x01(\tR\x0finterruptedName\";\n" +
 	"\x06Record\x121\n" +
 	"\aentries\x18\x01 \x03(\v2\x17.covey.durable.v1.EntryR\aentriesB5Z3github.com/covey-dev/covey/events/durable/durablepbb\x06proto3"
 

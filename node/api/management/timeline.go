@@ -95,6 +95,12 @@ func (t *timeline) add(ctx context.Context, e *durablepb.Entry) {
 	case e.Operation != nil && e.Operation.Type != durable.TypeExecution:
 		t.addOperation(ctx, e.Operation, at)
 	}
+	if e.Interrupted > 0 {
+		t.entries = append(t.entries, &wire.TimelineEntry{
+			Type: "step", Name: e.InterruptedName, Status: "interrupted", Started: dateOf(e.TimeMs),
+			Note: fmt.Sprintf("%d of the steps may run twice; check their effects, and see \"Interrupted steps\" in the guide to durable functions", e.Interrupted),
+		})
+	}
 }
 
 func (t *timeline) addOperation(ctx context.Context, op *durablepb.Operation, at time.Time) {

@@ -96,7 +96,7 @@ type TimelineEntry struct {
 	// Depth counts the contexts on this page that enclose it.
 	Depth int `json:"depth,omitempty"`
 	// Status is the last one on this page. A pending step waits for its next attempt.
-	Status  string    `json:"status" enum:"started,pending,succeeded,failed,cancelled,timed_out,stopped,paused,resumed"`
+	Status  string    `json:"status" enum:"started,pending,succeeded,failed,cancelled,timed_out,stopped,paused,resumed,interrupted"`
 	Attempt uint32    `json:"attempt,omitempty"`
 	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended,omitzero"`
@@ -104,7 +104,7 @@ type TimelineEntry struct {
 	Until time.Time `json:"until,omitzero"`
 	// Callback is the ID with which to answer a callback.
 	Callback string `json:"callback,omitempty"`
-	// Note names the target of a chained call, or gives the reason for a pause or a resumption.
+	// Note names the target of a chained call, or explains a pause, a resumption or an interruption.
 	Note string `json:"note,omitempty"`
 	ExecutionData
 }

@@ -9,7 +9,9 @@ exports.handler = withDurableExecution(async (order, context) => {
 		http.request(process.env.WITNESS, { method: 'POST', agent: false }, (response) => response.resume().on('end', resolve))
 			.on('error', reject).end(JSON.stringify({ execution: order.name, step, detail }));
 	});
-	if (release === 'misfit') {
+	if (release === 'misfit' && order.subtle) { // the SDK does not compare this with the history
+		await context.waitForCondition(() => tell('check'), { initialState: 0, waitStrategy: () => ({ shouldContinue: false }) });
+	} else if (release === 'misfit') {
 		await context.step('check', () => tell('check'));
 	}
 	const charge = (c) => c.step('charge', () => tell('charge'));

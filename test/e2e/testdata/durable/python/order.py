@@ -1,5 +1,6 @@
 """An order in three releases: with a bug, with a step that old histories lack, and fixed. ../nodejs/order.js does the same."""
 
+import contextlib
 import json
 import os
 import time
@@ -21,7 +22,10 @@ def handler(order, context):
     def charge(c):
         c.step(lambda _: tell("charge"), name="charge")
 
-    if RELEASE == "misfit":
+    if RELEASE == "misfit" and "subtle" in order:
+        with contextlib.suppress(Exception):  # which includes the SDK's report of the mismatch
+            context.step(lambda _: tell("check"), name="check")
+    elif RELEASE == "misfit":
         context.step(lambda _: tell("check"), name="check")
     if "nested" in order:
         context.run_in_child_context(charge, name="pay")
