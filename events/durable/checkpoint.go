@@ -140,6 +140,10 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 	} else if !c.holds(q.CheckpointToken, 0) || inv.Revoked {
 		return 0, ErrToken
 	}
+	if inv.Held && q.IgnoresRevocation && c.beforeCall(q.Updates) { // the next invocation sends the batch again
+		inv.Revoked = true
+		return inv.Seen, nil
+	}
 	last := make(map[string]string, len(q.Updates)) // each operation's action
 	for i := range q.Updates {
 		u := &q.Updates[i]
@@ -158,7 +162,10 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 	inv.ClientToken, inv.SeenBefore, inv.Seen = q.ClientToken, inv.Seen, c.head.Entries
 	inv.Yield = inv.Yield || c.head.Status == Pausing || c.now-inv.StartMs >= yieldAfter.Milliseconds()
 	if inv.Yield {
-		inv.Revoked, c.head.Runnable = c.betweenSteps(q.Updates), true
+		// Until JavaScript has the hold, another promise can begin a step while this batch is on its way.
+		mayBegin := q.IgnoresRevocation && !inv.Held
+		inv.Revoked = !mayBegin && c.betweenSteps(q.Updates)
+		inv.Held, c.head.Runnable = true, true
 	}
 	return inv.SeenBefore, nil
 }

@@ -371,3 +371,26 @@ func TestInterruptedStepsAreReportedOnce(t *testing.T) {
 		f.Error("no metric counts them")
 	})
 }
+
+func TestPauseLetsJavaScriptRecordAStepThatBeganDuringACheckpoint(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		_, err := f.Pause(f.Context(), in.ref, "", false)
+		f.ok(err)
+		first := batch(in.CheckpointToken, "x STEP SUCCEED")
+		first.IgnoresRevocation = true
+		news, next, err := f.Checkpoint(f.Context(), in.ref, first)
+		f.ok(err)
+		f.equal(statuses(news), "x:SUCCEEDED covey-hold:SUCCEEDED")
+		in.CheckpointToken = next
+		in.checkpoint("y STEP START", "y STEP SUCCEED", wait("w", 60))
+
+		call := batch(in.CheckpointToken, chained("payout", "plain"))
+		call.IgnoresRevocation = true
+		_, _, err = f.Checkpoint(f.Context(), in.ref, call)
+		f.is(err, ErrToken)
+		in.reply(bug)
+		f.quiet(time.Second)
+		f.has(f.describe(in.ref), `"Status":"PAUSED"`)
+	})
+}

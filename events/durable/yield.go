@@ -36,7 +36,26 @@ func (s snapshot) betweenSteps(batch []Update) bool {
 	if last.Type != TypeStep || last.Action == actionStart {
 		return false
 	}
-	parent, open := s.operations[s.find(last.ID)].ParentId, s.unfinished()
+	return s.idleBesides(s.operations[s.find(last.ID)].ParentId)
+}
+
+// beforeCall reports whether a batch would begin a chained call while no step runs. The hold stops only steps.
+func (s snapshot) beforeCall(batch []Update) bool {
+	has := func(kind string) bool {
+		return slices.ContainsFunc(batch, func(u Update) bool { return u.Type == kind })
+	}
+	if !has(TypeInvoke) || has(TypeStep) || has(TypeExecution) {
+		return false
+	}
+	if first := batch[0]; first.Action == actionStart {
+		return s.idleBesides(first.ParentID)
+	}
+	return s.idleBesides(batch[0].ID)
+}
+
+// idleBesides reports whether the function is at work only in one context and those around it.
+func (s snapshot) idleBesides(parent string) bool {
+	open := s.unfinished()
 	for _, op := range slices.Backward(s.operations[1:]) {
 		if op.Id == parent && !forks(op) {
 			parent = op.ParentId

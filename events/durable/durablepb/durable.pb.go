@@ -517,7 +517,9 @@ type Invocation struct {
 	// It is the first invocation after a repair.
 	Trial bool `protobuf:"varint,10,opt,name=trial,proto3" json:"trial,omitempty"`
 	// How many entries the history had when it began.
-	Replays       uint32 `protobuf:"varint,11,opt,name=replays,proto3" json:"replays,omitempty"`
+	Replays uint32 `protobuf:"varint,11,opt,name=replays,proto3" json:"replays,omitempty"`
+	// The response to a checkpoint has told it to begin no new step.
+	Held          bool `protobuf:"varint,12,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -627,6 +629,13 @@ func (x *Invocation) GetReplays() uint32 {
 		return x.Replays
 	}
 	return 0
+}
+
+func (x *Invocation) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
 }
 
 // Pause describes the request that paused an execution.
@@ -1297,7 +1306,7 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12\x1c\n" +
-	"\toperation\x18\x04 \x01(\tR\toperation\"\xb8\x02\n" +
+	"\toperation\x18\x04 \x01(\tR\toperation\"\xcc\x02\n" +
 	"\n" +
 	"Invocation\x12\x1d\n" +
 	"\n" +
@@ -1313,7 +1322,8 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\x05yield\x18\t \x01(\bR\x05yield\x12\x14\n" +
 	"\x05trial\x18\n" +
 	" \x01(\bR\x05trial\x12\x18\n" +
-	"\areplays\x18\v \x01(\rR\areplays\"e\n" +
+	"\areplays\x18\v \x01(\rR\areplays\x12\x12\n" +
+	"\x04held\x18\f \x01(\bR\x04held\"e\n" +
 	"\x05Pause\x12\x1d\n" +
 	"\n" +
 	"request_ms\x18\x01 \x01(\x03R\trequestMs\x12\x16\n" +
