@@ -14,6 +14,8 @@ import (
 const (
 	// defaultStateBytes holds 1,000 functions with a route and KeepVersions versions each.
 	defaultStateBytes = 32 << 20
+	// minClusterBytes fits a node of 512 MiB. One account with the default quota cannot fill it.
+	minClusterBytes = 3 * defaultStateBytes
 	// messageBytes and elementBytes estimate the memory of a decoded message, and of an element
 	// of a list or a map, without their text.
 	messageBytes, elementBytes = 192, 24
@@ -91,6 +93,18 @@ func (v *View) StateQuota(app AppName) uint64 {
 	return cmp.Or(v.Limits(app).GetStateBytes(), defaultStateBytes)
 }
 
+// ClusterState returns the estimated memory of all apps' state, and the limit beyond which only
+// accounts with a quota of their own may grow. That is a quarter of the smallest voter's memory.
+func (v *View) ClusterState() (used, limit uint64) {
+	var least uint64
+	for m := range all(v.members, "") {
+		if m.Role == clusterpb.Role_ROLE_VOTER && (least == 0 || m.MemoryBytes < least) {
+			least = m.MemoryBytes
+		}
+	}
+	return uint64(v.held), max(least/4, minClusterBytes)
+}
+
 func (v *View) holding(app AppName) holding {
 	h, _ := v.holdings.Get([]byte(app + "/"))
 	return h
@@ -98,6 +112,7 @@ func (v *View) holding(app AppName) holding {
 
 // charge adds to an app's holding. Every write of something that belongs to an app calls it.
 func (tx txn) charge(app AppName, bytes int64, history bool) {
+	tx.held += bytes
 	h := tx.holding(app)
 	if h.app, h.bytes = app, h.bytes+bytes; history {
 		h.history += bytes
@@ -109,31 +124,50 @@ func (tx txn) charge(app AppName, bytes int64, history bool) {
 	}
 }
 
-// checkAccount refuses a command that has added something beyond its account's quota. The release
-// that records a change is no reason to refuse it, or a full app could not delete a trigger.
+// checkAccount refuses a command that has added something beyond its account's quota, or beyond the
+// cluster's limit. The release that records a change is no reason to refuse it, or a full app could
+// not delete a trigger.
 func (tx txn) checkAccount(before *View, cmd *clusterpb.Command) *clusterpb.Refusal {
 	app, release := appOf(cmd), cmd.GetCommitRelease().GetRelease()
 	old, now := before.holding(app), tx.holding(app)
 	if old == now {
 		return nil
 	}
-	account, quota := tx.Account(app), tx.StateQuota(app)
-	used := tx.StateBytes(account)
-	overdrawn := used/2 > max(quota, defaultStateBytes)
-	if overdrawn { // only history gets this far
+	refusal, overdrawn := tx.excess(app)
+	if overdrawn {
 		tx.forgetReleases(app, 2)
 	}
-	if IsSystemWrite(cmd) || release.GetRestores() != 0 || cmd.GetPutAlias().GetRollback() {
+	isRollback := release.GetRestores() != 0 || cmd.GetPutAlias().GetRollback()
+	if IsSystemWrite(cmd) || isRollback {
 		return nil
 	}
 	added := now.bytes - now.history - (old.bytes - old.history)
-	onlyHistory := added == 0 && release != nil && now.history > old.history
-	if (added > 0 && used > quota) || (onlyHistory && overdrawn) {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT,
+	addsOnlyHistory := added == 0 && release != nil && now.history > old.history
+	if added > 0 || addsOnlyHistory && overdrawn {
+		return refusal
+	}
+	return nil
+}
+
+// excess returns why an app may add nothing, or nil. overdrawn means that the state is far beyond
+// a limit, where only history can take it.
+func (v *View) excess(app AppName) (refusal *clusterpb.Refusal, overdrawn bool) {
+	account := v.Account(app)
+	if v.held > minClusterBytes && v.Limits(app).GetStateBytes() == 0 {
+		if used, limit := v.ClusterState(); used > limit {
+			overdrawn = used > limit+limit/4
+			refusal = refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT,
+				"the resources of all apps would take %d of %d bytes; delete some apps, give the voters more memory, or exempt this app with `covey app limits '%s' --max-state SIZE`",
+				used, limit, account)
+		}
+	}
+	if used, quota := v.StateBytes(account), v.StateQuota(app); used > quota {
+		overdrawn = overdrawn || used/2 > max(quota, defaultStateBytes)
+		refusal = refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT,
 			"the functions, triggers, releases and other resources of app %s would take %d of %d bytes; delete some, or run `covey app limits '%[1]s' --max-state SIZE`",
 			account, used, quota)
 	}
-	return nil
+	return refusal, overdrawn
 }
 
 // appOf returns the app to which a command may add something, be it only a release.

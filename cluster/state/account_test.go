@@ -62,7 +62,7 @@ func TestEveryTreeIsChargedOrHasAReason(t *testing.T) {
 		"apps", "functions", "retired", // charged
 		"assignments", "reservations", "bound", "holdings", // a few for each row that is charged
 		"members", "removed", "marks", "tokens", "tokenHashes", // only admins and nodes add them
-		"usage", "outcomes", "recent", // they expire
+		"usage", "outcomes", "recent", // their number is limited
 	}
 	for field := range reflect.TypeFor[View]().Fields() {
 		if strings.Contains(field.Type.String(), "radix") && !slices.Contains(known, field.Name) {
@@ -86,7 +86,7 @@ func TestAccountsAndLimitsSurviveASnapshot(t *testing.T) {
 		}
 		for _, other := range []*View{loaded, v.ForNewCluster("new").WithSealed(v)} {
 			got, want := slices.Collect(all(other.holdings, "")), slices.Collect(all(v.holdings, ""))
-			if !slices.Equal(got, want) || !proto.Equal(other.Limits("shop"), v.Limits("shop")) {
+			if !slices.Equal(got, want) || other.held != v.held || !proto.Equal(other.Limits("shop"), v.Limits("shop")) {
 				t.Fatalf("got %v and %v, want %v and %v", got, other.Limits("shop"), want, v.Limits("shop"))
 			}
 		}
@@ -206,4 +206,45 @@ func TestAppsInheritTheLimitsOfTheirPrefix(t *testing.T) {
 	l.ok(deployTo("prod"))
 	l.ok(limitsOf("pr-*", nil))
 	l.ok(deployTo("pr-1"))
+}
+
+func TestAllAccountsTogetherFitTheSmallestVoter(t *testing.T) {
+	t.Parallel()
+	l := newHarness(t)
+	voter := func(id string, memory uint64) {
+		l.ok(member(id, func(m *clusterpb.Member) { m.MemoryBytes = memory }))
+		l.ok(&clusterpb.Command{Op: &clusterpb.Command_SetRole{SetRole: &clusterpb.SetRole{Id: id, Role: clusterpb.Role_ROLE_VOTER}}})
+	}
+	voter("large", 8<<30)
+	voter("small", 256<<20)
+	tx := txn{new(*l.view())}
+	tx.charge("others", minClusterBytes-1<<20, false)
+	l.store.view.Store(tx.View)
+	l.fill(func(app string) *clusterpb.Command { return deployTo(app) })
+	l.no(deployTo("shop"), codeLimit, "all apps")
+	l.ok(limitsOf("shop", &clusterpb.Limits{StateBytes: 1 << 20}))
+	l.ok(deployTo("shop"))
+	voter("small", 1<<30)
+	l.ok(deployTo("another"))
+}
+
+func TestDeletedAppsDoNotFillTheCluster(t *testing.T) {
+	t.Parallel()
+	tx := txn{newView()}
+	for i := range keepAllRetired + 1 {
+		tx.retire(&Function{App: AppName(fmt.Sprint("a", i)), Name: "f", LastVersion: 7})
+	}
+	if last := tx.lastRetired(FunctionKey{App: "a1", Name: "f"}); last != 7 || tx.held != 2*messageBytes {
+		t.Errorf("the last version is %d, and the records take %d bytes", last, tx.held)
+	}
+}
+
+func TestAPatternCountsAsCompiled(t *testing.T) {
+	t.Parallel()
+	l := newHarness(t)
+	l.ok(deploy("f"))
+	l.ok(limitsOf("shop", &clusterpb.Limits{StateBytes: 1 << 20}))
+	cmd := putTrigger("t", "f", "", "", everyMinute)
+	cmd.GetPut().GetResource().GetTrigger().Pattern = `{"a":[` + strings.Repeat("1,", 30_000) + "1]}"
+	l.no(cmd, codeLimit, "--max-state")
 }

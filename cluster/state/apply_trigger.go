@@ -10,6 +10,8 @@ import (
 
 const (
 	maxTriggerBytes = 512 << 10
+	// patternGrowth is how many times larger than its text a compiled event pattern can be.
+	patternGrowth = 32
 	// passTriggers is the remedy for triggers that block a deletion.
 	passTriggers = "pass --triggers to delete them too"
 )
@@ -21,6 +23,8 @@ func triggerTable() table[*clusterpb.Trigger] {
 		validate: (*problems).trigger,
 		admit:    txn.admitTrigger,
 		index:    txn.indexTrigger,
+
+		derivedBytes: func(t *clusterpb.Trigger) int { return patternGrowth * len(t.GetPattern()) },
 	}
 }
 

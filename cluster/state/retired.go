@@ -2,8 +2,12 @@ package state
 
 import "slices"
 
-// keepRetired is how many names of deleted functions an account remembers.
-const keepRetired = 2000
+const (
+	// keepRetired is how many names of deleted functions an account remembers, and keepAllRetired the cluster.
+	keepRetired, keepAllRetired = 2000, 20_000
+	// everyApp owns the record of the names that the cluster has forgotten.
+	everyApp AppName = "*"
+)
 
 // deletedFunction remembers the last version number of a deleted function. Without a function's
 // name, it stands for all that an account has forgotten.
@@ -17,6 +21,9 @@ func (v *View) lastRetired(key FunctionKey) (last VersionNumber) {
 	if r, ok := v.retired.Get(functionKey(key)); ok {
 		return r.last
 	}
+	if r, ok := v.retired.Get(functionKey(FunctionKey{App: everyApp})); ok {
+		last = r.last
+	}
 	for r := range lineage(v.retired, key.App, "/") {
 		last = max(last, r.last)
 	}
@@ -24,9 +31,12 @@ func (v *View) lastRetired(key FunctionKey) (last VersionNumber) {
 }
 
 // retire remembers a deleted function. Users cannot delete these records, so it merges them before
-// they fill the account.
+// they fill the account or the cluster.
 func (tx txn) retire(f *Function) {
 	account := tx.Account(f.App)
+	if tx.retired.Len() >= keepAllRetired {
+		account = everyApp
+	}
 	if names := slices.Collect(all(tx.retired, account.keys())); len(names) >= keepRetired {
 		merged := &deletedFunction{key: FunctionKey{App: account}}
 		for _, r := range names {

@@ -19,6 +19,8 @@ type table[T Resource] struct {
 	// max limits the cluster's rows, and maxBytes the size of each, because every node keeps
 	// all of them in memory.
 	max, maxBytes int
+	// derivedBytes estimates the memory of what nodes build from a row and keep.
+	derivedBytes func(T) int
 	// key identifies a row. The default is APP/NAME.
 	key func(T) string
 	// noun names a row in refusals and audit records. The default is KindOf.
@@ -161,9 +163,14 @@ func (t table[T]) checkRevision(old T, want uint64) *clusterpb.Refusal {
 
 // charge adds a row to its app's account, or with a sign of -1 takes it out.
 func (t table[T]) charge(tx txn, row T, sign int64) {
-	if exists(row) && !t.internal {
-		tx.charge(AppName(row.GetApp()), sign*max(weigh(row.ProtoReflect()), minWeight(t.max)), t.history)
+	if !exists(row) || t.internal {
+		return
 	}
+	bytes := weigh(row.ProtoReflect())
+	if t.derivedBytes != nil {
+		bytes += int64(t.derivedBytes(row))
+	}
+	tx.charge(AppName(row.GetApp()), sign*max(bytes, minWeight(t.max)), t.history)
 }
 
 func (t table[T]) delete(tx txn, r Resource, op *clusterpb.Delete) *clusterpb.Refusal {

@@ -16,6 +16,11 @@ const (
 	keepDays = 400 * day
 	// keepBoots is how many boots of a node may still deliver reports.
 	keepBoots = 8
+	// maxSpans bounds the usage of all apps to about 20 MiB of memory.
+	maxSpans = 50_000
+
+	// OtherFunctions names the usage of an app that is not kept by function.
+	OtherFunctions = "(other)"
 )
 
 // UsageSpan is one function's usage in one hour or day. It is shared and must not be
@@ -101,7 +106,11 @@ func (tx txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clu
 		return invalid("seq must be at least 1")
 	}
 	for _, u := range op.GetUsage() {
-		if err := checkFunctionKey(u.GetApp(), u.GetFunction()); err != nil {
+		err := checkApp(u.GetApp())
+		if u.GetFunction() != OtherFunctions {
+			err = checkFunctionKey(u.GetApp(), u.GetFunction())
+		}
+		if err != nil {
 			return invalid("usage: %v", err)
 		}
 	}
@@ -114,6 +123,9 @@ func (tx txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clu
 		tx.addUsage(&UsageSpan{Start: fromMillis(start), Length: hour, Usage: u})
 	}
 	tx.ageUsage()
+	if tx.usage.Len() > maxSpans {
+		tx.shrinkUsage(maxSpans / 10 * 9) // leaves room, because it visits every span
+	}
 	return nil
 }
 
@@ -164,8 +176,7 @@ func (tx txn) ageUsage() {
 			break
 		}
 		tx.usage = tx.usage.Delete(usageKey(s))
-		start := millis(s.Start) - millis(s.Start)%day.Milliseconds()
-		tx.addUsage(&UsageSpan{Start: fromMillis(start), Length: day, Usage: s.Usage})
+		tx.addUsage(s.wholeDay())
 	}
 	for s := range all(tx.usage, "d") {
 		if millis(s.Start) >= days {
@@ -173,6 +184,46 @@ func (tx txn) ageUsage() {
 		}
 		tx.usage = tx.usage.Delete(usageKey(s))
 	}
+}
+
+// shrinkUsage reduces the spans to limit, at the cost of the accounts that have more than an equal
+// share. Oldest first, it merges their hours, then their functions, and only then drops spans.
+func (tx txn) shrinkUsage(limit int) {
+	accounts, spans := map[string]AppName{}, map[AppName]int{}
+	for s := range all(tx.usage, "") {
+		app := s.Usage.GetApp()
+		if accounts[app] == "" {
+			accounts[app] = tx.Account(AppName(app))
+		}
+		spans[accounts[app]]++
+	}
+	shrink := func(prefix string, keep func(*UsageSpan)) {
+		for s := range all(tx.usage, prefix) {
+			account, before := accounts[s.Usage.GetApp()], tx.usage.Len()
+			if before <= limit {
+				return
+			}
+			if spans[account] > limit/len(spans) {
+				current, _ := tx.usage.Get(usageKey(s)) // this pass may have added to it
+				tx.usage = tx.usage.Delete(usageKey(s))
+				keep(current)
+				spans[account] -= before - tx.usage.Len()
+			}
+		}
+	}
+	shrink("h", func(s *UsageSpan) { tx.addUsage(s.wholeDay()) })
+	shrink("d", func(s *UsageSpan) { tx.addUsage(s.wholeApp()) })
+	shrink("d", func(*UsageSpan) {})
+}
+
+func (s *UsageSpan) wholeDay() *UsageSpan {
+	start := millis(s.Start) - millis(s.Start)%day.Milliseconds()
+	return &UsageSpan{Start: fromMillis(start), Length: day, Usage: s.Usage}
+}
+
+func (s *UsageSpan) wholeApp() *UsageSpan {
+	other := &clusterpb.Usage{App: s.Usage.GetApp(), Function: OtherFunctions}
+	return &UsageSpan{Start: s.Start, Length: s.Length, Usage: sumUsage(other, s.Usage)}
 }
 
 // sumUsage returns a new message, because older views may share a and b.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -128,4 +129,28 @@ func TestSumUsageAddsEveryField(t *testing.T) {
 			t.Errorf("%s is %d, want %d", f.Name(), sum.Get(f).Uint(), 2*f.Number())
 		}
 	}
+}
+
+func TestUsageIsBoundedAtTheCostOfTheLargestAccount(t *testing.T) {
+	t.Parallel()
+	l := newHarness(t)
+	l.ok(member("n1"))
+	l.ok(limitsOf("pr-*", &clusterpb.Limits{Functions: 1}))
+	start := time.UnixMilli(hourOf)
+	flood := func(seq uint64, row func(name string) *clusterpb.Usage) {
+		report := usage("n1", 1, seq, hourOf, "cart", 1)
+		for i := range maxSpans {
+			report.GetRecordUsage().Usage = append(report.GetRecordUsage().Usage, row(fmt.Sprint("pr-", i)))
+		}
+		l.ok(report)
+		_, modest := total(l.view(), start, start.Add(hour), "shop")
+		_, greedy := total(l.view(), start.Add(-day), start.Add(hour), "greedy")
+		if spans := l.view().usage.Len(); spans > maxSpans || modest != seq || greedy != maxSpans {
+			t.Fatalf("%d spans, with %d and %d calls", spans, modest, greedy)
+		}
+	}
+	flood(1, func(name string) *clusterpb.Usage {
+		return &clusterpb.Usage{App: "greedy", Function: name, Invocations: 1}
+	})
+	flood(2, func(name string) *clusterpb.Usage { return &clusterpb.Usage{App: name, Function: OtherFunctions} })
 }

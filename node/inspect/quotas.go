@@ -23,6 +23,12 @@ func (in *Inspector) fullAccounts(ctx context.Context) (alerts []wire.Alert) {
 	defer cancel()
 	stored, _ := in.cfg.Quotas.Stored(ctx) // the cause has an alert of its own
 	view := in.cluster.View()
+	if used, limit := view.ClusterState(); 100*used/limit >= fullPercent {
+		alerts = append(alerts, wire.Alert{
+			Severity: wire.Warning, Text: fmt.Sprintf("the apps together use %d%% of the memory for state, beyond which deploys fail", 100*used/limit),
+			Remedy: "see `covey app list`; delete the apps that you do not need, or give the voters more memory",
+		})
+	}
 	for _, app := range view.AllApps() {
 		warn := func(what, effect string, used, quota uint64) {
 			if percent := 100 * used / quota; percent >= fullPercent && len(alerts) < maxFull {

@@ -13,8 +13,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/plugins"
 )
+
+// Beyond maxNamed rows, an app's further functions share one. Beyond maxRows, further apps are not
+// metered, because an hour must fit in one command.
+const maxNamed, maxRows = 10_000, 15_000
 
 // Row is one function's usage in one hour. Its counters are monotonic.
 type Row struct {
@@ -97,8 +102,13 @@ func (m *Meter) counters(k key) *counters {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old := *m.rows.Load()
+	if old[k] == nil && len(old) >= maxNamed {
+		k.function = state.OtherFunctions
+	}
 	if c := old[k]; c != nil {
 		return c
+	} else if len(old) >= maxRows {
+		return &counters{}
 	}
 	next := maps.Clone(old)
 	c := &counters{}

@@ -214,3 +214,19 @@ func BenchmarkAdd(b *testing.B) {
 		}
 	})
 }
+
+func TestMeterBoundsItsRows(t *testing.T) {
+	t.Parallel()
+	for before, want := range map[int]int{maxNamed: maxNamed + 1, maxRows: maxRows} {
+		m, rows, now := NewMeter(), map[key]*counters{}, time.Now()
+		for i := range before {
+			rows[key{hour: int64(i)}] = &counters{}
+		}
+		m.rows.Store(&rows)
+		m.Add(plugins.Usage{App: "shop", Function: "a"}, now)
+		m.Add(plugins.Usage{App: "shop", Function: "b"}, now)
+		if got := len(m.Rows()); got != want {
+			t.Errorf("%d rows became %d, want %d", before, got, want)
+		}
+	}
+}
