@@ -3,10 +3,15 @@ package events
 import (
 	"context"
 	"errors"
+	"fmt"
 )
 
 // ErrQuota means that a write would exceed its app's storage quota. Nothing changed.
 var ErrQuota = errors.New("storage quota exceeded")
+
+// ErrOverdrawn is the ErrQuota that [Room] returns beyond twice the quota. Even work that is
+// running must then stop.
+var ErrOverdrawn = fmt.Errorf("%w", ErrQuota)
 
 // Write spans the time from storing payloads in the blob store to committing the
 // transaction that references them. Until it ends, they count against the app's quota and

@@ -147,6 +147,9 @@ func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb
 	} else if op.Target.Execution != "" {
 		return w.startChild(ctx, v, call, op)
 	}
+	if err := w.checkRoom(ctx, w.ref.App, 0); err != nil { // for the result
+		return err
+	}
 	r, err := w.deliver(ctx, call)
 	_, unknown := errors.AsType[*plugins.UnknownOutcomeError](r.failure)
 	_, broken := errors.AsType[*plugins.StartError](r.failure)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
@@ -91,6 +92,17 @@ func (q *Checkpoint) validate() error {
 		}
 	}
 	return nil
+}
+
+// size estimates what the batch adds to a history.
+func (q *Checkpoint) size() (bytes int64) {
+	for i := range q.Updates {
+		u := &q.Updates[i]
+		if bytes += events.EntryOverhead + u.Error.payload().GetSize(); u.Payload != nil {
+			bytes += int64(len(*u.Payload))
+		}
+	}
+	return bytes
 }
 
 func (u *Update) validate() error {

@@ -127,7 +127,7 @@ func (e *Engine) Drain(ctx context.Context) {
 // Checkpoint applies a batch of updates, wholly or not at all. It returns the operations that the
 // function has not seen, and its next token. Without a token, the invocation must end. The error
 // for an unknown execution is ErrToken. No quota refuses a checkpoint, but a full one ends the
-// invocation between two steps.
+// invocation between two steps, and an overdrawn one at once.
 func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news Page, next string, err error) {
 	begun := time.Now()
 	if err := q.validate(); err != nil {
@@ -137,13 +137,16 @@ func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news P
 	if err != nil {
 		return news, "", err
 	}
-	full := e.checkRoom(ctx, ref.App, q.Updates) != nil
+	noRoom := e.checkRoom(ctx, ref.App, q.size())
 	var seen uint32
 	c, err := e.update(ctx, ref, func(c *change) (err error) {
-		if full || e.stopping.Err() != nil {
+		if noRoom != nil || e.stopping.Err() != nil {
 			c.yield(c.head.GetInvocation().GetRequestId())
 		}
 		seen, err = c.checkpoint(q, resolve)
+		if inv := c.head.Invocation; inv != nil && errors.Is(noRoom, events.ErrOverdrawn) {
+			inv.Revoked, c.head.Runnable = true, true // its steps may overlap forever
+		}
 		return err
 	})
 	if err != nil {
@@ -181,6 +184,11 @@ func (e *Engine) Stop(ctx context.Context, ref Ref, why *Failure) (*durablepb.Ex
 	if why.payload().GetSize() > maxResult {
 		return nil, fmt.Errorf("%w: an error may have %d bytes", ErrConstraint, maxResult)
 	}
+	if size := why.payload().GetSize(); size > 2*maxReason { // a stop with a short reason always works
+		if err := e.checkOverdraft(ctx, ref.App, size); err != nil {
+			return nil, err
+		}
+	}
 	return headOf(e.update(ctx, ref, func(c *change) error { c.stop(why); return nil }))
 }
 
@@ -192,6 +200,9 @@ func (e *Engine) Pause(ctx context.Context, ref Ref, reason string, timeout bool
 
 // Resume undoes Pause. Resuming an execution that is running changes nothing.
 func (e *Engine) Resume(ctx context.Context, ref Ref, reason string) (*durablepb.Execution, error) {
+	if err := e.checkOverdraft(ctx, ref.App, int64(len(reason))); err != nil {
+		return nil, err
+	}
 	return headOf(e.update(ctx, ref, func(c *change) error { return errors.Join(checkReason(reason), c.resume(reason)) }))
 }
 
@@ -217,6 +228,11 @@ func (e *Engine) Callback(ctx context.Context, id string, a Answer) error {
 		return err
 	} else if len(a.Result) > maxMessage || !utf8.Valid(a.Result) || a.Failure.payload().GetSize() > maxResult {
 		return fmt.Errorf("%w: a callback's result may have %d bytes of UTF-8, and its error %d", ErrConstraint, maxMessage, maxResult)
+	}
+	if size := int64(len(a.Result)) + a.Failure.payload().GetSize(); size > 0 {
+		if err := e.checkOverdraft(ctx, ref.App, size); err != nil {
+			return err
+		}
 	}
 	a.Result = append([]byte(nil), a.Result...) // the cache keeps it
 	_, err = e.update(ctx, ref, func(c *change) error { return c.answer(id, a) })
@@ -257,19 +273,21 @@ func (e *Engine) now(ctx context.Context) (int64, error) {
 	}
 }
 
-// checkRoom charges updates to an app. It returns events.ErrQuota if its executions must wait, and
+// checkRoom charges bytes to an app. It returns events.ErrQuota if its executions must wait, and
 // leaves other failures to the commit that follows.
-func (e *Engine) checkRoom(ctx context.Context, app string, updates []Update) error {
-	var bytes uint64
-	for i := range updates {
-		if bytes += events.EntryOverhead; updates[i].Payload != nil {
-			bytes += uint64(len(*updates[i].Payload))
-		}
-	}
-	done, err := e.cfg.Room(ctx, app, bytes)
+func (e *Engine) checkRoom(ctx context.Context, app string, bytes int64) error {
+	done, err := e.cfg.Room(ctx, app, uint64(bytes))
 	if err == nil {
 		done()
 	} else if errors.Is(err, events.ErrQuota) {
+		return err
+	}
+	return nil
+}
+
+// checkOverdraft is like checkRoom for a change that cannot wait. It returns only events.ErrOverdrawn.
+func (e *Engine) checkOverdraft(ctx context.Context, app string, bytes int64) error {
+	if err := e.checkRoom(ctx, app, bytes); errors.Is(err, events.ErrOverdrawn) {
 		return err
 	}
 	return nil

@@ -256,16 +256,40 @@ func TestLimitsRefuseStartsButNoCheckpoint(t *testing.T) {
 func TestExecutionWaitsForRoomBetweenSteps(t *testing.T) {
 	simulate(t, func(f *fixture) {
 		in := f.begin("a")
-		f.broker.overdrawn.Store(true)
+		f.broker.noRoom.Store(true)
 		in.checkpoint("x STEP START")
 		in.checkpoint("x STEP SUCCEED")
 		f.equal(in.CheckpointToken, "")
 		in.reply(pending)
 		f.quiet(time.Minute)
-		f.broker.overdrawn.Store(false)
+		f.broker.noRoom.Store(false)
 		again := <-f.calls
 		f.ok(json.Unmarshal(again.call.Body, again))
 		f.equal(statuses(again.InitialExecutionState), "x:SUCCEEDED")
+	})
+}
+
+func TestOverlappingStepsEndWhenTheQuotaIsOverdrawn(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		f.broker.noRoom.Store(true)
+		callback := in.checkpoint("c CALLBACK START", "x STEP START", "y STEP START").Operations[0].CallbackDetails.CallbackID
+		in.checkpoint("x STEP SUCCEED", "z STEP START")
+		f.broker.overdrawn.Store(true)
+		in.checkpoint("y STEP SUCCEED")
+		f.equal(in.CheckpointToken, "")
+		in.reply(pending)
+		f.quiet(time.Minute)
+		_, err := f.Stop(f.Context(), in.ref, &Failure{Message: fmt.Sprintf("%0100000d", 1)})
+		f.is(err, events.ErrQuota)
+		_, err = f.Resume(f.Context(), in.ref, "")
+		f.is(err, events.ErrQuota)
+		f.is(f.Callback(f.Context(), callback, Answer{Result: []byte("yes")}), events.ErrQuota)
+		f.broker.overdrawn.Store(false)
+		f.broker.noRoom.Store(false)
+		again := <-f.calls
+		f.ok(json.Unmarshal(again.call.Body, again))
+		f.has(statuses(again.InitialExecutionState), "x:SUCCEEDED", "y:SUCCEEDED", "z:STARTED")
 	})
 }
 

@@ -57,11 +57,13 @@ func (c control) Submit(ctx context.Context, command *clusterpb.Command) error {
 // flakyBroker can lose the response to each commit that succeeds, and can have a full quota.
 type flakyBroker struct {
 	*broker.SingleNode
-	mute, full, overdrawn atomic.Bool
+	mute, full, noRoom, overdrawn atomic.Bool
 }
 
 func (b *flakyBroker) room(context.Context, string, uint64) (func(), error) {
 	if b.overdrawn.Load() {
+		return nil, events.ErrOverdrawn
+	} else if b.noRoom.Load() {
 		return nil, events.ErrQuota
 	}
 	return func() {}, nil

@@ -113,7 +113,7 @@ func (w *worker) tick(ctx context.Context) error {
 
 // invoke calls the execution's function once.
 func (w *worker) invoke(ctx context.Context) error {
-	if err := w.checkRoom(ctx, w.ref.App, nil); err != nil {
+	if err := w.checkRoom(ctx, w.ref.App, 0); err != nil {
 		return err
 	}
 	lease := w.task.GetLease()
