@@ -29,6 +29,8 @@ import (
 type Config struct {
 	// Admit enforces storage quotas on this node's writes. It may be nil.
 	Admit AdmitFunc
+	// Account holds back the subscriptions of full apps. It may be nil.
+	Account AccountFunc
 	// Group configures the Raft group, except for the state machine. See Tune.
 	Group raftgroup.Config
 	// Policy returns the policy for a queue or stream. The leader calls it frequently,
@@ -308,7 +310,7 @@ func (b *Broker) lead(ctx context.Context) {
 	}
 	term := b.group.Term()
 	l := newLeader(leaderConfig{
-		policy: b.cfg.Policy, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
+		policy: b.cfg.Policy, account: b.cfg.Account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
 		log: b.log, counters: b.counters, term: term,
 		journal: filepath.Join(b.cfg.Group.Dir, journalFile),
 		recover: func(ctx context.Context, adopt adoptFunc, resume func()) bool {

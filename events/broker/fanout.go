@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,20 +16,29 @@ import (
 const (
 	// maxFeed and maxFeedBytes limit the records examined in one step.
 	maxFeed, maxFeedBytes = 512, 512 << 10
+	// maxAccountFeed limits the records that one step examines for all subscriptions of an account.
+	maxAccountFeed = 16 * maxFeed
+	// maxPages limits the reads that a step keeps in memory.
+	maxPages = 16
 	// maxSkipped is how many filtered-out records a subscription may skip before its
 	// cursor is committed.
 	maxSkipped = 1000
-	// feedBackoff is the delay after a failed step.
+	// feedBackoff is the delay after a failed step, and for a subscription that waits for room.
 	feedBackoff = 200 * time.Millisecond
 )
 
+// AccountFunc returns the account that pays for an app, and whether it has no room for more accepted
+// work. It must not block.
+type AccountFunc func(app string) (account string, full bool)
+
 // fanout copies stream records to subscribed queues, filtered by each queue's policy.
 type fanout struct {
-	store  *store.Store
-	policy func(queue string) events.Policy
-	writer *writer
-	report func(error)
-	wake   chan struct{} // capacity 1
+	store   *store.Store
+	policy  func(queue string) events.Policy
+	account AccountFunc // may be nil
+	writer  *writer
+	report  func(error)
+	wake    chan struct{} // capacity 1
 
 	mu      sync.Mutex
 	streams map[string]bool // streams that may have new records
@@ -38,7 +48,18 @@ type fanout struct {
 	// skipped holds the uncommitted progress of subscriptions that accepted no records.
 	// It is owned by run.
 	skipped map[subscriptionKey]skippedRange
+	// retry is not nil while a subscription waits for room. It is owned by run.
+	retry <-chan time.Time
 }
+
+// feedShare is an account's part of a step.
+type feedShare struct {
+	full   bool
+	behind int // the subscriptions that have records to examine
+}
+
+// records returns how many records each subscription may examine.
+func (s *feedShare) records() int { return min(max(maxAccountFeed/s.behind, 1), maxFeed) }
 
 // subscriptionKey identifies a subscription.
 type subscriptionKey struct{ stream, queue string }
@@ -49,7 +70,7 @@ type skippedRange struct{ from, to uint64 }
 
 func newFanout(l *leader) *fanout {
 	return &fanout{
-		store: l.store, policy: l.cfg.policy, writer: l.writer, report: l.leases.report,
+		store: l.store, policy: l.cfg.policy, account: l.cfg.account, writer: l.writer, report: l.leases.report,
 		wake: make(chan struct{}, 1), streams: make(map[string]bool), all: true, skipped: make(map[subscriptionKey]skippedRange),
 	}
 }
@@ -97,6 +118,9 @@ func (f *fanout) run(ctx context.Context) {
 		}
 		select {
 		case <-f.wake:
+		case <-f.retry:
+			f.retry = nil
+			f.notifyAll()
 		case <-ctx.Done():
 			return
 		}
@@ -110,13 +134,14 @@ func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, flus
 	if err != nil {
 		return err
 	}
-	read := f.reader()
+	subscriptions = slices.DeleteFunc(subscriptions, func(s store.Subscription) bool { return s.Position >= s.Last })
+	read, shares := f.reader(), f.shares(subscriptions)
 	var txns []*eventspb.Txn
 	for _, s := range subscriptions {
 		if !wanted(s.Stream) {
 			continue
 		}
-		feed, err := f.feed(s, read)
+		feed, err := f.feed(s, shares[appOf(s)], read)
 		if err != nil {
 			return err
 		}
@@ -138,24 +163,56 @@ func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, flus
 	return err
 }
 
+func appOf(s store.Subscription) string {
+	_, app, _, _ := events.Split(s.Queue)
+	return app
+}
+
+// shares returns the share of each subscription's app.
+func (f *fanout) shares(subscriptions []store.Subscription) map[string]*feedShare {
+	byApp, byAccount := map[string]*feedShare{}, map[string]*feedShare{}
+	for _, s := range subscriptions {
+		app := appOf(s)
+		if byApp[app] == nil {
+			account, full := app, false
+			if f.account != nil {
+				account, full = f.account(app)
+			}
+			if byAccount[account] == nil {
+				byAccount[account] = &feedShare{full: full}
+			}
+			byApp[app] = byAccount[account]
+		}
+		byApp[app].behind++
+	}
+	return byApp
+}
+
+// readFunc returns up to limit records, and the position to resume from.
+type readFunc func(stream string, from uint64, limit int) ([]*eventspb.Record, uint64, error)
+
 // reader returns a caching read function, so subscriptions at the same position share
 // one read.
-func (f *fanout) reader() func(stream string, from uint64) ([]*eventspb.Record, uint64, error) {
+func (f *fanout) reader() readFunc {
 	type place struct {
 		stream string
 		from   uint64
+		limit  int
 	}
 	type page struct {
 		records []*eventspb.Record
 		next    uint64
 	}
 	pages := make(map[place]page)
-	return func(stream string, from uint64) ([]*eventspb.Record, uint64, error) {
-		at := place{stream, from}
+	return func(stream string, from uint64, limit int) ([]*eventspb.Record, uint64, error) {
+		at := place{stream, from, limit}
 		if p, ok := pages[at]; ok {
 			return p.records, p.next, nil
 		}
-		records, next, err := f.store.Records(stream, from, maxFeed, maxFeedBytes)
+		if len(pages) >= maxPages {
+			clear(pages)
+		}
+		records, next, err := f.store.Records(stream, from, limit, maxFeedBytes)
 		if err == nil {
 			pages[at] = page{records, next}
 		}
@@ -164,16 +221,29 @@ func (f *fanout) reader() func(stream string, from uint64) ([]*eventspb.Record, 
 }
 
 // feed returns a subscription's next Feed, or nil if there is nothing to do.
-func (f *fanout) feed(s store.Subscription, read func(string, uint64) ([]*eventspb.Record, uint64, error)) (*eventspb.Feed, error) {
+func (f *fanout) feed(s store.Subscription, share *feedShare, read readFunc) (*eventspb.Feed, error) {
 	from := s.Position
 	if p := f.skipped[subscriptionKey{s.Stream, s.Queue}]; p.from == from && p.to > from {
 		from = p.to
 	}
 	policy := f.policy(s.Queue)
-	if from >= s.Last && from == s.Position || policy.Unknown {
+	if policy.Unknown {
 		return nil, nil
 	}
-	records, next, err := read(s.Stream, from+1)
+	// A short queue is fed even without room, because its stream cannot shrink before that.
+	if share.full {
+		length, err := f.store.Length(s.Queue)
+		if err != nil {
+			return nil, err
+		}
+		if length >= uint64(share.records()) {
+			if f.retry == nil {
+				f.retry = time.After(feedBackoff)
+			}
+			return nil, nil
+		}
+	}
+	records, next, err := read(s.Stream, from+1, share.records())
 	if err != nil || next <= s.Position+1 {
 		return nil, err
 	}

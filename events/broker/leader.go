@@ -18,6 +18,7 @@ import (
 
 // leaderConfig configures one term as leader.
 type leaderConfig struct {
+	account  AccountFunc // may be nil
 	policy   func(name string) events.Policy
 	wall     clock.Clock
 	clock    replicatedClock

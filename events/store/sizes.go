@@ -45,3 +45,12 @@ func (v *view) namesOf(b bucket, app string) (names []string) {
 		from = kind + "/\xff"
 	}
 }
+
+// Length returns the number of a queue's messages, including its dead letters.
+func (st *Store) Length(queue string) (n uint64, err error) {
+	err = st.read(func(v *view) {
+		q := v.queue(queue)
+		n = q.GetWaiting().GetCount() + q.GetDead().GetCount()
+	})
+	return n, err
+}
