@@ -31,7 +31,7 @@ func (n *Node) openEvents(context.Context) error {
 	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
 		Group: n.cluster.GroupConfig(broker.GroupName), Policy: n.eventPolicy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
-		Admit: n.admitWrite,
+		Admit: n.admitWrite, Account: func(app string) (string, bool) { return n.quotas.Account(app) },
 		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return n.cluster.ReadyConn(ctx, state.NodeID(node))
 		},

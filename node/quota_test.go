@@ -12,6 +12,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -168,6 +169,24 @@ func TestAppDeploysOnlyItsOwnCode(t *testing.T) {
 
 	_, err = s.Invoke(ctx, &client.Call{App: "shop", Function: "f", Body: make([]byte, 11)})
 	s.fails(err, "--max-payload")
+}
+
+func TestUnpackedCodeCounts(t *testing.T) {
+	t.Parallel()
+	s, ctx := newTenant(t), t.Context()
+	deploy := func(function, file string) error {
+		var zip bytes.Buffer
+		s.must(archive.PackFile(&zip, file, bytes.NewReader(make([]byte, 600<<10)), true))
+		up, err := s.Upload(ctx, func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(zip.Bytes())), nil }, int64(zip.Len()))
+		s.must(err)
+		_, err = s.Deploy(ctx, "shop", function, wire.DeployRequest{NoCheck: true, FunctionSpec: wire.FunctionSpec{
+			Artifacts: []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: 1}},
+		}})
+		return err
+	}
+	s.must(deploy("f", "same"))
+	s.must(deploy("g", "same"))
+	s.fails(deploy("h", "other"), "--max-storage")
 }
 
 func TestPreviewsShareAQuotaAndCannotDropTheirLimits(t *testing.T) {

@@ -547,7 +547,9 @@ type Artifact struct {
 	// Set if the code is a container image.
 	Image *Image `protobuf:"bytes,170,opt,name=image,proto3" json:"image,omitempty"`
 	// A second archive that is unpacked together with the code, and changes less often.
-	Dependencies  *Layer `protobuf:"bytes,290,opt,name=dependencies,proto3" json:"dependencies,omitempty"`
+	Dependencies *Layer `protobuf:"bytes,290,opt,name=dependencies,proto3" json:"dependencies,omitempty"`
+	// The disk space that the blob's files take, which counts toward the app's quota. 0 if it is no archive.
+	UnpackedSize  uint64 `protobuf:"varint,440,opt,name=unpacked_size,json=unpackedSize,proto3" json:"unpacked_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -624,6 +626,13 @@ func (x *Artifact) GetDependencies() *Layer {
 	return nil
 }
 
+func (x *Artifact) GetUnpackedSize() uint64 {
+	if x != nil {
+		return x.UnpackedSize
+	}
+	return 0
+}
+
 // Image is the rest of a container image for one platform.
 type Image struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -681,9 +690,11 @@ func (x *Image) GetLayers() []*Layer {
 
 // Layer is a tar archive in the blob store, compressed as it was in the registry.
 type Layer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Digest        string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
-	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Digest string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	Size   uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	// As in Artifact.
+	UnpackedSize  uint64 `protobuf:"varint,3,opt,name=unpacked_size,json=unpackedSize,proto3" json:"unpacked_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -728,6 +739,13 @@ func (x *Layer) GetDigest() string {
 func (x *Layer) GetSize() uint64 {
 	if x != nil {
 		return x.Size
+	}
+	return 0
+}
+
+func (x *Layer) GetUnpackedSize() uint64 {
+	if x != nil {
+		return x.UnpackedSize
 	}
 	return 0
 }
@@ -3038,20 +3056,22 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fNetworkRules\x12\x18\n" +
 	"\adefault\x18\x01 \x03(\tR\adefault\x12\x18\n" +
 	"\aceiling\x18\x02 \x03(\tR\aceiling\x12\x18\n" +
-	"\aprivate\x18\x03 \x03(\tR\aprivate\"\xc8\x01\n" +
+	"\aprivate\x18\x03 \x03(\tR\aprivate\"\xee\x01\n" +
 	"\bArtifact\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12.\n" +
 	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\x12<\n" +
-	"\fdependencies\x18\xa2\x02 \x01(\v2\x17.covey.cluster.v1.LayerR\fdependencies\"V\n" +
+	"\fdependencies\x18\xa2\x02 \x01(\v2\x17.covey.cluster.v1.LayerR\fdependencies\x12$\n" +
+	"\runpacked_size\x18\xb8\x03 \x01(\x04R\funpackedSize\"V\n" +
 	"\x05Image\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
-	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"3\n" +
+	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"X\n" +
 	"\x05Layer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\x8a\r\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x8a\r\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +

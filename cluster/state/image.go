@@ -51,16 +51,6 @@ func LayerDigests(a *clusterpb.Artifact) (digests []string) {
 	return digests
 }
 
-// CodeSizes adds the sizes of the artifacts' blobs to sizes, by digest.
-func CodeSizes(sizes map[string]uint64, artifacts []*clusterpb.Artifact) {
-	for _, a := range artifacts {
-		sizes[a.GetDigest()] = a.GetSize()
-		for _, l := range Layers(a) {
-			sizes[l.GetDigest()] = l.GetSize()
-		}
-	}
-}
-
 // images validates the artifacts that are container images.
 func (p *problems) images(cfg *clusterpb.VersionConfig) {
 	p.check(cfg.GetRuntime() != ImageRuntime && (!IsImage(cfg) || slices.Contains(ImageRuntimes(), cfg.GetRuntime())),

@@ -86,7 +86,7 @@ func (s *Store) trim(wanted int64) {
 
 // reserve checks that a layer that has taken some bytes may take more, and evicts unused
 // layers if necessary. An app's layers together get at most half of the spare disk space, because
-// quotas count only their blobs, which can be a thousand times smaller. It must be the app's turn.
+// a quota can be larger than this node's disk. It must be the app's turn.
 func (s *Store) reserve(l *layer, taken, more int64) error {
 	var others int64
 	fits := func() bool {

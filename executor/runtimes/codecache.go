@@ -178,7 +178,6 @@ func (c *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
 }
 
 // room returns half of the disk space that is spare once reclaimable bytes are deleted.
-// Quotas count only the archive, which can be a thousand times smaller than its files.
 func (c *codeCache) room(reclaimable int64) int64 {
 	var st syscall.Statfs_t
 	if syscall.Statfs(c.dir, &st) != nil {

@@ -146,6 +146,9 @@ func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 	}
 	dirs, taken := map[string]bool{".": true}, map[string]bool{}
 	for _, f := range zr.File {
+		if err := limits.check(len(dirs)-1, 0); err != nil { // one name can imply hundreds
+			return nil, fmt.Errorf("the archive has at least %w", err)
+		}
 		name, err := clean(f.Name)
 		if err != nil {
 			return nil, err

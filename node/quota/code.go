@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -29,12 +30,25 @@ const (
 	measureTimeout = time.Second
 )
 
+// codeSize is the disk space that a blob of code takes, and that its files do.
+type codeSize struct{ stored, unpacked uint64 }
+
+// addSizes adds the artifacts' blobs to sizes, by digest.
+func addSizes(sizes map[string]codeSize, artifacts []*clusterpb.Artifact) {
+	for _, a := range artifacts {
+		sizes[a.GetDigest()] = codeSize{a.GetSize(), a.GetUnpackedSize()}
+		for _, l := range state.Layers(a) {
+			sizes[l.GetDigest()] = codeSize{l.GetSize(), l.GetUnpackedSize()}
+		}
+	}
+}
+
 // deployed returns the sizes of the code that an app's versions use, by digest.
-func deployed(view *state.View, app string) map[string]uint64 {
-	sizes := map[string]uint64{}
+func deployed(view *state.View, app string) map[string]codeSize {
+	sizes := map[string]codeSize{}
 	for _, f := range view.StoredFunctions(state.AppName(app)) {
 		for _, v := range f.Versions {
-			state.CodeSizes(sizes, v.Config.GetArtifacts())
+			addSizes(sizes, v.Config.GetArtifacts())
 		}
 	}
 	return sizes
@@ -81,61 +95,117 @@ func (q *Quotas) recordUpload(ctx context.Context, app string, d blob.Digest, si
 	return err
 }
 
-// Deploy runs propose if the caller may deploy the artifacts and they fit the app's quota.
+// Deploy runs propose if the caller may deploy the artifacts, and they fit the app's quota together
+// with their unpacked files. It corrects the artifacts' sizes.
 func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, artifacts []*clusterpb.Artifact, propose func() error) error {
-	if caller.App != "" || slices.ContainsFunc(artifacts, func(a *clusterpb.Artifact) bool { return len(state.Layers(a)) > 0 }) {
-		return q.deployOwn(ctx, app, artifacts, propose)
-	}
-	have, added := deployed(q.cfg.View(), app), uint64(0)
-	for _, a := range artifacts {
-		if _, ok := have[a.GetDigest()]; !ok {
-			added += a.GetSize()
+	sizes := map[string]codeSize{}
+	addSizes(sizes, artifacts)
+	hasLayers := slices.ContainsFunc(artifacts, func(a *clusterpb.Artifact) bool { return len(state.Layers(a)) > 0 })
+	uploaded := caller.App != "" || hasLayers // and so already charged for the blobs
+	var records []*eventspb.Delete
+	if uploaded {
+		var err error
+		if records, err = q.checkOwned(ctx, app, slices.Sorted(maps.Keys(sizes))); err != nil {
+			return err
 		}
 	}
-	if added == 0 {
-		return propose()
-	}
-	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
-	defer cancel()
-	account := q.accountOf(app)
-	if err := q.reserve(ctx, account, "", added); errors.Is(err, events.ErrQuota) {
-		return err
-	} else if err == nil {
-		defer q.finish(account, added)
-	}
-	return propose()
-}
-
-// deployOwn accepts only code that the app has uploaded or deployed, and so has been
-// charged for. It corrects the artifacts' sizes.
-func (q *Quotas) deployOwn(ctx context.Context, app string, artifacts []*clusterpb.Artifact, propose func() error) error {
-	named := map[string]uint64{}
-	state.CodeSizes(named, artifacts)
-	digests := slices.Sorted(maps.Keys(named))
-	sizes, err := q.Owned(ctx, app, digests)
+	added, err := q.measureCode(ctx, app, sizes)
 	if err != nil {
 		return err
 	}
-	var deletes []*eventspb.Delete
-	for _, digest := range digests {
-		if _, ok := sizes[digest]; !ok {
-			return fmt.Errorf("%w: app %s has not uploaded the code %.80q, or the upload has expired; upload it with a token of this app", auth.ErrDenied, app, digest)
-		}
-		deletes = append(deletes, &eventspb.Delete{Keyspace: uploads(app), Key: digest})
-	}
 	for _, a := range artifacts {
-		a.Size = sizes[a.GetDigest()]
+		a.Size, a.UnpackedSize = sizes[a.GetDigest()].stored, sizes[a.GetDigest()].unpacked
 		for _, l := range state.Layers(a) {
-			l.Size = sizes[l.GetDigest()]
+			l.Size, l.UnpackedSize = sizes[l.GetDigest()].stored, sizes[l.GetDigest()].unpacked
+		}
+	}
+	need, reserving := added.unpacked, ctx
+	if !uploaded {
+		var cancel context.CancelFunc
+		reserving, cancel = context.WithTimeout(ctx, measureTimeout)
+		defer cancel()
+		need += added.stored
+	}
+	if account := q.accountOf(app); need > 0 {
+		if err := q.reserve(reserving, account, "", need); err == nil {
+			defer q.finish(account, need)
+		} else if uploaded || errors.Is(err, events.ErrQuota) {
+			return fmt.Errorf("store and unpack the code: %w", err)
 		}
 	}
 	if err := propose(); err != nil {
 		return err
 	}
-	for batch := range slices.Chunk(deletes, 100) {
+	for batch := range slices.Chunk(records, 100) {
 		_, _ = q.cfg.Broker.Commit(ctx, &eventspb.Txn{Deletes: batch}) // otherwise the records expire
 	}
 	return nil
+}
+
+// checkOwned accepts only code that the app has uploaded or deployed. It returns the deletions of
+// the uploads' records.
+func (q *Quotas) checkOwned(ctx context.Context, app string, digests []string) (records []*eventspb.Delete, err error) {
+	owned, err := q.Owned(ctx, app, digests)
+	if err != nil {
+		return nil, err
+	}
+	for _, digest := range digests {
+		if _, ok := owned[digest]; !ok {
+			return nil, fmt.Errorf("%w: app %s has not uploaded the code %.80q, or the upload has expired; upload it with a token of this app", auth.ErrDenied, app, digest)
+		}
+		records = append(records, &eventspb.Delete{Keyspace: uploads(app), Key: digest})
+	}
+	return records, nil
+}
+
+// measureCode replaces the sizes that a caller claims, and adds up those that are new to the app.
+func (q *Quotas) measureCode(ctx context.Context, app string, sizes map[string]codeSize) (added codeSize, err error) {
+	have, limit := deployed(q.cfg.View(), app), q.Limit(app)
+	for digest := range sizes {
+		if size, ok := have[digest]; ok {
+			sizes[digest] = size
+			continue
+		}
+		d, err := blob.ParseDigest(digest)
+		if err != nil {
+			continue // the validation of the version reports it
+		}
+		size, err := q.measureBlob(ctx, d, limit-min(limit, added.unpacked))
+		if _, missing := errors.AsType[*blob.LostError](err); missing {
+			continue // as does the check for missing code
+		} else if err != nil {
+			return added, fmt.Errorf("measure the code %s: %w", digest, err)
+		}
+		sizes[digest] = size
+		added.stored += size.stored
+		added.unpacked += size.unpacked
+	}
+	return added, nil
+}
+
+// measureBlob stops counting the files beyond limit.
+func (q *Quotas) measureBlob(ctx context.Context, d blob.Digest, limit uint64) (codeSize, error) {
+	f, err := q.cfg.Blobs.Open(ctx, d)
+	if err != nil {
+		return codeSize{}, err
+	}
+	defer f.Close() // read only
+	info, err := f.Stat()
+	if err != nil {
+		return codeSize{}, err
+	}
+	head, turn := make([]byte, 4), q.zipTurn
+	if _, err := f.ReadAt(head, 0); err == nil && archive.Compressed(head) {
+		turn = q.layerTurn
+	}
+	select {
+	case turn <- struct{}{}:
+		defer func() { <-turn }()
+	case <-ctx.Done():
+		return codeSize{}, ctx.Err()
+	}
+	unpacked, err := archive.UnpackedSize(ctx, f, info.Size(), limit)
+	return codeSize{uint64(info.Size()), unpacked}, err
 }
 
 // Owned returns the sizes of those digests that an app has uploaded or deployed. The result
@@ -163,7 +233,7 @@ func (q *Quotas) Owned(ctx context.Context, app string, digests []string) (map[s
 	have := deployed(view, app)
 	for _, digest := range digests {
 		if size, ok := have[digest]; ok {
-			sizes[digest] = size
+			sizes[digest] = size.stored
 		}
 	}
 	return sizes, nil

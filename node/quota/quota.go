@@ -13,6 +13,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -43,6 +44,10 @@ const (
 	churnWindow = 10 * time.Second
 	// freeChurn is the churn up to which an app is never slowed down.
 	freeChurn = 1 << 20
+	// minOverdraft is the usage up to which running work is never stopped, however small its quota.
+	minOverdraft = 64 << 20
+	// maxAccounts is the number of accounts at which a node forgets the idle ones.
+	maxAccounts = 10_000
 )
 
 // Broker is the part of the event broker that Quotas uses.
@@ -67,6 +72,8 @@ type Config struct {
 type Quotas struct {
 	cfg     Config
 	refused *prometheus.CounterVec
+	// Measuring code takes memory, so deploys take turns. Images take longer, and have their own line.
+	zipTurn, layerTurn chan struct{}
 
 	mu       sync.Mutex // guards the map and its accounts
 	accounts map[string]*account
@@ -82,6 +89,7 @@ type account struct {
 	scratch  uint64    // bytes of scratch disks, which are limited separately
 
 	measuring *measurement    // nil if none is in progress
+	waiting   int             // writes that wait for a measurement
 	uploads   map[string]bool // the keyspaces of parts
 
 	readers map[blob.Digest]int
@@ -96,6 +104,7 @@ func New(cfg Config) (*Quotas, error) {
 	q := &Quotas{cfg: cfg, accounts: map[string]*account{}, refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "covey_quota_refused_total", Help: "Writes refused because they would exceed the app's storage quota.",
 	}, []string{"app"})}
+	q.zipTurn, q.layerTurn = make(chan struct{}, 1), make(chan struct{}, 1)
 	return q, cfg.Registerer.Register(q.refused)
 }
 
@@ -121,17 +130,32 @@ func (q *Quotas) Drop(ctx context.Context, app string, match func(name string) b
 
 func (q *Quotas) accountLocked(app string) *account {
 	if q.accounts[app] == nil {
+		if len(q.accounts) >= maxAccounts {
+			maps.DeleteFunc(q.accounts, func(_ string, a *account) bool { return a.idle() })
+		}
 		q.accounts[app] = &account{uploads: map[string]bool{}, readers: map[blob.Digest]int{}}
 	}
 	return q.accounts[app]
 }
 
+// idle reports whether a new measurement could replace the account.
+func (a *account) idle() bool {
+	inUse := a.pending+a.scratch > 0 || len(a.readers) > 0
+	return !inUse && a.measuring == nil && a.waiting == 0
+}
+
+// used includes deleted objects while they are being read, because they stay on disk.
+func (a *account) used() uint64 { return max(a.stored+a.finished-a.counted, a.reading) + a.pending }
+
 // check returns [events.ErrQuota] if a write of n bytes does not fit.
 func (a *account) check(app, keyspace string, n, limit, extra uint64) error {
-	// Deleted objects stay on disk while they are being read.
-	if used := max(a.stored+a.finished-a.counted, a.reading) + a.pending; used+n-min(used+n, extra) > limit {
+	if used := a.used(); used+n-min(used+n, extra) > limit {
+		cause := events.ErrQuota
+		if used/2 > limit && used > minOverdraft {
+			cause = events.ErrOverdrawn
+		}
 		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; delete data, or run `covey app limits '%[2]s' --max-storage SIZE`",
-			events.ErrQuota, app, used, limit, n)
+			cause, app, used, limit, n)
 	}
 	if len(a.uploads) >= maxUploads && events.HoldsParts(keyspace) && !a.uploads[keyspace] {
 		return fmt.Errorf("%w: app %s has reached the limit of %d unfinished multipart uploads; complete or abort some", events.ErrQuota, app, maxUploads)
@@ -177,12 +201,9 @@ func (q *Quotas) reserveBeyond(ctx context.Context, app, keyspace string, n, ext
 // progress. It releases q.mu meanwhile.
 func (q *Quotas) measureLocked(ctx context.Context, app string, delay time.Duration) error {
 	a := q.accounts[app]
-	m := a.measuring
-	if m == nil {
-		m = &measurement{done: make(chan struct{})}
-		a.measuring = m
-		time.AfterFunc(delay, func() { q.measure(context.WithoutCancel(ctx), app, a) })
-	}
+	m := q.beginMeasureLocked(ctx, app, delay)
+	a.waiting++
+	defer func() { a.waiting-- }()
 	q.mu.Unlock()
 	defer q.mu.Lock()
 	select {
@@ -191,6 +212,16 @@ func (q *Quotas) measureLocked(ctx context.Context, app string, delay time.Durat
 	case <-ctx.Done():
 		return fmt.Errorf("%w: measure the storage of app %s: %w", events.ErrUnavailable, app, ctx.Err())
 	}
+}
+
+// beginMeasureLocked returns the measurement in progress, or begins one after a delay.
+func (q *Quotas) beginMeasureLocked(ctx context.Context, app string, delay time.Duration) *measurement {
+	a := q.accounts[app]
+	if a.measuring == nil {
+		a.measuring = &measurement{done: make(chan struct{})}
+		time.AfterFunc(delay, func() { q.measure(context.WithoutCancel(ctx), app, a) })
+	}
+	return a.measuring
 }
 
 // measurement is shared by the writes that wait for it, so they also fail together.
@@ -266,6 +297,20 @@ func (q *Quotas) Room(ctx context.Context, app string, bytes uint64) (done func(
 		return nil, err
 	}
 	return func() { q.finish(app, bytes) }, nil
+}
+
+// Account implements broker.AccountFunc, with the limit of Room. It answers from the last
+// measurement, and renews that in the background.
+func (q *Quotas) Account(app string) (account string, full bool) {
+	account = q.accountOf(app)
+	limit := q.Limit(account)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	a := q.accountLocked(account)
+	if time.Since(a.measured) > maxAge {
+		q.beginMeasureLocked(context.Background(), account, 0)
+	}
+	return account, a.used()/3*2 > limit
 }
 
 // Put stores a blob for the [events.Write] in ctx, and charges its bytes as they arrive.

@@ -135,3 +135,19 @@ func TestScratchDisksTogetherFitTheQuota(t *testing.T) {
 		}
 	})
 }
+
+func TestAcceptedWorkWaitsAndThenStops(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture, q *Quotas) {
+		for _, percent := range []uint64{140, 160, 210} {
+			time.Sleep(2 * maxAge)
+			f.sizes["queue/shop/q"] = testQuota / 100 * percent
+			q.Account("shop")
+			time.Sleep(maxAge / 2)
+			_, full := q.Account("shop")
+			_, err := q.Room(t.Context(), "shop", 0)
+			if full != (percent > 150) || errors.Is(err, events.ErrQuota) != full || errors.Is(err, events.ErrOverdrawn) != (percent > 200) {
+				t.Errorf("at %d%%: full is %t, and the error %v", percent, full, err)
+			}
+		}
+	})
+}

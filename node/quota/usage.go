@@ -62,12 +62,12 @@ func (q *Quotas) sizes(ctx context.Context, app string) (map[string]uint64, erro
 }
 
 func (q *Quotas) usageOf(app string, sizes map[string]uint64) *wire.Storage {
-	u, view, code := &wire.Storage{QuotaBytes: q.Limit(app)}, q.cfg.View(), map[string]uint64{}
+	u, view, code := &wire.Storage{QuotaBytes: q.Limit(app)}, q.cfg.View(), map[string]codeSize{}
 	for member := range view.Sharing(state.AppName(app)) {
 		maps.Copy(code, deployed(view, string(member)))
 	}
 	for _, size := range code {
-		u.CodeBytes += size
+		u.CodeBytes += size.stored + size.unpacked
 	}
 	u.UsedBytes = u.CodeBytes
 	for name, size := range sizes {

@@ -178,8 +178,8 @@ func TestDeployImage(t *testing.T) {
 	}
 	testenv.Poll(t, func() error {
 		apps, err := admin.Apps(ctx)
-		if !slices.ContainsFunc(apps, func(a wire.App) bool { return a.Storage != nil && a.Storage.CodeBytes/10240 == 3 }) {
-			return cmp.Or(err, errors.New("the quota does not count each of the three layers once"))
+		if !slices.ContainsFunc(apps, func(a wire.App) bool { return a.Storage != nil && a.Storage.CodeBytes/(10240+4096) == 3 }) {
+			return cmp.Or(err, errors.New("the quota does not count each of the three layers once, with its file"))
 		}
 		return nil
 	})
