@@ -30,7 +30,7 @@ type Bindings struct {
 	schemas schema.Validator
 }
 
-// cache holds compiled triggers until a source or trigger changes.
+// cache holds the compiled triggers of a view.
 type cache struct {
 	view     *state.View
 	bindings sync.Map // bindingKey → *binding
@@ -57,11 +57,19 @@ func NewBindings(view func() *state.View) *Bindings {
 
 // cacheFor returns the cache that is valid for view.
 func (b *Bindings) cacheFor(view *state.View) *cache {
-	p := b.cache.Load()
-	if p == nil || !p.view.SameTriggers(view) {
-		p = &cache{view: view}
-		b.cache.Store(p) // losing a race only rebuilds the cache
+	old := b.cache.Load()
+	if old != nil && old.view.SameTriggers(view) {
+		return old
 	}
+	p := &cache{view: view}
+	if old != nil { // or each change would compile the patterns of all apps again
+		for key, compiled := range old.bindings.Range {
+			if t := key.(bindingKey).trigger; view.Trigger(state.AppName(t.GetApp()), t.GetName()) == t {
+				p.bindings.Store(key, compiled)
+			}
+		}
+	}
+	b.cache.Store(p) // losing a race only rebuilds the cache
 	return p
 }
 
