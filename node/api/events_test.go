@@ -122,7 +122,7 @@ func TestMessagesAreSentReceivedAndSettled(t *testing.T) {
 		t.Errorf("received %+v", m)
 	}
 	settle := func(claim, verdict string) string {
-		return `{"leases":[{"lease":"` + claim + `","verdict":"` + verdict + `","reason":"broken"}]}`
+		return `{"leases":[{"lease":"` + claim + `","verdict":"` + verdict + `","reason":"broken` + strings.Repeat("!", 5000) + `"}]}`
 	}
 	if w := do(s, "POST", ordersPath+"/settle", n.invoker, settle(m.Lease, "dead")); w.Code != http.StatusNoContent {
 		t.Fatalf("settle: %d %s", w.Code, w.Body)
@@ -132,7 +132,7 @@ func TestMessagesAreSentReceivedAndSettled(t *testing.T) {
 
 	// Browse, redrive and purge a dead letter.
 	dead := into[wire.StoredEvents](t, do(s, "GET", waitPath+"?dead=true", n.reader, ""), http.StatusOK)
-	if len(dead.Items) != 1 || dead.Items[0].Reason != "broken" || dead.Items[0].State != "dead" || dead.Items[0].ID != m.ID {
+	if len(dead.Items) != 1 || dead.Items[0].Reason != "broken"+strings.Repeat("!", 1024-len("broken")) || dead.Items[0].State != "dead" || dead.Items[0].ID != m.ID {
 		t.Errorf("dead letters %+v", dead)
 	}
 	if moved := into[wire.Moved](t, do(s, "POST", waitPath+"/redrive", n.deployer, `{}`), http.StatusOK); moved.Moved != 1 {

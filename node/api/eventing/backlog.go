@@ -19,6 +19,9 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// maxReason is how many bytes of a settlement's reason a message keeps. No quota counts them.
+const maxReason = 1 << 10
+
 // queueKinds returns the kinds of queues in display order.
 func queueKinds() []events.Kind {
 	return []events.Kind{events.KindQueue, events.KindTrigger, events.KindAsync, events.KindSend, events.KindRun}
@@ -117,7 +120,8 @@ func (s *Messages) settle(c *rest.Request) error {
 		if lease == nil {
 			return rest.BadRequest(strconv.Quote(item.Lease) + " is not a valid lease")
 		}
-		settles[i] = &eventspb.Settle{Lease: lease, Verdict: verdicts[item.Verdict], Reason: item.Reason}
+		reason := strings.ToValidUTF8(item.Reason[:min(len(item.Reason), maxReason)], "")
+		settles[i] = &eventspb.Settle{Lease: lease, Verdict: verdicts[item.Verdict], Reason: reason}
 		if settles[i].GetVerdict() == 0 {
 			return rest.BadRequest("verdict " + strconv.Quote(item.Verdict) + " must be done, retry, release or dead")
 		}

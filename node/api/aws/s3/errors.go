@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/blob"
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // Errors returned by implementations of [Buckets].
@@ -129,7 +129,7 @@ func toAPIError(err error) *apiError {
 	if auth.FromGuard(err) { // it names the permission to add
 		return &apiError{http.StatusForbidden, "AccessDenied", err.Error()}
 	}
-	if errors.Is(err, events.ErrQuota) {
+	if rest.FailureOf(err).Code == wire.CodeLimit { // of storage, or of state
 		return &apiError{http.StatusForbidden, "QuotaExceeded", err.Error()}
 	}
 	if errors.Is(err, budget.ErrExhausted) {
